@@ -145,9 +145,19 @@ pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
         Codec::None => out.extend_from_slice(input),
         Codec::Gzip => gzip::compress(input, compression.level, out),
         Codec::Snappy => snappy::compress(input, out),
-        Codec::Lz4 => lz4::compress(input, compression.level, out),
+        Codec::Lz4 => lz4::compress(input, compression.level, out, out.len()..out.len()),
         Codec::Zstd => zstd::compress(input, compression.level, out),
     }
+}
+
+/// Compresses `input` in place of what `out` holds, for buffers that are used again: LZ4 writes over the old bytes instead
+/// of zeroed ones, and within the capacity if the stream fits there.
+pub fn compress_into(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
+    if compression.codec == Codec::Lz4 {
+        return lz4::compress(input, compression.level, out, 0..out.capacity());
+    }
+    out.clear();
+    compress(compression, input, out);
 }
 
 /// Why a codec gave up.

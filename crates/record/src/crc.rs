@@ -6,6 +6,14 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
+/// CRC-32C of `head ++ tail`, which lie apart.
+pub fn crc32c_of_both(head: &[u8], tail: &[u8]) -> u32 {
+    let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
+    digest.update(head);
+    digest.update(tail);
+    digest.finalize() as u32
+}
+
 /// The checksum of `new_head ++ tail`, given that of `old_head ++ tail`, without reading the tail.
 ///
 /// A CRC is affine: the difference that a change of the head makes is the difference of the heads' own checksums,
@@ -13,11 +21,6 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 pub fn replace_head(crc: u32, old_head: &[u8], new_head: &[u8], tail_bytes: usize) -> u32 {
     debug_assert_eq!(old_head.len(), new_head.len());
     crc ^ multiply(power_of_x(tail_bytes), crc32c(old_head) ^ crc32c(new_head))
-}
-
-/// The checksum of `head ++ tail`, given that of each.
-pub fn combine(head: u32, tail: u32, tail_bytes: usize) -> u32 {
-    multiply(power_of_x(tail_bytes), head) ^ tail
 }
 
 /// P in reflected bit order: bit 31 stands for x^0.
@@ -73,7 +76,7 @@ mod tests {
             let tail: Vec<u8> = (0..tail_bytes).map(|i| (i * 31 % 251) as u8).collect();
             let old = [b"old head, forty bytes of it, or so it is".as_slice(), &tail].concat();
             let new = [b"NEW head, forty bytes of it, or so it is".as_slice(), &tail].concat();
-            assert_eq!(combine(crc32c(&old[..40]), crc32c(&tail), tail_bytes), crc32c(&old));
+            assert_eq!(crc32c_of_both(&old[..40], &tail), crc32c(&old));
             assert_eq!(replace_head(crc32c(&old), &old[..40], &new[..40], tail_bytes), crc32c(&new));
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_model::{Millis, ProducerEpoch, ProducerId};
 use ottla_protocol::Records;
-use ottla_record::crc::{combine, crc32c};
+use ottla_record::crc::crc32c_of_both;
 use ottla_record::{
     Attributes, BatchHeader, Codec, Compression, HEADER_BYTES, LOG_OVERHEAD_BYTES, RecordView,
 };
@@ -27,7 +27,7 @@ pub(super) fn compress(
     if open.codec == compression.codec {
         return open;
     }
-    let write = |plain: &[u8], out: &mut Vec<u8>| compression::compress(compression, plain, out);
+    let write = |plain: &[u8], out: &mut Vec<u8>| compression::compress_into(compression, plain, out);
     open.buffer = memory.rewrite(open.buffer, write);
     open.codec = compression.codec;
     open
@@ -36,7 +36,6 @@ pub(super) fn compress(
 #[derive(Debug)]
 pub(super) struct Batch {
     body: Bytes,
-    body_crc: u32,
     codec: Codec,
     records: u32,
     base_timestamp: Millis,
@@ -49,10 +48,8 @@ pub(super) struct Batch {
 impl Batch {
     /// Closes a batch as it is.
     pub fn close(open: OpenBatch<Buffer>) -> Self {
-        let body = Bytes::from_owner(open.buffer);
         Self {
-            body_crc: crc32c(&body),
-            body,
+            body: Bytes::from_owner(open.buffer),
             codec: open.codec,
             records: open.records,
             base_timestamp: open.base_timestamp,
@@ -88,7 +85,7 @@ impl Batch {
             ..Default::default()
         };
         let mut head = header.to_array();
-        let crc = combine(crc32c(&head[CRC_END..]), self.body_crc, self.body.len());
+        let crc = crc32c_of_both(&head[CRC_END..], &self.body);
         head[CRC_END - 4..CRC_END].copy_from_slice(&crc.to_be_bytes());
         Records::Chunks(vec![Bytes::copy_from_slice(&head), self.body.clone()])
     }

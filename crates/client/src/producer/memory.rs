@@ -19,18 +19,13 @@ pub(crate) struct Memory {
     bytes_max: usize,
     batch_bytes: usize,
     used: AtomicUsize,
-    /// Unused buffers, all of `batch_bytes`.
+    /// Unused buffers, all of `batch_bytes`, with whatever they held.
     unused: Mutex<Vec<Vec<u8>>>,
     released: Notify,
     /// Bytes that were released while somebody waited who was not told yet.
     untold: AtomicUsize,
     waiting: AtomicUsize,
-    /// What batches are compressed into, before it is known how long they become.
-    scratch: Mutex<Vec<Vec<u8>>>,
 }
-
-/// As many threads may compress at once without allocating.
-const SCRATCH_MAX: usize = 4;
 
 /// A buffer that counts against `buffer.memory` until it is dropped, wherever that happens.
 #[derive(Debug)]
@@ -50,7 +45,6 @@ impl Memory {
             released: Notify::new(),
             untold: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
-            scratch: Mutex::default(),
         })
     }
 
@@ -72,7 +66,8 @@ impl Memory {
         };
         while used + unused.len() * self.batch_bytes > self.bytes_max && unused.pop().is_some() {}
         drop(unused);
-        let bytes = bytes.unwrap_or_else(|| Vec::with_capacity(charge));
+        let mut bytes = bytes.unwrap_or_else(|| Vec::with_capacity(charge));
+        bytes.clear();
         Some(Buffer { bytes, charge, memory: Arc::clone(self) })
     }
 
@@ -83,29 +78,13 @@ impl Memory {
         Buffer { bytes, charge, memory: Arc::clone(self) }
     }
 
-    /// What `write` makes of the buffer's bytes, in a buffer that is no larger than it has to be: this one if it is a
-    /// usual one, or if what was made is longer than that.
-    pub fn rewrite(self: &Arc<Self>, mut buffer: Buffer, write: impl FnOnce(&[u8], &mut Vec<u8>)) -> Buffer {
-        let mut scratch = self.scratch.lock().pop().unwrap_or_default();
-        write(&buffer.bytes, &mut scratch);
-        if scratch.len() <= self.batch_bytes && buffer.charge > self.batch_bytes {
-            let bytes = self.unused.lock().pop().unwrap_or_else(|| Vec::with_capacity(self.batch_bytes));
-            buffer = self.replace(bytes);
-        }
-        if scratch.len() > buffer.charge {
-            // It has grown, as what cannot be compressed does a little.
-            buffer = self.replace(std::mem::take(&mut scratch));
-        } else {
-            buffer.bytes.clear();
-            buffer.bytes.extend_from_slice(&scratch);
-        }
-        scratch.clear();
-        let mut kept = self.scratch.lock();
-        if kept.len() < SCRATCH_MAX {
-            kept.push(scratch);
-        }
-        drop(kept);
-        buffer
+    /// What `write` makes of the buffer's bytes, in another that is no larger than it has to be. `write` replaces
+    /// whatever it finds there.
+    pub fn rewrite(self: &Arc<Self>, buffer: Buffer, write: impl FnOnce(&[u8], &mut Vec<u8>)) -> Buffer {
+        let mut bytes = self.unused.lock().pop().unwrap_or_else(|| Vec::with_capacity(self.batch_bytes));
+        write(&buffer.bytes, &mut bytes);
+        bytes.shrink_to(self.batch_bytes);
+        self.replace(bytes)
     }
 
     /// Tells when memory is released. Register before looking whether there is enough.
@@ -148,9 +127,8 @@ impl Drop for Buffer {
     fn drop(&mut self) {
         let memory = &self.memory;
         let used = memory.used.fetch_sub(self.charge, Ordering::AcqRel) - self.charge;
-        let mut bytes = std::mem::take(&mut self.bytes);
+        let bytes = std::mem::take(&mut self.bytes);
         if bytes.capacity() == memory.batch_bytes {
-            bytes.clear();
             let mut unused = memory.unused.lock();
             if used + (unused.len() + 1) * memory.batch_bytes <= memory.bytes_max {
                 unused.push(bytes);
@@ -239,7 +217,10 @@ mod tests {
         let rewritten = |bytes: usize, to: usize| {
             let mut buffer = memory.take(bytes).unwrap();
             buffer.bytes().extend(std::iter::repeat_n(7, bytes));
-            let buffer = memory.rewrite(buffer, |from, out| out.extend(std::iter::repeat_n(from[0], to)));
+            let buffer = memory.rewrite(buffer, |from, out| {
+                out.clear();
+                out.resize(to, from[0]);
+            });
             assert_eq!(buffer.as_ref(), vec![7; to]);
             let used = memory.used.load(Ordering::Relaxed);
             assert_eq!(used, buffer.charge);
@@ -247,8 +228,9 @@ mod tests {
         };
         assert_eq!(rewritten(90, 30), 100);
         assert_eq!(rewritten(500, 100), 100);
-        assert_eq!(rewritten(500, 101), 500);
-        assert!(rewritten(100, 130) >= 130);
+        assert_eq!(rewritten(500, 101), 101);
+        // It has grown, as what cannot be compressed does a little.
+        assert_eq!(rewritten(100, 130), 130);
         assert_eq!(memory.used.load(Ordering::Relaxed), 0);
     }
 }

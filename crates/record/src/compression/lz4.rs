@@ -11,8 +11,9 @@
 //! to the byte, at every level.
 
 use std::io::Read;
+use std::ops::Range;
 
-use lz4::block::{CompressionMode, compress_bound, compress_to_buffer, decompress_to_buffer};
+use lz4::block::{CompressionMode, compress_to_buffer, decompress_to_buffer};
 
 use super::{BlockReader, Blocks, Failure, Output};
 
@@ -26,6 +27,7 @@ const FLAG_BLOCK_CHECKSUM: u8 = 0x10;
 const FLAG_CONTENT_SIZE: u8 = 0x08;
 const FLAG_RESERVED: u8 = 0x03;
 const STORED: u32 = 1 << 31;
+const END_MARK: [u8; 4] = [0; 4];
 /// Block size 4 of the format: 64 KiB, what Kafka writes.
 const BLOCK_BYTES: usize = 64 << 10;
 /// FLG: version 1, independent blocks, no checksums; BD: 64 KiB; HC of the two.
@@ -175,28 +177,43 @@ pub(super) fn reader(input: &[u8]) -> impl Read + '_ {
     BlockReader::new(Lazy(Frame::parse(input, HeaderChecksum::Verify).map_err(Some)))
 }
 
-/// The fast compressor at the default level, the high one at others; above 12 that is 12, which is as hard as it tries.
-pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>) {
+/// Writes a frame over what `out` holds from the start of `place` on, and beyond its end only if the frame is longer. The
+/// fast compressor at the default level, the high one at others; above 12 that is 12, which is as hard as it tries.
+pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>, place: Range<usize>) {
     let mode = match level {
         DEFAULT_LEVEL => CompressionMode::DEFAULT,
         level => CompressionMode::HIGHCOMPRESSION(level),
     };
-    out.extend_from_slice(&MAGIC);
-    out.extend_from_slice(&DESCRIPTOR);
+    let mut end = put(out, place.start, &MAGIC);
+    end = put(out, end, &DESCRIPTOR);
     for chunk in input.chunks(BLOCK_BYTES) {
-        let start = out.len();
-        out.resize(start + 4 + compress_bound(chunk.len()).unwrap_or(BLOCK_BYTES), 0);
-        let (size, written) = match compress_to_buffer(chunk, Some(mode), false, &mut out[start + 4..]) {
-            Ok(written) if written < chunk.len() => (written as u32, written),
-            _ => {
-                out[start + 4..start + 4 + chunk.len()].copy_from_slice(chunk);
-                (chunk.len() as u32 | STORED, chunk.len())
-            }
+        let start = end + size_of::<u32>();
+        let mut shorten = |room_bytes| {
+            let written = compress_to_buffer(chunk, Some(mode), false, room(out, start, room_bytes));
+            written.ok().filter(|written| *written < chunk.len())
         };
-        out[start..start + 4].copy_from_slice(&size.to_le_bytes());
-        out.truncate(start + 4 + written);
+        // How long it becomes is not known before.
+        let written = match place.end.saturating_sub(start + END_MARK.len()) {
+            left if (1..chunk.len()).contains(&left) => shorten(left).or_else(|| shorten(chunk.len())),
+            _ => shorten(chunk.len()),
+        };
+        put(out, end, &written.map_or(chunk.len() as u32 | STORED, |written| written as u32).to_le_bytes());
+        end = written.map_or_else(|| put(out, start, chunk), |written| start + written);
     }
-    out.extend_from_slice(&[0; 4]);
+    end = put(out, end, &END_MARK);
+    out.truncate(end);
+}
+
+/// So many bytes of `out`, which grows if it has to.
+fn room(out: &mut Vec<u8>, at: usize, bytes: usize) -> &mut [u8] {
+    out.resize(out.len().max(at + bytes), 0);
+    &mut out[at..at + bytes]
+}
+
+/// Where the bytes end.
+fn put(out: &mut Vec<u8>, at: usize, bytes: &[u8]) -> usize {
+    room(out, at, bytes.len()).copy_from_slice(bytes);
+    at + bytes.len()
 }
 
 /// xxHash32 with seed 0.
@@ -245,7 +262,7 @@ mod tests {
     #[test]
     fn an_empty_block_ends_the_frame() {
         let mut frame = Vec::new();
-        compress(b"behind the end", DEFAULT_LEVEL, &mut frame);
+        compress(b"behind the end", DEFAULT_LEVEL, &mut frame, 0..0);
         frame.splice(7..7, STORED.to_le_bytes());
         assert_eq!(super::super::decompress(Codec::Lz4, &frame, 100), Ok(Vec::new()));
     }

@@ -64,6 +64,13 @@ proptest! {
         compression::compress(Compression { codec, level }, &data, &mut out);
         prop_assert_eq!(&out[..3], &[1, 2, 3]);
         let input = &out[3..];
+        for used_bytes in [0, 20, input.len() + 16, data.len(), 2 * data.len() + 100] {
+            let mut used = vec![9; used_bytes];
+            compression::compress_into(Compression { codec, level }, &data, &mut used);
+            prop_assert_eq!(&used[..], input);
+            let fits = codec == Codec::Lz4 && input.len() + 16 <= used_bytes;
+            prop_assert!(!fits || used.capacity() == used_bytes);
+        }
         prop_assert_eq!(&compression::decompress(codec, input, data.len()).unwrap(), &data);
         let mut piecewise = Vec::new();
         std::io::Read::read_to_end(&mut compression::reader(codec, input), &mut piecewise).unwrap();
