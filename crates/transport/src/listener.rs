@@ -67,12 +67,12 @@ impl TcpPort {
             port,
             source,
         })?;
-        let bind = || -> io::Result<Socket> {
+        let bind = |reuses| -> io::Result<Socket> {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
             if address.is_ipv6() {
                 socket.set_only_v6(false)?;
             }
-            socket.set_reuse_address(true)?;
+            socket.set_reuse_address(reuses)?;
             if let Some(bytes) = receive_buffer_bytes {
                 socket.set_recv_buffer_size(bytes)?;
             }
@@ -82,7 +82,10 @@ impl TcpPort {
             socket.set_reuse_address(false)?;
             Ok(socket)
         };
-        let socket = bind().map_err(|source| ListenError::of(address, source))?;
+        // Only where ended connections are in the way: of a port that was first taken so, Linux remembers that it may be
+        // shared, whatever its socket says later.
+        let socket =
+            bind(false).or_else(|_| bind(true)).map_err(|source| ListenError::of(address, source))?;
         Ok(Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes })
     }
 }
@@ -235,7 +238,9 @@ mod tests {
         drop((acceptor.accept().await.unwrap(), acceptor));
         assert_eq!(tokio::io::AsyncReadExt::read(&mut peer, &mut [0]).await.unwrap(), 0);
         drop(peer);
-        Box::new(TcpPort::bind(options(port)).await.unwrap()).listen().unwrap();
+        let taken = Box::new(TcpPort::bind(options(port)).await.unwrap());
+        assert!(matches!(TcpPort::bind(options(port)).await, Err(ListenError::InUse { .. })));
+        taken.listen().unwrap();
     }
 
     #[tokio::test]
