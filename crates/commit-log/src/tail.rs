@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_model::Offset;
-use ottla_record::HEADER_BYTES;
+use ottla_record::StampedBatch;
 
 use crate::segment::Segment;
 
@@ -45,15 +45,26 @@ pub(crate) struct TailBatch {
     pub next_offset: Offset,
     pub position: u64,
     pub size: usize,
-    /// The rewritten header, if the batch was stamped; then `body` holds what follows it.
-    pub head: Option<[u8; HEADER_BYTES]>,
-    /// Empty when the bytes were let go.
-    pub body: Bytes,
+    /// Empty when they were let go.
+    pub bytes: Bytes,
 }
 
 impl TailBatch {
+    /// A batch that was written at `position`. A small one is copied, so that it does not hold on to the buffer it was
+    /// received in; of a large one only the place is kept: sending it from the file costs no more, and its buffer is
+    /// used again while it is still in the processor's cache.
+    pub(crate) fn new(batch: &StampedBatch, position: u64) -> Self {
+        let size = batch.size_bytes();
+        let bytes = match size <= KEPT_BYTES_MAX {
+            true => [&batch.head[..], &batch.body].concat().into(),
+            false => Bytes::new(),
+        };
+        let (base_offset, next_offset) = (batch.header.base_offset, batch.header.next_offset());
+        Self { base_offset, next_offset, position, size, bytes }
+    }
+
     pub(crate) fn has_bytes(&self) -> bool {
-        self.head.is_some() || !self.body.is_empty()
+        !self.bytes.is_empty()
     }
 }
 
@@ -85,11 +96,8 @@ impl Tail {
         }
     }
 
-    /// Takes a written batch in. A small one is copied, so that it does not hold on to the buffer it was received
-    /// in; of a large one only the place is kept: sending it from the file costs no more, and its buffer is used
-    /// again while it is still in the processor's cache.
-    pub(crate) fn push(&mut self, mut batch: TailBatch) {
-        let is_small = batch.size <= KEPT_BYTES_MAX;
+    /// Takes a written batch in. With one that comes without bytes, those of all before it go.
+    pub(crate) fn push(&mut self, batch: TailBatch) {
         self.end_offset = batch.next_offset;
         self.end_position = batch.position + batch.size as u64;
         if self.batches.len() == BATCHES_MAX {
@@ -97,15 +105,12 @@ impl Tail {
             self.batches.pop_front();
             self.first_with_bytes = self.first_with_bytes.saturating_sub(1);
         }
-        if !is_small {
+        if !batch.has_bytes() {
             self.release_bytes();
-            batch.head = None;
-            batch.body = Bytes::new();
             self.batches.push_back(batch);
             self.first_with_bytes = self.batches.len();
             return;
         }
-        batch.body = Bytes::copy_from_slice(&batch.body);
         self.bytes += batch.size;
         self.budget.used.fetch_add(batch.size, Ordering::Relaxed);
         self.batches.push_back(batch);
@@ -123,8 +128,7 @@ impl Tail {
 
     fn release_next(&mut self) {
         let Some(batch) = self.batches.get_mut(self.first_with_bytes) else { return };
-        batch.head = None;
-        batch.body = Bytes::new();
+        batch.bytes = Bytes::new();
         self.bytes -= batch.size;
         self.budget.used.fetch_sub(batch.size, Ordering::Relaxed);
         self.first_with_bytes += 1;
@@ -152,13 +156,19 @@ impl Tail {
         if self.batches.front().is_none_or(|first| offset < first.base_offset) || offset >= self.end_offset {
             return None;
         }
-        Some(self.batches.partition_point(|batch| batch.next_offset <= offset))
+        Some(self.first_behind(|batch| batch.next_offset <= offset))
     }
 
     /// The batch that a read up to `position` would cut, if it is here.
     pub(crate) fn first_cut(&self, position: u64) -> Option<&TailBatch> {
-        let at = self.batches.partition_point(|batch| batch.position + batch.size as u64 <= position);
+        let at = self.first_behind(|batch| batch.position + batch.size as u64 <= position);
         self.batches.get(at).filter(|batch| batch.position < position)
+    }
+
+    /// The place behind the last batch that `is_before`. Looked for from the end, where readers are: a search by halves
+    /// would begin with entries that have long left the processor's cache.
+    fn first_behind(&self, is_before: impl FnMut(&TailBatch) -> bool) -> usize {
+        self.batches.iter().rposition(is_before).map_or(0, |at| at + 1)
     }
 
     /// Where the bytes below `upper_bound` end, if that is here.
@@ -193,8 +203,7 @@ mod tests {
             next_offset: Offset(n + 1),
             position: n as u64 * size as u64,
             size,
-            head: None,
-            body: Bytes::from(vec![0; size]),
+            bytes: Bytes::from(vec![0; size]),
         }
     }
 

@@ -267,27 +267,18 @@ impl LogView {
                 len: size,
             });
         } else {
-            let mut left = size;
+            let end = batch.position + size as u64;
             // Small batches are copied together: a part costs more than its bytes.
             let mut together = BytesMut::new();
-            for batch in tail.batches.range(first..) {
-                if left == 0 {
-                    break;
+            for batch in tail.batches.range(first..).take_while(|batch| batch.position < end) {
+                if batch.size <= COPIED_BYTES_MAX && batch.size < size {
+                    together.extend_from_slice(&batch.bytes);
+                    continue;
                 }
-                let head = batch.head.as_ref().map_or(&[][..], |head| &head[..]);
-                let head = &head[..head.len().min(left)];
-                together.extend_from_slice(head);
-                left -= head.len();
-                let body_len = batch.body.len().min(left);
-                left -= body_len;
-                if body_len <= COPIED_BYTES_MAX {
-                    together.extend_from_slice(&batch.body[..body_len]);
-                } else {
-                    if !together.is_empty() {
-                        plan.parts.push(ReadPart::Memory(together.split().freeze()));
-                    }
-                    plan.parts.push(ReadPart::Memory(batch.body.slice(..body_len)));
+                if !together.is_empty() {
+                    plan.parts.push(ReadPart::Memory(together.split().freeze()));
                 }
+                plan.parts.push(ReadPart::Memory(batch.bytes.clone()));
             }
             if !together.is_empty() {
                 plan.parts.push(ReadPart::Memory(together.freeze()));
@@ -429,7 +420,7 @@ pub(crate) fn aborted_between(
     Ok(aborted)
 }
 
-/// Bodies up to this size are copied rather than sent as a part of their own.
+/// Batches up to this size are copied rather than sent as a part of their own.
 const COPIED_BYTES_MAX: usize = 1024;
 
 struct Wish {

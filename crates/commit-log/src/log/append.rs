@@ -321,16 +321,8 @@ impl Log {
             let mut tail = self.view.shared.tail.lock();
             active.segment.set_size(active.size);
             for batch in self.staged.batches.drain(..) {
-                let size = batch.size_bytes();
-                tail.push(TailBatch {
-                    base_offset: batch.header.base_offset,
-                    next_offset: batch.header.next_offset(),
-                    position,
-                    size,
-                    head: Some(batch.head),
-                    body: batch.body,
-                });
-                position += size as u64;
+                tail.push(TailBatch::new(&batch, position));
+                position += batch.size_bytes() as u64;
             }
         }
         self.shared.log_end.store(self.next_offset.0, Ordering::Release);
