@@ -54,7 +54,6 @@ use replication_quota::ReplicationQuotas;
 use shard::{Shard, ShardState};
 use syncer::Syncer;
 use table::PartitionTable;
-use waiters::News;
 
 /// The one selector that comes with Kafka: org.apache.kafka.common.replica.RackAwareReplicaSelector.
 const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
@@ -119,10 +118,7 @@ impl Broker {
         let replica_context = Arc::new(ReplicaContext {
             node_id: config.node_id,
             lag_ms_max: config.replication.lag_time_ms_max,
-            high_watermark_news: match config.replication.selector_class {
-                Some(_) => News::AtOnce,
-                None => News::WithNextFetch,
-            },
+            followers_are_read: config.replication.selector_class.is_some(),
             isr_changes: IsrChanges::new(),
             image: Arc::clone(&image),
         });

@@ -51,8 +51,7 @@ pub async fn answer(
             return Answer::new(context, &response);
         }
     };
-    reader.note_progress(&fetch);
-    let mut places = fetch.named.clone();
+    let mut places = reader.note_progress(&fetch);
     let ready = Arc::clone(&fetch.session.ready);
     let collects = fetch.session.lock().collects;
     if collects && ready.begin_wait(COLLECTED_BYTES) {
@@ -61,8 +60,15 @@ pub async fn answer(
     }
     let found = loop {
         let is_urgent = ready.take(&mut places);
+        let is_over = Instant::now() >= deadline;
+        {
+            let (mut state, now) = (fetch.session.lock(), clock::steady());
+            if is_over || state.are_unsettled_due(now) {
+                state.take_unsettled(now, &mut places);
+            }
+        }
         let found = broker.reads.call(|| reader.read(&fetch, &mut places));
-        if is_urgent || found.answers(reader.min_bytes) || Instant::now() >= deadline {
+        if is_urgent || is_over || found.answers(reader.min_bytes) {
             break found;
         }
         if ready.begin_wait(1) {
@@ -131,20 +137,30 @@ impl Found {
 }
 
 impl Reader<'_> {
-    /// Tells the partitions that the request names what the follower has of them.
-    fn note_progress(&self, fetch: &ReplicaFetch) {
+    /// Tells the partitions that the request names what the follower has of them. Returns the places of those that are
+    /// to be read: all but the ones that it has everything of, and that will say so when there is more.
+    fn note_progress(&self, fetch: &ReplicaFetch) -> Vec<u32> {
         let mut shards: Vec<Arc<Shard>> = Vec::new();
+        let mut places = Vec::new();
         let mut state = fetch.session.lock();
         for &place in &fetch.named {
             let Some(partition) = state.partition(place) else { continue };
-            let Ok(handle) = self.lookup(partition) else { continue };
-            if !matches!(self.check(&handle, &partition.request), Ok(None)) {
+            let handle = self.lookup(partition).ok();
+            let Some(handle) = handle.filter(|handle| self.check(handle, &partition.request) == Ok(None))
+            else {
+                places.push(place);
                 continue;
-            }
+            };
             partition.noted_by = Some(self.push_progress(&handle, &partition.request, &mut shards));
+            let has_everything = Offset(partition.request.fetch_offset) == handle.view().log_end_offset();
+            match has_everything && partition.watches(&handle) {
+                true => state.unsettle(place),
+                false => places.push(place),
+            }
         }
         drop(state);
         shards.iter().for_each(Shard::enter);
+        places
     }
 
     /// Which leader is told.
@@ -211,14 +227,20 @@ impl Reader<'_> {
         for &place in &*places {
             let Some(partition) = state.partition(place) else { continue };
             let before = found.bytes;
+            let mut is_settled = true;
             let data = self.lookup(partition).and_then(|handle| {
                 partition.watch(&handle, &fetch.session.ready, place);
-                self.read_partition(&handle, place, partition, &mut found, &mut shards)
+                let data = self.read_partition(&handle, place, partition, &mut found, &mut shards)?;
+                is_settled = Offset(data.high_watermark) >= handle.view().log_end_offset();
+                Ok(data)
             });
             let data = data.unwrap_or_else(|error| {
                 found.urgent = true;
                 failed_partition(partition.request.partition, error)
             });
+            if !is_settled {
+                state.unsettle(place);
+            }
             found.partitions.push((place, data));
             if found.bytes > before {
                 next = Some(place + 1);

@@ -200,8 +200,8 @@ pub struct ReplicaContext {
     pub node_id: NodeId,
     /// `replica.lag.time.max.ms`
     pub lag_ms_max: i64,
-    /// Whether followers are told at once how far records are committed: consumers read from them.
-    pub high_watermark_news: News,
+    /// Whether consumers may read from followers, which are then told at once how far records are committed.
+    pub followers_are_read: bool,
     pub isr_changes: Arc<IsrChanges>,
     /// Shown before partitions hear of it.
     pub image: Arc<ArcSwap<MetadataImage>>,
@@ -646,7 +646,9 @@ impl Partition {
         if let Some(high_watermark) = moved.high_watermark {
             self.log.set_high_watermark(high_watermark);
             self.handle.waiters.wake();
-            self.handle.followers.tell(self.context.high_watermark_news);
+            if self.context.followers_are_read {
+                self.handle.followers.tell(News::AtOnce);
+            }
             while let Some(written) = self.replicating.pop_reached(high_watermark) {
                 self.acknowledge(written);
             }
@@ -661,7 +663,7 @@ impl Partition {
             && let Ok(moved) =
                 leader.fetched(fetch, self.context.is_eligible(fetch.replica, fetch.broker_epoch), now)
         {
-            if self.context.high_watermark_news == News::AtOnce {
+            if self.context.followers_are_read {
                 *self.handle.readable.lock() = leader.followers().to_vec();
             }
             self.follow_up(moved);

@@ -3,7 +3,11 @@
 //! Owns what each session fetches and what it was told. A partition that changes puts itself on its sessions' lists
 //! ([`super::waiters`]), so a fetch looks at what changed and at what it names, however many partitions the session
 //! has. Knows nothing of logs; what a partition has is read by `api/replica_fetch`.
+//!
+//! A high watermark goes with the partition's next records. So that it also gets there without any, the session keeps
+//! the partitions whose follower may not know the last one, and they are looked at together from time to time.
 
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,6 +24,10 @@ use super::waiters::{ReadyList, Subscription};
 
 /// A session of a follower that has gone is forgotten after this.
 const IDLE_MAX_MS: i64 = 120_000;
+
+/// How often a busy follower is told high watermarks that no records have brought. An idle one hears of them when its
+/// fetch has waited to the end.
+const UNSETTLED_MS: i64 = 100;
 
 /// High watermark and log start of which nothing was said.
 const UNTOLD: (i64, i64) = (-1, -1);
@@ -48,6 +56,9 @@ pub struct SessionState {
     first: u32,
     /// The last answer brought much, and all there was: the next one waits until there is as much again.
     pub collects: bool,
+    /// Partitions whose high watermark may move, or have moved, beyond what the follower knows.
+    unsettled: Vec<u32>,
+    unsettled_due: Millis,
 }
 
 /// One partition of a session.
@@ -55,6 +66,7 @@ pub struct SessionPartition {
     pub topic: TopicKey,
     pub request: FetchPartition,
     told: (i64, i64),
+    is_unsettled: bool,
     /// Which leader knows what the follower has, as the request says: the partition's slot, and its epoch.
     pub noted_by: Option<(Slot, LeaderEpoch)>,
     subscription: Option<(Arc<PartitionHandle>, Arc<Subscription>)>,
@@ -146,6 +158,8 @@ impl ReplicaSession {
             places: HashMap::default(),
             first: 0,
             collects: false,
+            unsettled: Vec::new(),
+            unsettled_due: now,
         };
         Self { replica, ready: Arc::default(), state: Mutex::new(state) }
     }
@@ -197,6 +211,7 @@ impl SessionState {
                         topic: key.0,
                         request: target.request,
                         told: UNTOLD,
+                        is_unsettled: false,
                         noted_by: None,
                         subscription: None,
                     });
@@ -209,6 +224,29 @@ impl SessionState {
 
     pub fn partition(&mut self, place: u32) -> Option<&mut SessionPartition> {
         self.partitions.get_mut(place as usize)?.as_mut()
+    }
+
+    /// Has a partition looked at with the next [`Self::take_unsettled`].
+    pub fn unsettle(&mut self, place: u32) {
+        if self.partition(place).is_some_and(|partition| !mem::replace(&mut partition.is_unsettled, true)) {
+            self.unsettled.push(place);
+        }
+    }
+
+    /// Whether it is time for [`Self::take_unsettled`].
+    pub fn are_unsettled_due(&self, now: Millis) -> bool {
+        now >= self.unsettled_due
+    }
+
+    /// Adds to `places` the partitions whose follower may not know their high watermark.
+    pub fn take_unsettled(&mut self, now: Millis, places: &mut Vec<u32>) {
+        self.unsettled_due = now + UNSETTLED_MS;
+        for place in self.unsettled.drain(..) {
+            if let Some(partition) = &mut self.partitions[place as usize] {
+                partition.is_unsettled = false;
+                places.push(place);
+            }
+        }
     }
 
     /// Brings places into the order in which they are read, each once.
@@ -238,6 +276,11 @@ impl SessionPartition {
         }
     }
 
+    /// Whether it is on the list when `handle` changes.
+    pub fn watches(&self, handle: &Arc<PartitionHandle>) -> bool {
+        self.subscription.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, handle))
+    }
+
     /// To be looked at again with the next fetch.
     pub fn keep(&self) {
         if let Some((_, subscription)) = &self.subscription {
@@ -255,7 +298,7 @@ impl SessionPartition {
     fn remember(&mut self, data: &PartitionData) -> bool {
         let failed = data.error_code != ErrorCode::None.code();
         let told = (if failed { -1 } else { data.high_watermark }, data.log_start_offset);
-        let known = std::mem::replace(&mut self.told, told);
+        let known = mem::replace(&mut self.told, told);
         failed
             || known != told
             || data.records.as_ref().is_some_and(|records| !records.is_empty())

@@ -132,6 +132,22 @@ pub async fn create_topic(node: &TestNode, replicas: &[i32], configs: &[(&str, &
     created.topic_id
 }
 
+/// A topic whose partitions the node leads, and [`PEER`] follows.
+async fn create_partitions(node: &TestNode, count: i32) -> Uuid {
+    let assignment =
+        |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, PEER] };
+    let assignments = (0..count).map(assignment).collect();
+    let topic = CreatableTopic {
+        name: "t".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    node.client().await.send(&request, 7).await.topics[0].topic_id
+}
+
 pub fn batch(value: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::NONE);
     builder.append(Millis(1), None, Some(value));
@@ -304,23 +320,47 @@ async fn a_follower_that_is_read_from_is_told_at_once_what_is_committed() {
     assert_eq!(told.expect("an answer").responses[0].partitions[0].high_watermark, 1);
 }
 
+/// A high watermark goes with its partition's next records. Where none come it is told all the same: to a follower whose
+/// fetch has waited to its end, and to one whose fetches never do, as other partitions keep it busy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_hears_what_is_committed_of_a_partition_that_has_fallen_silent() {
+    for is_busy in [false, true] {
+        let node = TestNode::start("").await;
+        let peer = Peer::register(&node, PEER, 9).await;
+        let topic_id = create_partitions(&node, 2).await;
+        let (mut producer, mut follower) = (node.client().await, node.client().await);
+        let mut busy = produce(topic_id, b"b", 1, 1000);
+        busy.topic_data[0].partition_data[0].index = 1;
+        producer.send(&produce(topic_id, b"a", 1, 1000), 13).await;
+        let mut both = fetch(topic_id, peer.epoch, (0, 0), Some(0));
+        let other = FetchPartition { partition: 1, ..both.topics[0].partitions[0].clone() };
+        both.topics[0].partitions.push(other);
+        let session = follower.send(&both, FETCH_VERSION).await.session_id;
+        let told = async {
+            for epoch in 1.. {
+                let mut asked = fetch(topic_id, peer.epoch, (session, epoch), (epoch == 1).then_some(1));
+                asked.max_wait_ms = if is_busy { 600_000 } else { 1 };
+                if is_busy {
+                    producer.send(&busy, 13).await;
+                }
+                let response = follower.send(&asked, FETCH_VERSION).await;
+                let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+                if partitions.any(|data| (data.partition_index, data.high_watermark) == (0, 1)) {
+                    break;
+                }
+                assert!(is_busy, "told at the end of the wait");
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), told).await.expect("told in the end");
+    }
+}
+
 /// A batch larger than what a partition may bring goes first and alone: its turn comes though others always have more.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_batch_gets_to_followers_of_busy_partitions() {
     let node = TestNode::start("").await;
     let peer = Peer::register(&node, PEER, 9).await;
-    let assignment =
-        |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, PEER] };
-    let assignments = (0..3).map(assignment).collect();
-    let topic = CreatableTopic {
-        name: "t".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-    let topic_id = node.client().await.send(&request, 7).await.topics[0].topic_id;
+    let topic_id = create_partitions(&node, 3).await;
     let mut client = node.client().await;
     let mut session = (0, 0);
     let mut came = Vec::new();

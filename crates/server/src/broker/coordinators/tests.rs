@@ -16,7 +16,6 @@ use crate::broker::isr_changes::IsrChanges;
 use crate::broker::partition::{Partition, ReplicaContext};
 use crate::broker::shard::Shard;
 use crate::broker::syncer::Syncer;
-use crate::broker::waiters::News;
 
 const SELF: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
@@ -40,7 +39,7 @@ impl Host {
         let context = Arc::new(ReplicaContext {
             node_id: SELF,
             lag_ms_max: 30_000,
-            high_watermark_news: News::WithNextFetch,
+            followers_are_read: false,
             isr_changes: IsrChanges::new(),
             image: Arc::default(),
         });

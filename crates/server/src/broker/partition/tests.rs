@@ -41,7 +41,7 @@ pub async fn durable_partition(disk: &SimDisk) -> (Arc<Shard>, Slot) {
             let context = Arc::new(ReplicaContext {
                 node_id: NodeId(1),
                 lag_ms_max: 30_000,
-                high_watermark_news: News::WithNextFetch,
+                followers_are_read: false,
                 isr_changes: IsrChanges::new(),
                 image: Arc::default(),
             });
