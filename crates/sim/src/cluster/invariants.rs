@@ -1,11 +1,11 @@
 //! What replicas promise each other, looked at all the time: one leader in each epoch, and in-sync replicas that have
-//! everything that is committed.
+//! everything that is committed, also when they have come back and nobody leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_metadata::MetadataImage;
-use ottla_model::{LeaderEpoch, NodeId, Uuid};
+use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::node::Node;
 
 use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC, TOPIC};
@@ -15,7 +15,13 @@ use super::host::Host;
 pub struct Invariants {
     /// Who led a partition in its last epoch.
     leaders: BTreeMap<(Uuid, i32), (LeaderEpoch, NodeId)>,
+    committed: HighWatermarks,
+    /// What was committed when a host was down last.
+    committed_before: BTreeMap<NodeId, HighWatermarks>,
 }
+
+/// The highest that any leader has shown, by topic and partition.
+type HighWatermarks = BTreeMap<(Uuid, i32), Offset>;
 
 impl Invariants {
     pub fn check(&mut self, hosts: &[Host]) -> Result<(), String> {
@@ -27,14 +33,18 @@ impl Invariants {
                 (node, image)
             })
             .collect();
-        for (leader, image) in &nodes {
+        for host in hosts.iter().filter(|host| !host.is_up()) {
+            self.committed_before.insert(NodeId(host.id), self.committed.clone());
+        }
+        for (node, image) in &nodes {
             for (topic, partitions) in
                 [(TOPIC, PARTITIONS), (PASSING_TOPIC, PARTITIONS), (OFFSETS_TOPIC, OFFSETS_PARTITIONS)]
             {
                 let Some(id) = image.topics.by_name(topic).map(|topic| topic.id) else { continue };
                 for partition in 0..partitions {
-                    self.check_leader(leader, (topic, id), partition)?;
-                    check_in_sync(leader, image, &nodes, (topic, id), partition)?;
+                    self.check_leader(node, (topic, id), partition)?;
+                    check_in_sync(node, image, &nodes, (topic, id), partition)?;
+                    self.check_returned(node, image, (topic, id), partition)?;
                 }
             }
         }
@@ -47,6 +57,8 @@ impl Invariants {
         if !epoch.is_some() {
             return Ok(());
         }
+        let committed = self.committed.entry((id, partition)).or_insert(Offset::ZERO);
+        *committed = handle.view().high_watermark().max(*committed);
         let known = self.leaders.entry((id, partition)).or_insert((epoch, node.id()));
         if known.0 < epoch {
             *known = (epoch, node.id());
@@ -56,6 +68,33 @@ impl Invariants {
                 "{topic}-{partition} has two leaders in epoch {epoch}: {} and {}",
                 known.1,
                 node.id()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Who has registered again and may lead has what was committed before it started. This needs no leader to compare
+    /// with, where the last one may be who has lost it.
+    fn check_returned(
+        &self,
+        node: &Node,
+        image: &MetadataImage,
+        (topic, topic_id): (&str, Uuid),
+        partition: i32,
+    ) -> Result<(), String> {
+        let id = node.id();
+        let known = image.topics.partition(topic_id, partition);
+        if known.is_some_and(|known| known.isr.contains(&id) || known.elr.contains(&id))
+            && is_registered(node, image)
+            && let Some(committed) =
+                self.committed_before.get(&id).and_then(|all| all.get(&(topic_id, partition)))
+            && let Ok(replica) = node.broker().partition_by_id(topic_id, partition)
+            && let end = replica.view().log_end_offset()
+            && !replica.view().is_offline()
+            && end < *committed
+        {
+            return Err(format!(
+                "{topic}-{partition} was committed up to {committed}, but {id} is back, may lead and ends at {end}"
             ));
         }
         Ok(())

@@ -11,6 +11,10 @@ use ottla_commit_log::disk::{CrashImage, SimFault};
 use super::world::World;
 
 pub fn strike(world: &mut World) {
+    if let Some(id) = world.last_in_sync.filter(|_| world.is_whole()) {
+        world.last_in_sync = None;
+        return world.lose_last_in_sync(id);
+    }
     let count = world.hosts.len() as i64;
     let (id, other) = (1 + world.random.below(count) as i32, 1 + world.random.below(count) as i32);
     let is_up = world.hosts[id as usize - 1].is_up();

@@ -70,6 +70,9 @@ pub struct World {
     pub synced: bool,
     /// The host that lost power last, and with it what was acknowledged, until all replicas are in sync again.
     lost_power: Option<i32>,
+    /// The broker that is to be the last in sync and lose its power, as soon as the cluster is whole. Left to chance,
+    /// that comes to a loss in one story of a hundred.
+    pub last_in_sync: Option<i32>,
     story: Vec<String>,
 }
 
@@ -120,6 +123,9 @@ impl World {
             sync_seed: apart.number(),
         };
         let synced = layout.synced;
+        // Controllers that pause with their brokers fence nobody.
+        let is_apart = *layout.controllers.start() > BROKERS;
+        let last_in_sync = (is_apart && apart.chance(400)).then(|| 1 + apart.below(BROKERS.into()) as i32);
         let hosts: Vec<Host> = layout.hosts().map(|id| Host::format(id, &layout, &net, sabotage)).collect();
         let ledger = Shared::default();
         let clients = Driven::new(0, 0, 0);
@@ -146,6 +152,7 @@ impl World {
             repairs,
             synced,
             lost_power,
+            last_in_sync,
             story,
         }
     }

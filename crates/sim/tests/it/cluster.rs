@@ -53,7 +53,7 @@ fn faults_of_whole_nodes_are_found() {
             Sabotage::SkipDivergence => (16, &["holds other bytes", "found number", "at offset"]),
             Sabotage::SkipLeaderEpoch => (0, &["serves partition"]),
             Sabotage::SkipBrokerEpoch => (0, &["takes a heartbeat"]),
-            Sabotage::TakeCrashForStop => (40, LOST),
+            Sabotage::TakeCrashForStop => (9, LOST),
             Sabotage::AssumeInSync => (38, LOST),
             Sabotage::LetAllIn => (20, &["is in sync and ends at"]),
             Sabotage::ForgetCommits => (0, &["was committed"]),
