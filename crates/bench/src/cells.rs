@@ -50,10 +50,8 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
         }
         let outcome = bench.loads(&mut report);
         report.note_failure(brand, outcome);
-        if brand != Brand::Limit {
-            let outcome = cluster::run(brand, home, ottla, options, &mut report);
-            report.note_failure(brand, outcome);
-        }
+        let outcome = cluster::run(brand, home, ottla, options, &mut report);
+        report.note_failure(brand, outcome);
     }
     report
 }

@@ -21,7 +21,8 @@ use crate::Options;
 use crate::cells::{await_removal, settle};
 use crate::connection::{self, Connection, PRODUCE_VERSION, Topic, produce_request};
 use crate::latency::{self, Latencies};
-use crate::load::{self, Script};
+use crate::limit::replicated;
+use crate::load::Script;
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
 use crate::subject::{self, Brand, Subject, free_ports};
@@ -48,26 +49,11 @@ pub fn run(brand: Brand, home: &Path, ottla: &Path, options: &Options, report: &
     if !CELLS.iter().any(|cell| wanted(cell)) {
         return Ok(());
     }
-    let mut cluster = Cluster::started(brand, home, ottla)?;
-    for (size, partitions) in [(Size::Large, 1), (Size::Usual, 1), (Size::Usual, 100)] {
-        let load = Load { size, partitions, codec: Codec::None };
-        let cell = format!("rf3-produce-{}", load.name());
-        if wanted(&cell) {
-            let runs = settle(
-                options,
-                |n| cluster.produce(load, &format!("{}-{n}", load.name()), options),
-                |run| run.cpu.as_secs_f64(),
-            )?;
-            let best = runs.iter().map(Run::cpu_per_gib).fold(f64::MAX, f64::min);
-            let rate = runs.iter().map(Run::mib_per_second).fold(0.0, f64::max);
-            report.note(brand, &cell, "s/GiB", Target::OfKafka(0.15), best);
-            report.note(brand, &format!("{cell} rate"), "MiB/s", Target::None, rate);
-            if let Some(single) = report.value(brand, &format!("produce-{}", load.name())) {
-                let name = format!("{cell} by one node's");
-                report.note(brand, &name, "ratio", Target::Value(3.5), best / single);
-            }
-        }
+    if brand == Brand::Limit {
+        return throughput(brand, options, report, |load, _| produce_to_limit(load, home, options));
     }
+    let mut cluster = Cluster::started(brand, home, ottla)?;
+    throughput(brand, options, report, |load, name| cluster.produce(load, name, options))?;
     if wanted("rf3-latency") {
         cluster.latency(options, report)?;
     }
@@ -79,6 +65,85 @@ pub fn run(brand: Brand, home: &Path, ottla: &Path, options: &Options, report: &
         cluster.many_partitions(options, report)?;
     }
     Ok(())
+}
+
+/// The cells of full speed; `produce` makes one run, into a topic of the name that it is given.
+fn throughput(
+    brand: Brand,
+    options: &Options,
+    report: &mut Report,
+    mut produce: impl FnMut(Load, &str) -> Result<Run>,
+) -> Result<()> {
+    for (size, partitions) in [(Size::Large, 1), (Size::Usual, 1), (Size::Usual, 100)] {
+        let load = Load { size, partitions, codec: Codec::None };
+        let cell = format!("rf3-produce-{}", load.name());
+        if !options.wants(&cell) {
+            continue;
+        }
+        let runs =
+            settle(options, |n| produce(load, &format!("{}-{n}", load.name())), |run| run.cpu.as_secs_f64())?;
+        let best = runs.iter().map(Run::cpu_per_gib).fold(f64::MAX, f64::min);
+        let rate = runs.iter().map(Run::mib_per_second).fold(0.0, f64::max);
+        report.note(brand, &cell, "s/GiB", Target::OfKafka(0.15), best);
+        report.note(brand, &format!("{cell} rate"), "MiB/s", Target::None, rate);
+        // Of the limit: what a node of Ottla would come to if replication cost it nothing else.
+        let alone = if brand == Brand::Limit { Brand::Ottla } else { brand };
+        if let Some(single) = report.value(alone, &format!("produce-{}", load.name())) {
+            report.note(brand, &format!("{cell} by one node's"), "ratio", Target::Value(3.5), best / single);
+        }
+    }
+    Ok(())
+}
+
+/// One run. Each connection goes to one node and fills the partitions that are `led` by the node of that id.
+fn fill(
+    nodes: &[Subject],
+    led: impl Fn(i32) -> Vec<i32>,
+    topic: &Topic,
+    load: Load,
+    options: &Options,
+) -> Result<Run> {
+    let (batch, _) = payload::batch(load.size, load.codec);
+    let mut scripts = Vec::new();
+    for (id, node) in (1..).zip(nodes) {
+        let led = led(id);
+        let share = led.len() as f64 / f64::from(load.partitions);
+        let connections = (CONNECTIONS as f64 * share).ceil() as usize;
+        for connection in 0..connections {
+            let mut turn = led.clone();
+            turn.rotate_left(connection * led.len() / connections);
+            let frames = turn.into_iter().map(|partition| {
+                connection::frame(&produce_request(topic, partition, &batch), PRODUCE_VERSION)
+            });
+            scripts.push(Script {
+                address: node.address,
+                frames: frames.collect::<Result<_>>()?,
+                requests: (load.requests(options) as f64 * share) as usize / connections,
+                in_flight: load.in_flight(),
+                until: None,
+                answers: throughput::answers_of(node.brand),
+            });
+        }
+    }
+    throughput::measured(nodes, scripts, batch.len())
+}
+
+/// One run against three limit programs of its own, which lead the partitions in turn.
+fn produce_to_limit(load: Load, home: &Path, options: &Options) -> Result<Run> {
+    let addresses = (0..NODES).map(|_| Ok(free_ports()?[0])).collect::<Result<Vec<_>>>()?;
+    let mut nodes = Vec::new();
+    for (id, &address) in (1..).zip(&addresses) {
+        let followers = addresses.iter().copied().filter(|other| *other != address);
+        let arguments = replicated::arguments(address, load.partitions, followers);
+        let mut node = Subject::limit(home.join(format!("limit-rf3-{id}")), address, arguments)?;
+        node.start()?;
+        nodes.push(node);
+    }
+    nodes.iter_mut().try_for_each(|node| node.connect().map(drop))?;
+    let topic = Topic { name: String::new(), id: Uuid::default(), partitions: load.partitions };
+    let run = fill(&nodes, |id| (id - 1..load.partitions).step_by(NODES).collect(), &topic, load, options)?;
+    drop(nodes);
+    Ok(run)
 }
 
 struct Cluster {
@@ -179,37 +244,12 @@ impl Cluster {
     }
 
     fn produce(&mut self, load: Load, name: &str, options: &Options) -> Result<Run> {
-        let (batch, _) = payload::batch(load.size, Codec::None);
         let topic = self.create(name, load.partitions)?;
         let leaders = partitions_of(&mut self.any()?, name)?;
-        // Each connection goes to one node and fills the partitions that it leads.
-        let mut scripts = Vec::new();
-        for (id, node) in (1..).zip(&self.nodes) {
-            let led = led_by(id, &leaders);
-            let share = led.len() as f64 / f64::from(load.partitions);
-            let connections = (CONNECTIONS as f64 * share).ceil() as usize;
-            for connection in 0..connections {
-                let mut turn = led.clone();
-                turn.rotate_left(connection * led.len() / connections);
-                let frames = turn.into_iter().map(|partition| {
-                    connection::frame(&produce_request(&topic, partition, &batch), PRODUCE_VERSION)
-                });
-                scripts.push(Script {
-                    address: node.address,
-                    frames: frames.collect::<Result<_>>()?,
-                    requests: (load.requests(options) as f64 * share) as usize / connections,
-                    in_flight: load.in_flight(),
-                    until: None,
-                    answers: throughput::answers_of(self.brand),
-                });
-            }
-        }
-        let before = self.cpu()?;
-        let (requests, wall) = load::run(scripts)?;
-        let cpu = self.cpu()?.saturating_sub(before);
+        let run = fill(&self.nodes, |id| led_by(id, &leaders), &topic, load, options)?;
         self.any()?.delete_topic(&topic)?;
         await_removal();
-        Ok(Run { cpu, wall, bytes: (requests * batch.len()) as u64, requests: requests as u64 })
+        Ok(run)
     }
 
     fn latency(&mut self, options: &Options, report: &mut Report) -> Result<()> {

@@ -3,9 +3,11 @@
 //!
 //! One read takes all frames that are there, one write takes all that belong together, one send takes all answers.
 
+pub mod replicated;
+
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -37,11 +39,15 @@ pub fn reset_frame() -> Frame {
     vec![frame.into()]
 }
 
-/// Serves until killed. Arguments: address and file.
+/// What has this program be the limit on `address`.
+pub fn arguments(address: SocketAddr) -> Vec<String> {
+    vec![COMMAND.to_owned(), address.to_string()]
+}
+
+/// Serves until killed, with its files in the current directory.
 pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
     let address = arguments.next().context("an address")?;
-    let path = arguments.next().context("a file")?;
-    let files = Arc::new(Files { path, current: RwLock::new((0, Arc::new(File::open("/dev/null")?))) });
+    let files = Arc::new(Files { current: RwLock::new((0, Arc::new(File::open("/dev/null")?))) });
     files.begin_next()?;
     let listener = TcpListener::bind(address).context("listen")?;
     for stream in listener.incoming() {
@@ -53,7 +59,6 @@ pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
 
 /// The file that is written and read, numbered.
 struct Files {
-    path: String,
     current: RwLock<(u32, Arc<File>)>,
 }
 
@@ -64,7 +69,7 @@ impl Files {
 
     fn begin_next(&self) -> Result<()> {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        let path = |n| format!("{}-{n}", self.path);
+        let path = |n| format!("log-{n}");
         let next = current.0 + 1;
         let file =
             File::options().create(true).read(true).append(true).open(path(next)).context("open a file")?;
@@ -136,12 +141,16 @@ fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
 }
 
 fn send_file(stream: &mut TcpStream, file: &File, frame: &[u8]) -> Result<()> {
-    let mut position = u64::from_be_bytes(*frame[2..].first_chunk().context("a position")?);
+    let position = u64::from_be_bytes(*frame[2..].first_chunk().context("a position")?);
     let bytes = u32::from_be_bytes(*frame[10..].first_chunk().context("a length")?);
     stream.write_all(&bytes.to_be_bytes())?;
-    let mut rest = bytes as usize;
+    send_range(stream, file, position, bytes as usize)
+}
+
+fn send_range(stream: &TcpStream, file: &File, mut position: u64, bytes: usize) -> Result<()> {
+    let mut rest = bytes;
     while rest > 0 {
-        let sent = rustix::fs::sendfile(&*stream, file, Some(&mut position), rest)?;
+        let sent = rustix::fs::sendfile(stream, file, Some(&mut position), rest)?;
         ensure!(sent > 0, "the file ends");
         rest -= sent;
     }

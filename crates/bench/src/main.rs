@@ -7,7 +7,8 @@
 //!   core).
 //! - A cell is repeated until its figure stops falling (a JVM warms up); the best run counts, for every subject.
 //!   The files of one run are gone before the next begins.
-//! - The limit program does what nobody can leave out: receive, checksum, write, answer; `sendfile` back.
+//! - The limit program does what nobody can leave out: receive, checksum, write, answer; `sendfile` back. Three of
+//!   them pass what they get on to each other before they answer.
 //! - Apache's own producer performance tool is the cross-check by a foreign client.
 //! - Clients are measured beside each other too, against Ottla (`client`).
 
@@ -97,6 +98,7 @@ fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     match arguments.next().as_deref() {
         Some(limit::COMMAND) => return limit::serve(arguments),
+        Some(limit::replicated::COMMAND) => return limit::replicated::serve(arguments),
         Some(client::COMMAND) => return client::load(arguments),
         _ => {}
     }

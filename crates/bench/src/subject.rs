@@ -51,6 +51,8 @@ pub struct Subject {
     pub address: SocketAddr,
     home: PathBuf,
     binary: PathBuf,
+    /// Of the limit program.
+    arguments: Vec<String>,
     child: Option<Child>,
 }
 
@@ -58,11 +60,27 @@ impl Subject {
     /// Formats a directory; nothing runs yet.
     pub fn formatted(brand: Brand, home: PathBuf, ottla: &Path) -> Result<Self> {
         let ports = free_ports()?;
+        if brand == Brand::Limit {
+            return Self::limit(home, ports[0], limit::arguments(ports[0]));
+        }
         let properties = properties(1, ports, &ports[1].to_string(), &home)
             + "offsets.topic.replication.factor=1\n\
                transaction.state.log.replication.factor=1\n\
                transaction.state.log.min.isr=1\n";
         Self::with_properties(brand, home, ottla, ports[0], &properties, &["--standalone"])
+    }
+
+    /// Makes a directory for a limit program, which these arguments have listen on `address`.
+    pub fn limit(home: PathBuf, address: SocketAddr, arguments: Vec<String>) -> Result<Self> {
+        fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
+        Ok(Self {
+            brand: Brand::Limit,
+            address,
+            home,
+            binary: std::env::current_exe()?,
+            arguments,
+            child: None,
+        })
     }
 
     /// Formats a directory for a node with these settings, which listens on `address`.
@@ -76,11 +94,12 @@ impl Subject {
     ) -> Result<Self> {
         fs::create_dir_all(home.join("data")).with_context(|| format!("create {}", home.display()))?;
         fs::write(home.join("server.properties"), properties).context("write server.properties")?;
-        let subject = Self { brand, address, home, binary: ottla.to_owned(), child: None };
+        let subject =
+            Self { brand, address, home, binary: ottla.to_owned(), arguments: Vec::new(), child: None };
         let file = subject.home.join("server.properties").display().to_string();
         let arguments = [&["format", "-t", "AAAAAAAAQACAAAAAAAAAAA", "-c", &file], format].concat();
         let mut command = match brand {
-            Brand::Limit => return Ok(subject),
+            Brand::Limit => bail!("the limit program has no settings"),
             Brand::Kafka => {
                 let mut java = process::bound("java");
                 java.args(["-cp", &artifacts::jars("broker")?, "kafka.tools.StorageTool"]);
@@ -120,8 +139,8 @@ impl Subject {
                 ottla
             }
             Brand::Limit => {
-                let mut limit = process::bound(&std::env::current_exe()?.display().to_string());
-                limit.arg(limit::COMMAND).arg(self.address.to_string()).arg(self.home.join("data/log"));
+                let mut limit = process::bound(&self.binary.display().to_string());
+                limit.args(&self.arguments);
                 limit
             }
         };

@@ -1,5 +1,6 @@
 //! Produce and fetch at full speed: CPU of the node per GiB or per request, and MiB/s.
 
+use std::slice;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -90,11 +91,12 @@ impl Run {
     }
 }
 
-/// Plays scripts and takes the node's CPU time around them.
-fn measured(subject: &Subject, scripts: Vec<Script>, bytes_each: usize) -> Result<Run> {
-    let before = subject.cpu()?;
+/// Plays scripts and takes the CPU time of all these nodes around them.
+pub fn measured(nodes: &[Subject], scripts: Vec<Script>, bytes_each: usize) -> Result<Run> {
+    let cpu = || nodes.iter().map(Subject::cpu).sum::<Result<Duration>>();
+    let before = cpu()?;
     let (requests, wall) = load::run(scripts)?;
-    let cpu = subject.cpu()?.saturating_sub(before);
+    let cpu = cpu()?.saturating_sub(before);
     Ok(Run { cpu, wall, bytes: (requests * bytes_each) as u64, requests: requests as u64 })
 }
 
@@ -139,7 +141,7 @@ pub fn produce(subject: &mut Subject, load: Load, name: &str, options: &Options)
             answers: answers_of(subject.brand),
         });
     }
-    let run = measured(subject, scripts, batch.len())?;
+    let run = measured(slice::from_ref(subject), scripts, batch.len())?;
     let per_partition = requests * CONNECTIONS / load.partitions as usize;
     let produced = Produced { topic, batch_bytes: batch.len(), batch_records: records, per_partition };
     Ok((run, produced))
@@ -207,7 +209,7 @@ pub fn fetch(subject: &mut Subject, load: Load, produced: &Produced, quick: bool
             answers: Answers::Large { least_bytes: bytes },
         });
     }
-    measured(subject, scripts, bytes)
+    measured(slice::from_ref(subject), scripts, bytes)
 }
 
 /// One answer is looked into; the others have to be as long.
