@@ -52,6 +52,7 @@ enum Home {
 pub struct TestBrokerBuilder {
     node_id: i32,
     port: u16,
+    controller_port: u16,
     home: Home,
     overrides: Vec<String>,
     cluster_id: Option<String>,
@@ -91,6 +92,7 @@ impl Default for TestBrokerBuilder {
         Self {
             node_id: 1,
             port: 0,
+            controller_port: 0,
             home: Home::Memory(SimDisk::new()),
             overrides: Vec::new(),
             cluster_id: None,
@@ -118,8 +120,15 @@ impl TestBrokerBuilder {
         self
     }
 
-    pub(crate) fn member(mut self, node_id: i32, cluster_id: &str, quorum: Quorum) -> Self {
-        (self.node_id, self.cluster_id, self.quorum) = (node_id, Some(cluster_id.to_owned()), quorum);
+    pub(crate) fn member(
+        mut self,
+        node_id: i32,
+        controller_port: u16,
+        cluster_id: &str,
+        quorum: Quorum,
+    ) -> Self {
+        (self.node_id, self.controller_port) = (node_id, controller_port);
+        (self.cluster_id, self.quorum) = (Some(cluster_id.to_owned()), quorum);
         self
     }
 
@@ -141,7 +150,10 @@ impl TestBrokerBuilder {
     pub(crate) fn begin(self) -> Result<(TestBroker, Starting), StartError> {
         let mut overrides = vec![
             format!("node.id={}", self.node_id),
-            format!("listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:0", self.port),
+            format!(
+                "listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
+                self.port, self.controller_port
+            ),
             format!("log.dirs={}", self.home.log_dir().display()),
             "offsets.topic.num.partitions=1".to_owned(),
         ];

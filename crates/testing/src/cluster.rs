@@ -48,17 +48,13 @@ impl TestCluster {
             .zip(&held)
             .map(|(id, held)| {
                 let builder = TestBroker::builder()
-                    .property(
-                        "listeners",
-                        format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{}", held.port),
-                    )
                     .property("controller.quorum.bootstrap.servers", bootstrap.join(","))
                     // One stands before the others do: no votes are split.
                     .property("controller.quorum.election.timeout.ms", id * 10)
                     .property("controller.quorum.election.backoff.max.ms", 10)
                     .property("offsets.topic.replication.factor", factor)
                     .property("default.replication.factor", factor)
-                    .member(id, &cluster_id, Quorum::Initial(controllers.clone()));
+                    .member(id, held.port, &cluster_id, Quorum::Initial(controllers.clone()));
                 configure(id, builder).begin().unwrap_or_else(|error| panic!("start broker {id}: {error}"))
             })
             .collect();

@@ -183,8 +183,12 @@ impl RequestHook for Faults {
                 fault.filter.pass -= 1;
                 return true;
             }
-            hits.fetch_add(1, Ordering::Relaxed);
             chosen = Some(fault.action);
+            // Its session is ended, and the error is for the fetch that opens the next.
+            if matches!(fault.action, Action::Error(_)) && asked.as_ref().is_some_and(Asked::is_incremental) {
+                return true;
+            }
+            hits.fetch_add(1, Ordering::Relaxed);
             fault.filter.times -= 1;
             fault.filter.times > 0
         });

@@ -146,3 +146,10 @@ async fn three_brokers_start_at_once() {
     println!("three brokers in {best:?}");
     assert!(best < Duration::from_millis(100), "{best:?}");
 }
+
+#[tokio::test]
+async fn a_broker_of_a_cluster_listens_on_the_port_that_it_is_given() {
+    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let mut cluster = TestCluster::of(2, |id, broker| if id == 2 { broker.port(port) } else { broker }).await;
+    assert_eq!(cluster.broker(2).address().port(), port);
+}

@@ -11,7 +11,6 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -33,7 +32,7 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
     private String binary;
     private Duration readyLimit = Duration.ofSeconds(10);
     /** The class that it runs for, and those within that use it now: each begins and ends. */
-    private final AtomicInteger classes = new AtomicInteger();
+    private volatile int classes;
     private Process process;
     private Thread ending;
     private Path home;
@@ -170,36 +169,36 @@ public final class OttlaBroker implements BeforeAllCallback, AfterAllCallback, B
     }
 
     @Override
-    public void beforeAll(ExtensionContext context) {
-        if (classes.getAndIncrement() == 0) {
+    public synchronized void beforeAll(ExtensionContext context) {
+        if (classes++ == 0) {
             start();
         }
     }
 
     @Override
-    public void afterAll(ExtensionContext context) {
-        if (classes.decrementAndGet() == 0) {
+    public synchronized void afterAll(ExtensionContext context) {
+        if (--classes == 0) {
             close();
         }
     }
 
     @Override
     public void beforeEach(ExtensionContext context) {
-        if (classes.get() == 0) {
+        if (classes == 0) {
             start();
         }
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        if (classes.get() == 0) {
+        if (classes == 0) {
             close();
         }
     }
 
     @Override
     public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
-        return classes.get() > 0 && parameter.getParameter().getType() == OttlaBroker.class;
+        return classes > 0 && parameter.getParameter().getType() == OttlaBroker.class;
     }
 
     @Override

@@ -12,6 +12,8 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.Executors;
 
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -77,6 +79,22 @@ class OttlaBrokerTest {
             try (var admin = Admin.create(Map.of("bootstrap.servers", addressOfClass))) {
                 assertEquals(Set.of("outer"), admin.listTopics().names().get());
             }
+        }
+    }
+
+    /** As a static broker of a base class is, whose classes run side by side. */
+    @Test
+    void theBrokerIsReadyForEachOfTwoClassesThatBeginAtOnce() throws Exception {
+        var threads = Executors.newFixedThreadPool(2);
+        try (OttlaBroker shared = new OttlaBroker()) {
+            Callable<String> begin = () -> {
+                shared.beforeAll(null);
+                return shared.bootstrapServers();
+            };
+            var addresses = threads.invokeAll(List.of(begin, begin));
+            assertEquals(addresses.get(0).get(), addresses.get(1).get());
+        } finally {
+            threads.shutdown();
         }
     }
 
