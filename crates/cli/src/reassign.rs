@@ -274,3 +274,19 @@ async fn cancel(admin: &Admin, topics: &[Partitions], consent: &Consent, format:
     }
     tell(cancelled, "cancelled", format)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A plan that is executed again finds its partitions moved: the way back from there is none.
+    #[test]
+    fn the_way_back_of_an_earlier_plan_is_not_written_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("back");
+        keep_way_back(&path, "first").unwrap();
+        keep_way_back(&path, "first").unwrap();
+        assert_eq!(keep_way_back(&path, "second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "first");
+    }
+}

@@ -188,7 +188,7 @@ impl Consumer {
         }
         self.subscription = Subscription::Assigned;
         if self.shared.subscribed.swap(false, Ordering::AcqRel) {
-            // Others may have gone on since the group was left.
+            // What the group assigned in the moment in which it was left.
             self.shared.set_assignment(&BTreeSet::new());
         }
         let partitions: BTreeSet<TopicPartition> = partitions.into_iter().collect();
@@ -205,7 +205,7 @@ impl Consumer {
 
     /// Reads its group's share of these topics; they replace those of an earlier call.
     ///
-    /// Errors: [`Error::Invalid`] without `group.id`, or while partitions are assigned by hand.
+    /// Errors: [`Error::Invalid`] without `group.id` or without a topic, or while partitions are assigned by hand.
     pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         self.check_subscribable()?;
         let topics: Vec<Arc<str>> = topics.into_iter().map(|topic| Arc::from(topic.as_ref())).collect();
@@ -213,8 +213,7 @@ impl Consumer {
             return Err(Error::invalid(format!("{wrong:?} cannot be the name of a topic")));
         }
         if topics.is_empty() {
-            self.unsubscribe();
-            return Ok(());
+            return Err(Error::invalid("subscribing needs a topic; to read nothing, unsubscribe"));
         }
         self.shared.interest.want_only(topics.iter().cloned());
         self.subscription = Subscription::Topics(topics.clone());
@@ -270,21 +269,20 @@ impl Consumer {
         }
     }
 
-    /// Reads nothing any more, and leaves the group. Commits before, if that happens by itself; from here on nothing
-    /// can be committed, and the listener hears at the next poll, or at closing, that the partitions are lost.
-    pub fn unsubscribe(&mut self) {
+    /// Reads nothing any more, and leaves the group. As in [`Self::close`] it commits before, if that happens by itself,
+    /// and the listener hears that the partitions are revoked.
+    ///
+    /// Errors: those of that commit; the consumer has unsubscribed all the same.
+    pub async fn unsubscribe(&mut self) -> Result<()> {
+        let committed = self.give_up_all().await;
         self.shared.interest.want_only([]);
-        match std::mem::replace(&mut self.subscription, Subscription::None) {
-            Subscription::Assigned => {
-                self.commit_now();
-                self.shared.set_assignment(&BTreeSet::new());
-            }
-            Subscription::None => {}
-            Subscription::Topics(_) | Subscription::Matching { .. } => {
-                self.commit_now();
-                self.tell(Command::Subscribe(Vec::new()))
-            }
+        self.shared.set_assignment(&BTreeSet::new());
+        if let Subscription::Topics(_) | Subscription::Matching { .. } =
+            std::mem::replace(&mut self.subscription, Subscription::None)
+        {
+            self.tell(Command::Subscribe(Vec::new()));
         }
+        committed
     }
 
     /// The partitions that are read now.
@@ -403,8 +401,9 @@ impl Consumer {
         if topics != *known {
             known.clone_from(&topics);
             if topics.is_empty() {
-                // The group is left.
-                self.commit_now();
+                // The group is left: there is no later time for a commit.
+                self.next_auto_commit = Instant::now();
+                self.auto_commit();
             }
             self.tell(Command::Subscribe(topics.into_iter().collect()));
         }
@@ -701,17 +700,11 @@ impl Consumer {
             // Nobody may be interested.
             let _ = done.send(shared.commit_once(&consumed).await);
         });
-        // The request leaves now: behind a later commit it would take the group back.
+        // It takes its place now: behind a later commit it would take the group back.
         if commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             self.shared.client.spawn(commit);
         }
         async move { outcome.await.unwrap_or(Err(Error::Closed)) }
-    }
-
-    /// Commits if that happens by itself, as there is no later time for it.
-    fn commit_now(&mut self) {
-        self.next_auto_commit = Instant::now();
-        self.auto_commit();
     }
 
     /// How long a poll may wait until it commits by itself, or looks again whether it can.
@@ -740,6 +733,15 @@ impl Consumer {
 
     /// Commits if that happens by itself, tells the listener which partitions are given up, leaves the group and ends.
     pub async fn close(mut self) -> Result<()> {
+        let committed = self.give_up_all().await;
+        if let Some(left) = self.leave() {
+            let _ = left.await;
+        }
+        committed
+    }
+
+    /// What is to be done while the consumer still has its partitions. Errors: those of the automatic commit.
+    async fn give_up_all(&mut self) -> Result<()> {
         self.finish_rebalance().await;
         let (by_hand, parting) = (matches!(self.subscription, Subscription::Assigned), self.parting());
         let commits = self.shared.config.auto_commit_interval.is_some();
@@ -751,8 +753,9 @@ impl Consumer {
         if !by_hand && !gone.is_empty() {
             listener::tell(&self.shared, &self.listener, parting, &gone).await;
         }
-        if let Some(left) = self.leave() {
-            let _ = left.await;
+        if committed.is_ok() {
+            // The group refuses a commit that comes after its member has left.
+            self.shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;
         }
         committed
     }

@@ -77,6 +77,11 @@ impl Consumer {
         block_on(self.inner.offsets_for_times(times))
     }
 
+    /// As [`crate::Consumer::unsubscribe`].
+    pub fn unsubscribe(&mut self) -> Result<()> {
+        block_on(self.inner.unsubscribe())
+    }
+
     /// As [`crate::Consumer::close`].
     pub fn close(self) -> Result<()> {
         block_on(self.inner.close())

@@ -58,8 +58,7 @@ pub trait RebalanceListener: Send {
         async {}
     }
 
-    /// These partitions may belong to others already, as the member was away too long or has unsubscribed: nothing can
-    /// be committed.
+    /// These partitions may belong to others already, as the member was away too long: nothing can be committed.
     fn lost(
         &mut self,
         rebalance: &mut Rebalance<'_>,
@@ -170,10 +169,11 @@ pub(super) async fn assign(
     added: Vec<TopicPartition>,
     all: BTreeSet<TopicPartition>,
 ) {
-    if shared.subscribed.load(Ordering::Acquire) {
-        // What is to be given up stays until that is done: it is committed then.
-        shared.set_assignment(&shared.assignment().union(&all).cloned().collect());
+    if !shared.subscribed.load(Ordering::Acquire) {
+        return;
     }
+    // What is to be given up stays until that is done: it is committed then.
+    shared.set_assignment(&shared.assignment().union(&all).cloned().collect());
     tell(&shared, &listener, Change::Assigned, &added).await;
     shared.positions_changed();
 }
@@ -182,9 +182,12 @@ pub(super) async fn assign(
 pub(super) async fn give_up(
     shared: Arc<Shared>,
     listener: Listener,
-    gone: Vec<TopicPartition>,
+    mut gone: Vec<TopicPartition>,
     change: Change,
 ) {
+    // Who has unsubscribed has given them up already.
+    let (is_subscribed, assigned) = (shared.subscribed.load(Ordering::Acquire), shared.assignment());
+    gone.retain(|partition| is_subscribed && assigned.contains(partition));
     if change == Change::Revoked && shared.config.auto_commit_interval.is_some() {
         let mut consumed = shared.consumed();
         consumed.retain(|partition, _| gone.contains(partition));
@@ -192,7 +195,9 @@ pub(super) async fn give_up(
             tracing::warn!(%error, "cannot commit before partitions go to others");
         }
     }
-    tell(&shared, &listener, change, &gone).await;
+    if !gone.is_empty() {
+        tell(&shared, &listener, change, &gone).await;
+    }
     if change == Change::Revoked {
         // JoinGroup goes by another connection, and a commit that it overtakes is refused.
         shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;

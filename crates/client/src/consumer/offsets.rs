@@ -2,6 +2,8 @@
 //! a position.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use ottla_protocol::api::offset_fetch::{
 use ottla_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use tokio::task::unconstrained;
 
 use super::fetcher::start_fetchers;
 use super::shared::Shared;
@@ -353,8 +356,16 @@ impl Shared {
         };
         let options = CallOptions { version_max: Some(NAMES_MAX), ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
+        // Its place in the queue is taken with the first poll, however much the caller's task has done already.
+        let mut turn = Some(unconstrained(self.commit_turn.lock()).await);
         let node = self.client.coordinator(&key).await?;
-        let answer = self.client.call_with(Target::Node(node), request, options).await;
+        let mut call = pin!(self.client.call_with(Target::Node(node), request, options));
+        let answer = poll_fn(|context| {
+            let answer = call.as_mut().poll(context);
+            turn = None;
+            answer
+        });
+        let answer = answer.await;
         let answer = answer.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
         for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             let result = self.check_coordinator(&key, node, partition.error_code);

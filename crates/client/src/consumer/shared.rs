@@ -41,6 +41,8 @@ pub(super) struct Shared {
     pub poll: PollClock,
     /// Commits under way.
     commits: watch::Sender<usize>,
+    /// Held by a commit until its request is on its way, so that commits leave in the order in which they were made.
+    pub commit_turn: tokio::sync::Mutex<()>,
     started: Instant,
 }
 
@@ -198,6 +200,7 @@ impl Shared {
             subscribed: AtomicBool::new(false),
             poll: PollClock { wanted: AtomicBool::new(true), ..Default::default() },
             commits: watch::Sender::new(0),
+            commit_turn: tokio::sync::Mutex::new(()),
             started: Instant::now(),
         })
     }

@@ -1,7 +1,7 @@
 //! What applications and peers do wrong: the error names it, nothing hangs, and what was taken is not lost.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,6 +11,7 @@ use ottla_client::blocking::block_on;
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{Admin, Choice, Client, ClientConfig, Consumer, Error, Partitioner, Producer, Record};
+use ottla_testing::{ApiKey, Fault};
 
 use crate::{Bootstrap, start};
 
@@ -323,4 +324,63 @@ fn a_listener_a_pattern_and_a_reader_of_a_stream_may_panic() {
     next.subscribe(["t"]).unwrap();
     let values = read(&mut next, 1);
     assert!(values == ["a"] || values == ["b"], "{values:?}");
+}
+
+/// Also where the consumer has a fetch session by then, whose requests name no partition that could be refused.
+#[test]
+fn a_fetch_that_is_refused_once_is_told_of() {
+    let node = start("");
+    let producer = Producer::new(&node.config()).unwrap();
+    send(&producer, "t", &["one"]);
+    let config = set(node.config(), &[("auto.offset.reset", "earliest"), ("fetch.max.wait.ms", "10")]);
+    let mut consumer = Consumer::new(&config).unwrap();
+    consumer.assign([TopicPartition::new("t", 0)]).unwrap();
+    assert_eq!(read(&mut consumer, 1), ["one"]);
+    let code = ErrorCode::TopicAuthorizationFailed;
+    let refused = node.inject(Fault::on(ApiKey::Fetch).times(1).error(code));
+    assert_eq!(poll_error(&mut consumer).code(), Some(code));
+    assert_eq!(refused.hits(), 1);
+    send(&producer, "t", &["two"]);
+    assert_eq!(read(&mut consumer, 1), ["two"]);
+}
+
+/// The requests take twice `request.timeout.ms` together, and each of them an eighth of it.
+#[test]
+fn a_slow_line_is_no_dead_peer() {
+    const REQUESTS: i32 = 16;
+    const BYTES_A_MS: usize = 2000;
+    let line = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = line.local_addr().unwrap();
+    let node = start(&format!("advertised.listeners=PLAINTEXT://{address}\nnum.partitions={REQUESTS}"));
+    let broker = node.address();
+    std::thread::spawn(move || {
+        for mut client in line.incoming().map_while(Result::ok) {
+            let mut broker = TcpStream::connect(broker).unwrap();
+            let (mut from, mut to) = (broker.try_clone().unwrap(), client.try_clone().unwrap());
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            std::thread::spawn(move || {
+                let mut piece = [0; 20 * BYTES_A_MS];
+                while let Ok(bytes @ 1..) = client.read(&mut piece)
+                    && broker.write_all(&piece[..bytes]).is_ok()
+                {
+                    // tidy: thread::sleep, as that is what makes the line slow.
+                    std::thread::sleep(Duration::from_millis((bytes / BYTES_A_MS) as u64));
+                }
+            });
+        }
+    });
+    let pairs = [
+        ("request.timeout.ms", "2000"),
+        ("max.request.size", "600000"),
+        ("send.buffer.bytes", "65536"),
+        ("enable.idempotence", "false"),
+        ("max.in.flight.requests.per.connection", "16"),
+        ("retries", "0"),
+    ];
+    let producer = Producer::new(&set(node.config(), &pairs)).unwrap();
+    let value = vec![7; 250 * BYTES_A_MS];
+    for partition in 0..REQUESTS {
+        block_on(producer.send(Record::to("t").partition(partition).value(&value))).unwrap();
+    }
+    assert_eq!(block_on(producer.flush()), Ok(()));
 }

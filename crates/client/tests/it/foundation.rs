@@ -110,7 +110,7 @@ fn a_consumer_asks_for_what_it_reads_now() {
     let d = TopicPartition::new("d", 0);
     assert_eq!(block_on(first.end_offsets(std::slice::from_ref(&d))).unwrap()[&d], Offset(1));
     assert_eq!(known(), "bc");
-    second.unsubscribe();
+    block_on(second.unsubscribe()).unwrap();
     assert_eq!(known(), "c");
     second.assign([d, TopicPartition::new("a", 0)]).unwrap();
     assert_eq!(known(), "acd");

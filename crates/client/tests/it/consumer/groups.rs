@@ -1,5 +1,7 @@
 //! Members of groups: what they commit, and what their listeners hear.
 
+use ottla_client::CoordinatorKey;
+
 use super::*;
 
 #[test]
@@ -110,12 +112,14 @@ fn who_unsubscribes_commits_before_and_nothing_after() {
     };
     let [mut polling, closing, mut assigning] = [0, 4, 8].map(|from| {
         let mut consumer = reader_of_four(from);
-        consumer.unsubscribe();
+        block_on(consumer.unsubscribe()).unwrap();
         consumer
     });
     block_on(reader_of_four(12).close()).unwrap();
 
-    assert_eq!(block_on(polling.commit()).unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(block_on(polling.commit()), Ok(()), "it has nothing to commit");
+    let behind = polling.commit_offsets([(partition.clone(), Position::from(Offset(4)).into())].into());
+    assert_eq!(block_on(behind).unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
     assert!(block_on(polling.poll(Duration::from_millis(50))).unwrap().is_empty());
     block_on(closing.close()).unwrap();
     assigning.assign([partition.clone()]).unwrap();
@@ -257,7 +261,7 @@ fn closing_tells_the_listener_and_a_stream_gives_records_one_by_one() {
     assert_eq!(committed.values().map(|committed| committed.offset.0).collect::<Vec<_>>(), [5; 4]);
 }
 
-/// The group takes its partitions back at the next poll, and only those.
+/// The group has taken its partitions back, and does not do so again when it hears of it.
 #[test]
 fn what_is_assigned_by_hand_outlives_the_group_that_was_left() {
     let node = start(GROUPS);
@@ -268,15 +272,75 @@ fn what_is_assigned_by_hand_outlives_the_group_that_was_left() {
     consumer.set_listener(told.clone());
     consumer.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut consumer, 10).len(), 10);
-    consumer.unsubscribe();
+    let left = node.inject(Fault::on(ApiKey::LeaveGroup).delay(Duration::ZERO));
+    block_on(consumer.unsubscribe()).unwrap();
     consumer.assign([topic.partition(0)]).unwrap();
-    while told.0.lock().len() < 2 {
+    let begun = Instant::now();
+    while left.hits() == 0 {
+        assert!(begun.elapsed() < 20 * POLL, "the group is left");
         block_on(consumer.poll(Duration::from_millis(10))).unwrap();
     }
-    assert_eq!(told.0.lock()[1], ("lost", vec![0, 1]));
-    assert_eq!(consumer.assignment(), [topic.partition(0)].into());
     consumer.seek(&topic.partition(0), Offset(3)).unwrap();
     assert_eq!(read(&mut consumer, 2), [(0, 3), (0, 4)]);
+    assert_eq!(consumer.assignment(), [topic.partition(0)].into());
+    assert_eq!(told.0.lock()[1..], [("revoked", vec![0, 1])]);
+}
+
+/// An application that commits by hand does so a last time in its listener, as it would with Java's client.
+#[test]
+fn a_listener_commits_for_who_unsubscribes() {
+    struct Commits;
+
+    impl RebalanceListener for Commits {
+        async fn revoked(&mut self, rebalance: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
+            rebalance.commit_positions(partitions);
+        }
+    }
+
+    let node = start(GROUPS);
+    let topic = Topic::create(&node, "t", 1);
+    topic.fill(0, 0, 5, Codec::None);
+    let pairs = [("group.id", "g"), ("enable.auto.commit", "false")];
+    let mut consumer = Consumer::new(&config(&node, &pairs)).unwrap();
+    consumer.set_listener(Commits);
+    consumer.subscribe(["t"]).unwrap();
+    assert_eq!(read(&mut consumer, 5).len(), 5);
+    block_on(consumer.unsubscribe()).unwrap();
+    assert!(consumer.assignment().is_empty());
+    let committed = block_on(consumer.committed(&[topic.partition(0)])).unwrap();
+    assert_eq!(committed[&topic.partition(0)].offset, Offset(5));
+
+    topic.fill(0, 5, 1, Codec::None);
+    consumer.subscribe(["t"]).unwrap();
+    assert_eq!(read(&mut consumer, 1), [(0, 5)]);
+}
+
+/// The coordinator becomes known while a commit still asks for it: the next one, which need not ask, would be first.
+#[test]
+fn a_commit_that_looks_for_the_coordinator_is_not_overtaken() {
+    let node = start(GROUPS);
+    let topic = Topic::create(&node, "t", 1);
+    let partition = topic.partition(0);
+    let config = config(&node, &[("group.id", "g"), ("enable.auto.commit", "false")]);
+    // From here on there is a coordinator.
+    block_on(Consumer::new(&config).unwrap().committed(&[topic.partition(0)])).unwrap();
+    let client = Client::new(&config).unwrap();
+    let mut consumer = Consumer::with_client(client.clone(), &config).unwrap();
+    node.inject(Fault::on(ApiKey::FindCoordinator).delay(Duration::from_millis(200)));
+    let key = CoordinatorKey::Group("g".into());
+    let mut found = pin!(client.coordinator(&key));
+    assert!(found.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    consumer.assign([partition.clone()]).unwrap();
+    let mut commit = |offset| {
+        consumer.seek(&partition, Offset(offset)).unwrap();
+        consumer.commit_async()
+    };
+    let earlier = commit(1);
+    block_on(found).unwrap();
+    let later = commit(2);
+    assert_eq!((block_on(earlier), block_on(later)), (Ok(()), Ok(())));
+    let committed = block_on(consumer.committed(&[topic.partition(0)])).unwrap();
+    assert_eq!(committed[&partition].offset, Offset(2));
 }
 
 /// Whoever polls again in the same instant, as a stream does, does not wait for a member that waits for a poll.
@@ -527,7 +591,7 @@ fn a_leader_creates_no_topics_for_others() {
     Topic::create(&node, "later", 1);
     poll_until(&|_, member| !member.assignment().is_empty());
     assert!(client.metadata().topic("later").is_some());
-    leader.unsubscribe();
+    block_on(leader.unsubscribe()).unwrap();
     while !block_on(client.updated_metadata()).unwrap().topics.is_empty() {
         assert!(begun.elapsed() < 20 * POLL, "who leads no more forgets the topics of others");
     }

@@ -68,7 +68,7 @@ pub fn calls(node: &Node) -> Result<()> {
     ensure!(record.offset == Offset(1), "the stream begins with {record:?}");
     let mut consumer = block_on(stream.into_consumer());
     ensure!(consumer.lag(&partition) == Some(1), "the lag is {:?}", consumer.lag(&partition));
-    consumer.unsubscribe();
+    block_on(consumer.unsubscribe())?;
     ensure!(consumer.assignment().is_empty(), "{:?} is still assigned", consumer.assignment());
 
     let known = Admin::new(&config)?.describe_producers(std::slice::from_ref(&partition))?;
