@@ -17,7 +17,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use ottla_model::{ErrorCode, Millis, Offset, TopicPartition};
@@ -196,7 +196,7 @@ impl Consumer {
             // Of those that stay the application may still have records in its hands.
             let mut gone = self.shared.consumed();
             gone.retain(|partition, _| !partitions.contains(partition));
-            drop(self.send_commit(gone));
+            drop(self.shared.send_commit(gone));
         }
         self.shared.interest.want_only(partitions.iter().map(|partition| partition.topic.clone()));
         self.shared.set_assignment(&partitions);
@@ -269,8 +269,8 @@ impl Consumer {
         }
     }
 
-    /// Reads nothing any more, and leaves the group. As in [`Self::close`] it commits before, if that happens by itself,
-    /// and the listener hears that the partitions are revoked.
+    /// Reads nothing any more, and leaves the group. As in [`Self::close`] it commits before, if that happens by
+    /// itself, and the listener hears that the partitions are revoked.
     ///
     /// Errors: those of that commit; the consumer has unsubscribed all the same.
     pub async fn unsubscribe(&mut self) -> Result<()> {
@@ -687,24 +687,7 @@ impl Consumer {
     /// Commits all that the polls so far gave, and does not wait: one attempt, whose outcome the future tells,
     /// awaited or not.
     pub fn commit_async(&mut self) -> impl Future<Output = Result<()>> + use<> {
-        self.send_commit(self.shared.consumed())
-    }
-
-    fn send_commit(
-        &self,
-        consumed: BTreeMap<TopicPartition, Committed>,
-    ) -> impl Future<Output = Result<()>> + use<> {
-        let (done, outcome) = oneshot::channel();
-        let shared = Arc::clone(&self.shared);
-        let mut commit = Box::pin(async move {
-            // Nobody may be interested.
-            let _ = done.send(shared.commit_once(&consumed).await);
-        });
-        // It takes its place now: behind a later commit it would take the group back.
-        if commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            self.shared.client.spawn(commit);
-        }
-        async move { outcome.await.unwrap_or(Err(Error::Closed)) }
+        self.shared.send_commit(self.shared.consumed())
     }
 
     /// How long a poll may wait until it commits by itself, or looks again whether it can.

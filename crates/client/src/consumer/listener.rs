@@ -215,7 +215,7 @@ pub(super) async fn give_up(
 
 /// Tells the listener, and commits what it wants committed.
 pub(super) async fn tell(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     listener: &Mutex<dyn AnyListener>,
     change: Change,
     partitions: &[TopicPartition],

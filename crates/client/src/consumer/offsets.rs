@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition};
@@ -19,6 +20,7 @@ use ottla_protocol::api::offset_fetch::{
 use ottla_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 
 use super::fetcher::start_fetchers;
@@ -308,18 +310,36 @@ impl Shared {
 
     /// Commits for the group, and waits until it has it.
     pub async fn commit(
-        &self,
+        self: &Arc<Self>,
         offsets: &BTreeMap<TopicPartition, Committed>,
         timeout: Duration,
     ) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.client.retry(timeout, "committing offsets", async |_| self.commit_once(offsets).await).await
+        self.client.retry(timeout, "committing offsets", |_| self.send_commit(offsets.clone())).await
     }
 
-    /// Commits for the group in one attempt.
-    pub async fn commit_once(&self, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<()> {
+    /// Commits for the group in one attempt, which goes on whether its outcome is waited for or not: later ones wait
+    /// for it to leave.
+    pub fn send_commit(
+        self: &Arc<Self>,
+        offsets: BTreeMap<TopicPartition, Committed>,
+    ) -> impl Future<Output = Result<()>> + use<> {
+        let (done, outcome) = oneshot::channel();
+        let shared = Arc::clone(self);
+        let mut commit = Box::pin(async move {
+            // Nobody may be interested.
+            let _ = done.send(shared.commit_once(&offsets).await);
+        });
+        // It takes its place now: behind a later commit it would take the group back.
+        if commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            self.client.spawn(commit);
+        }
+        async move { outcome.await.unwrap_or(Err(Error::Closed)) }
+    }
+
+    async fn commit_once(&self, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<()> {
         let group_id = self.group_id()?;
         if offsets.is_empty() {
             return Ok(());
