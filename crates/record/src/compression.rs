@@ -150,8 +150,8 @@ pub fn compress(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Compresses `input` in place of what `out` holds, for buffers that are used again: LZ4 writes over the old bytes instead
-/// of zeroed ones, and within the capacity if the stream fits there.
+/// Compresses `input` in place of what `out` holds, for buffers that are used again: LZ4 writes over the old bytes
+/// instead of zeroed ones, and within the capacity if the stream fits there.
 pub fn compress_into(compression: Compression, input: &[u8], out: &mut Vec<u8>) {
     if compression.codec == Codec::Lz4 {
         return lz4::compress(input, compression.level, out, 0..out.capacity());

@@ -82,8 +82,8 @@ impl TcpPort {
             socket.set_reuse_address(false)?;
             Ok(socket)
         };
-        // Only where ended connections are in the way: of a port that was first taken so, Linux remembers that it may be
-        // shared, whatever its socket says later.
+        // Only where ended connections are in the way: of a port that was first taken so, Linux remembers that it may
+        // be shared, whatever its socket says later.
         let socket =
             bind(false).or_else(|_| bind(true)).map_err(|source| ListenError::of(address, source))?;
         Ok(Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes })

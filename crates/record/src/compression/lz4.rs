@@ -177,8 +177,8 @@ pub(super) fn reader(input: &[u8]) -> impl Read + '_ {
     BlockReader::new(Lazy(Frame::parse(input, HeaderChecksum::Verify).map_err(Some)))
 }
 
-/// Writes a frame over what `out` holds from the start of `place` on, and beyond its end only if the frame is longer. The
-/// fast compressor at the default level, the high one at others; above 12 that is 12, which is as hard as it tries.
+/// Writes a frame over what `out` holds from the start of `place` on, and beyond its end only if the frame is longer.
+/// The fast compressor at the default level, the high one at others; above 12 that is 12, which is as hard as it tries.
 pub(super) fn compress(input: &[u8], level: i32, out: &mut Vec<u8>, place: Range<usize>) {
     let mode = match level {
         DEFAULT_LEVEL => CompressionMode::DEFAULT,

@@ -320,8 +320,8 @@ async fn a_follower_that_is_read_from_is_told_at_once_what_is_committed() {
     assert_eq!(told.expect("an answer").responses[0].partitions[0].high_watermark, 1);
 }
 
-/// A high watermark goes with its partition's next records. Where none come it is told all the same: to a follower whose
-/// fetch has waited to its end, and to one whose fetches never do, as other partitions keep it busy.
+/// A high watermark goes with its partition's next records. Where none come it is told all the same: to a follower
+/// whose fetch has waited to its end, and to one whose fetches never do, as other partitions keep it busy.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_hears_what_is_committed_of_a_partition_that_has_fallen_silent() {
     for is_busy in [false, true] {
