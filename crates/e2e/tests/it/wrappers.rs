@@ -30,7 +30,7 @@ fn junit() -> Result<()> {
     let console = "org.junit.platform.console.ConsoleLauncher";
     let arguments =
         ["-cp", &class_path, console, "execute", "--disable-banner", "--scan-classpath", &classes];
-    run("java", "java", &arguments, "5 tests successful")
+    run("java", "java", &arguments, "6 tests successful")
 }
 
 fn go() -> Result<()> {
