@@ -94,7 +94,7 @@ impl Invariants {
             && end < *committed
         {
             return Err(format!(
-                "{topic}-{partition} was committed up to {committed}, but {id} is back, may lead and ends at {end}"
+                "{topic}-{partition} is committed up to {committed}, but {id} is back, may lead and ends at {end}"
             ));
         }
         Ok(())
