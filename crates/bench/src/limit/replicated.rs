@@ -1,8 +1,8 @@
 //! The limit of three replicas: a program that receives produce requests, checksums them, appends each to the file of
 //! its partition, passes them on to two others that do the same, and answers when both have.
 //!
-//! It keeps no offsets, indexes or order, looks at no record, and its followers need not ask: whatever a broker does
-//! for replication comes on top.
+//! It keeps no offsets, indexes or order, looks at no record, and its followers need not ask. With a thread for each
+//! connection it is no strict floor: large batches may cost a node less.
 
 use std::fs::File;
 use std::io::{Read, Write};
