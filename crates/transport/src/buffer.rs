@@ -1,7 +1,7 @@
 //! Reused memory for received bytes, so that steady traffic neither allocates nor faults pages.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -10,19 +10,24 @@ use crate::budget::Charge;
 
 /// Size of the buffer that small frames are received into, many at a time.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024;
-/// Large buffers are kept in classes of powers of two between these sizes; what is larger is not reused.
+/// Large buffers are as long as powers of two between these sizes; what is larger is not reused.
 const POOLED_BYTES_MIN: usize = 128 * 1024;
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
-const CLASSES: usize = (POOLED_BYTES_MAX / POOLED_BYTES_MIN).ilog2() as usize + 1;
 
 /// Unused buffers of a node, bounded in number: chunks for small frames and larger ones for single frames.
 #[derive(Debug)]
 pub struct BufferPool {
     chunks: Mutex<Vec<BytesMut>>,
     chunks_max: usize,
-    large: [Mutex<Vec<Vec<u8>>>; CLASSES],
-    large_bytes: AtomicUsize,
+    large: Mutex<Unused>,
     large_bytes_max: usize,
+}
+
+/// Large buffers, the last that was given back last.
+#[derive(Debug, Default)]
+struct Unused {
+    buffers: VecDeque<Vec<u8>>,
+    bytes: usize,
 }
 
 impl BufferPool {
@@ -31,8 +36,7 @@ impl BufferPool {
         Arc::new(Self {
             chunks: Mutex::new(Vec::new()),
             chunks_max: (bytes_max / 4 / CHUNK_BYTES).max(2),
-            large: Default::default(),
-            large_bytes: AtomicUsize::new(0),
+            large: Mutex::default(),
             large_bytes_max: bytes_max / 4 * 3,
         })
     }
@@ -55,31 +59,44 @@ impl BufferPool {
 
     /// A zeroed or reused buffer of at least `len` bytes.
     pub(crate) fn large(self: &Arc<Self>, len: usize) -> LargeBuffer {
-        let class = class_of(len);
-        let bytes = match class {
-            Some(class) => {
-                let pooled = self.large[class].lock().pop();
-                if let Some(bytes) = &pooled {
-                    self.large_bytes.fetch_sub(bytes.len(), Ordering::Relaxed);
-                }
-                pooled.unwrap_or_else(|| vec![0; POOLED_BYTES_MIN << class])
-            }
-            None => vec![0; len],
+        let size = len.next_power_of_two().max(POOLED_BYTES_MIN);
+        let bytes = match size <= POOLED_BYTES_MAX {
+            true => self.take_large(size).unwrap_or_else(|| vec![0; size]),
+            false => vec![0; len],
         };
-        LargeBuffer { bytes, class, pool: Arc::clone(self), charge: None }
+        LargeBuffer { bytes, pool: Arc::clone(self), charge: None }
     }
-}
 
-fn class_of(len: usize) -> Option<usize> {
-    let size = len.next_power_of_two().max(POOLED_BYTES_MIN);
-    (size <= POOLED_BYTES_MAX).then(|| (size / POOLED_BYTES_MIN).ilog2() as usize)
+    fn take_large(&self, size: usize) -> Option<Vec<u8>> {
+        let mut unused = self.large.lock();
+        let index = unused.buffers.iter().rposition(|buffer| buffer.len() == size)?;
+        unused.bytes -= size;
+        unused.buffers.remove(index)
+    }
+
+    /// Those that lay unused longest make room: else frames of a size that has passed would keep all others out.
+    fn give_back_large(&self, buffer: Vec<u8>) {
+        if buffer.len() > POOLED_BYTES_MAX.min(self.large_bytes_max) {
+            return;
+        }
+        // Freed after the lock is.
+        let mut evicted = Vec::new();
+        let mut unused = self.large.lock();
+        unused.bytes += buffer.len();
+        unused.buffers.push_back(buffer);
+        while unused.bytes > self.large_bytes_max
+            && let Some(oldest) = unused.buffers.pop_front()
+        {
+            unused.bytes -= oldest.len();
+            evicted.push(oldest);
+        }
+    }
 }
 
 /// Memory for one large frame; goes back to its pool, and its charge to the budget, when dropped.
 #[derive(Debug)]
 pub(crate) struct LargeBuffer {
     pub(crate) bytes: Vec<u8>,
-    class: Option<usize>,
     pool: Arc<BufferPool>,
     pub(crate) charge: Option<Charge>,
 }
@@ -99,13 +116,7 @@ impl AsRef<[u8]> for LargeBuffer {
 
 impl Drop for LargeBuffer {
     fn drop(&mut self) {
-        let Some(class) = self.class else { return };
-        let len = self.bytes.len();
-        if self.pool.large_bytes.fetch_add(len, Ordering::Relaxed) + len <= self.pool.large_bytes_max {
-            self.pool.large[class].lock().push(std::mem::take(&mut self.bytes));
-        } else {
-            self.pool.large_bytes.fetch_sub(len, Ordering::Relaxed);
-        }
+        self.pool.give_back_large(std::mem::take(&mut self.bytes));
     }
 }
 
@@ -126,6 +137,16 @@ mod tests {
             assert_eq!(again.bytes.as_ptr(), address);
             drop(again);
         }
+    }
+
+    #[test]
+    fn buffers_of_a_size_that_has_passed_make_room() {
+        let pool = BufferPool::new(16 << 20);
+        let sizes = || pool.large.lock().buffers.iter().map(|buffer| buffer.len() >> 20).collect::<Vec<_>>();
+        drop([pool.large(8 << 20), pool.large(4 << 20), pool.large(16 << 20)]);
+        assert_eq!(sizes(), [8, 4]);
+        drop([pool.large(1 << 20), pool.large(1 << 20)]);
+        assert_eq!(sizes(), [4, 1, 1]);
     }
 
     #[test]
