@@ -670,8 +670,9 @@ impl Consumer {
 
     /// Commits all that the polls so far gave, and waits until the group has it.
     ///
-    /// Errors: UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION and REBALANCE_IN_PROGRESS mean that the group has gone on
-    /// without this member: poll again and commit what was read after that.
+    /// Errors: those that are [abortable](Error::is_abortable), UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION and
+    /// REBALANCE_IN_PROGRESS, mean that the group has gone on without this member: poll again and commit what was read
+    /// after that.
     pub async fn commit(&mut self) -> Result<()> {
         self.shared.commit(&self.shared.consumed(), self.shared.client.api_timeout()).await
     }

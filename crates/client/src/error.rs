@@ -146,6 +146,26 @@ impl Error {
         }
     }
 
+    /// Whether the work that the call was a part of is lost, while the client is still of use: a commit for a group
+    /// that has gone on without this member, records whose sequence the broker does not follow any more, a transaction
+    /// that its coordinator gave up. The same call fails again; the work is to be begun anew from what was last
+    /// committed. No error is more than one of retriable, abortable and fatal.
+    pub fn is_abortable(&self) -> bool {
+        use ErrorCode::*;
+        matches!(
+            self.code(),
+            Some(
+                UnknownMemberId
+                    | IllegalGeneration
+                    | RebalanceInProgress
+                    | OutOfOrderSequenceNumber
+                    | UnknownProducerId
+                    | InvalidProducerEpoch
+                    | TransactionAbortable
+            )
+        )
+    }
+
     /// Whether the producer, consumer or admin client that says so is of no use any more: it was closed, or another
     /// consumer has its `group.instance.id`.
     pub fn is_fatal(&self) -> bool {
@@ -178,6 +198,16 @@ mod tests {
             (Error::invalid("no"), false, false),
         ] {
             assert_eq!((error.is_retriable(), error.is_fatal()), (retriable, fatal), "{error}");
+            assert!(!error.is_abortable(), "{error}");
         }
+    }
+
+    #[test]
+    fn an_error_is_of_one_kind_at_most() {
+        for error in (-1..200).map(Error::from_code) {
+            let kinds = [error.is_retriable(), error.is_abortable(), error.is_fatal()];
+            assert!(kinds.iter().filter(|is| **is).count() <= 1, "{error}");
+        }
+        assert!(Error::from(ErrorCode::TransactionAbortable).is_abortable());
     }
 }

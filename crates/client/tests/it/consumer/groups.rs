@@ -119,7 +119,8 @@ fn who_unsubscribes_commits_before_and_nothing_after() {
 
     assert_eq!(block_on(polling.commit()), Ok(()), "it has nothing to commit");
     let behind = polling.commit_offsets([(partition.clone(), Position::from(Offset(4)).into())].into());
-    assert_eq!(block_on(behind).unwrap_err().code(), Some(ErrorCode::UnknownMemberId));
+    let refusal = block_on(behind).unwrap_err();
+    assert_eq!((refusal.code(), refusal.is_abortable()), (Some(ErrorCode::UnknownMemberId), true));
     assert!(block_on(polling.poll(Duration::from_millis(50))).unwrap().is_empty());
     block_on(closing.close()).unwrap();
     assigning.assign([partition.clone()]).unwrap();
