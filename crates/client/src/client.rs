@@ -4,6 +4,7 @@
 //! Knows connections, retries of metadata and who coordinates; not what requests mean.
 
 mod io_thread;
+mod line;
 mod node;
 mod refresh;
 mod request;
@@ -80,6 +81,15 @@ pub enum Lane {
     Coordinator(u64),
     /// Fetch of the consumer with this number, which waits at the end of the log.
     Fetch(u64),
+}
+
+/// Who writes a request to its socket.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Writer {
+    /// The connection's task: in the order in which requests come, and many with one system call.
+    Task,
+    /// The calling thread, where it can without waiting: no thread is woken.
+    Caller,
 }
 
 /// How a request is sent, where the defaults do not do.
@@ -237,10 +247,11 @@ impl Client {
     }
 
     /// Hands over a request whose completion is its own.
-    pub(crate) fn send(&self, node: NodeId, request: Box<dyn Outgoing>) {
-        match self.inner.node(node, Lane::Main) {
-            Ok(node) => node.send(request),
-            Err(error) => request.complete(Err(error), 0, ""),
+    pub(crate) fn send(&self, node: NodeId, request: Box<dyn Outgoing>, writer: Writer) {
+        match (self.inner.node(node, Lane::Main), writer) {
+            (Ok(node), Writer::Task) => node.send(request),
+            (Ok(node), Writer::Caller) => node.send_at_once(request),
+            (Err(error), _) => request.complete(Err(error), 0, ""),
         }
     }
 

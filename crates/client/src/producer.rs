@@ -2,7 +2,8 @@
 //!
 //! `send` encodes a record straight into its partition's batch under a lock that nobody holds for long; no task is
 //! woken and nothing allocated for a record. One task on the client's thread, the sender, takes batches that are full
-//! or have lingered, gives them their sequence numbers (`state::window`) and sends them.
+//! or have lingered, gives them their sequence numbers (`state::window`) and sends them. Only a record that comes by
+//! itself and is not to linger is written to the socket by its caller.
 
 mod batch;
 mod memory;
@@ -22,12 +23,14 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 pub use self::receipt::Receipt;
+use self::sender::Sender;
 use self::settings::ProducerSettings;
 use crate::client::{Client, Interest, random};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::record::{Record, RecordMetadata};
 use crate::state::accumulator::{OpenBatch, PartitionQueue, Place};
+use crate::state::availability::Availability;
 use crate::state::delivery::{Callback, Decider, Delivery};
 use crate::state::outstanding::Outstanding;
 use crate::state::partitioner::NamedPartitioner;
@@ -94,12 +97,15 @@ pub(crate) struct Shared {
     topics: Topics,
     /// In the topics that are sent to, until they had nothing for `metadata.max.idle.ms`.
     interest: Interest,
+    availability: Mutex<Availability>,
     outstanding: Mutex<Outstanding>,
     drained: Notify,
     /// The first failure that nobody was told of by a flush.
     failure: Mutex<Option<Error>>,
     /// Partitions that the sender does not know to have something.
     listed: Mutex<Vec<Arc<Partition>>>,
+    /// There while it waits.
+    sender: Mutex<Option<Box<Sender>>>,
     wake: Notify,
     /// The sender looks again at this time, or at once if it was woken (0).
     wakes_at_ms: AtomicU64,
@@ -153,10 +159,12 @@ impl Producer {
             partitioner,
             topics: Topics::new(seed as u64),
             interest: client.interest(true),
+            availability: Mutex::new(Availability::new(settings.availability_timeout_ms)),
             outstanding: Mutex::default(),
             drained: Notify::new(),
             failure: Mutex::default(),
             listed: Mutex::default(),
+            sender: Mutex::default(),
             wake: Notify::new(),
             wakes_at_ms: AtomicU64::new(u64::MAX),
             patience: AtomicUsize::new(0),
@@ -268,6 +276,9 @@ impl Producer {
     }
 
     /// Takes a record if that needs no waiting.
+    ///
+    /// With `linger.ms=0`, while records come one by one, this call and [`Self::send`] hand each to the socket
+    /// themselves, which never blocks: no other thread has to wake up for it.
     pub fn try_send(&self, record: Record<'_>) -> Result<Receipt, TrySendError> {
         self.shared.append(&record, |_, _| {})
     }
@@ -383,7 +394,7 @@ impl Shared {
         let delivery = self.open_batch(partition, queue, record, timestamp, bytes, taken)?;
         // With a batch, so that few are sent half full.
         if sticky && partition.queue.lock().takes_turn(bytes, self.settings.batch_bytes) {
-            topic.sticky.turn(topic, self.settings.adaptive);
+            self.turn(topic);
         }
         Ok(Receipt::new(delivery, 0))
     }
@@ -431,10 +442,21 @@ impl Shared {
             true => !self.gather(),
             false => can_be_sent,
         };
-        if is_wanted || wakes_at_ms > due {
+        if is_wanted || (!self.send_at_once(partition) && wakes_at_ms > due) {
             self.wake_now();
         }
         Ok(delivery)
+    }
+
+    /// Whether the partition's batch has left on this thread.
+    fn send_at_once(&self, partition: &Partition) -> bool {
+        if !self.settings.linger.is_zero() {
+            return false;
+        }
+        match self.sender.try_lock().as_deref_mut() {
+            Some(Some(sender)) => sender.send_at_once(partition),
+            _ => false,
+        }
     }
 
     /// Counts a batch that waits for others to leave with them; `false` if enough do.
@@ -495,7 +517,7 @@ impl Shared {
             None => self.partitioner.choose(record.topic, record.key, record.value, count),
         };
         match choice {
-            Choice::Sticky => Ok((topic.sticky.partition(topic, self.settings.adaptive), true)),
+            Choice::Sticky => Ok((topic.sticky.partition(topic).unwrap_or_else(|| self.turn(topic)), true)),
             Choice::Partition(index) if index < count => Ok((index, false)),
             Choice::Partition(_) => {
                 let error = no_such_partition(record.topic, count);
@@ -503,6 +525,13 @@ impl Shared {
                 Err(if record.partition.is_some() { TrySendError::WouldWait(error) } else { error.into() })
             }
         }
+    }
+
+    /// Chooses where records without a key go next.
+    fn turn(&self, topic: &Topic) -> usize {
+        let now_ms = self.now_ms();
+        let is_available = |leader| self.availability.lock().is_available(leader, now_ms);
+        topic.sticky.turn(topic, self.settings.adaptive, is_available)
     }
 
     fn new_batch(

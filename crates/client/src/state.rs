@@ -3,6 +3,7 @@
 
 pub mod accumulator;
 pub mod assignors;
+pub mod availability;
 pub mod backoff;
 pub mod buffers;
 pub mod delivery;

@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,43 +61,31 @@ impl RpcChannel {
         self.connection.flush().await
     }
 
+    /// A step of [`Self::flush`].
+    pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.connection.poll_flush(cx)
+    }
+
     /// The next answer, without its length; what is queued is sent meanwhile. May be dropped and called again
     /// without losing an answer. Fails with `UnexpectedEof` when the peer closed.
     pub async fn answer(&mut self) -> io::Result<Bytes> {
+        poll_fn(|cx| self.poll_answer(cx)).await
+    }
+
+    /// A step of [`Self::answer`].
+    pub fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         loop {
             if let Some(frame) = self.connection.next_frame()? {
-                return Ok(frame);
+                return Poll::Ready(Ok(frame));
             }
-            if self.connection.receive().await? == Received::Closed {
-                return Err(closed());
+            // Answers may come while the rest waits for room.
+            let _ = self.poll_flush(cx)?;
+            if ready!(self.connection.poll_receive(cx))? == Received::Closed {
+                let closed = io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection");
+                return Poll::Ready(Err(closed));
             }
         }
     }
-
-    /// As [`Self::answer`], but `None` as soon as nothing waits to be sent.
-    pub async fn answer_or_sent(&mut self) -> io::Result<Option<Bytes>> {
-        loop {
-            if let Some(frame) = self.connection.next_frame()? {
-                return Ok(Some(frame));
-            }
-            let received = poll_fn(|cx| {
-                let sent = self.connection.poll_flush(cx)?;
-                match self.connection.poll_receive(cx)? {
-                    Poll::Ready(received) => Poll::Ready(Ok::<_, io::Error>(Some(received))),
-                    Poll::Pending => sent.map(|()| Ok(None)),
-                }
-            });
-            match received.await? {
-                Some(Received::Bytes) => {}
-                Some(Received::Closed) => return Err(closed()),
-                None => return Ok(None),
-            }
-        }
-    }
-}
-
-fn closed() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection")
 }
 
 #[cfg(test)]
@@ -131,7 +119,7 @@ mod tests {
             channel.push(Bytes::from_static(b"abc"));
             channel.push(Bytes::from_static(b"def"));
             assert_eq!((channel.queued_bytes(), channel.sent_bytes()), (6, 0));
-            assert_eq!(channel.answer_or_sent().await.unwrap(), None);
+            channel.flush().await.unwrap();
             assert_eq!(channel.sent_bytes(), 6);
             assert_eq!(channel.answer().await.unwrap(), "ok");
             assert_eq!(channel.answer().await.unwrap(), "x");

@@ -1,24 +1,25 @@
 //! One connection to a broker, kept by one task: made when there is a request, opened again after a pause when it
 //! broke, closed when nobody used it for long.
 //!
-//! Requests are pipelined in the order in which they come; a broker answers in that order. One that gets no answer is
-//! done when it is sent. A request that was not done when the connection broke ends with [`Error::Disconnected`]:
-//! whether to repeat it is its owner's decision.
+//! A request that was not done when the connection broke ends with [`Error::Disconnected`]: whether to repeat it is its
+//! owner's decision.
 
-use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use ottla_model::ErrorCode;
-use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
-use ottla_protocol::{ApiKey, Decoder, Segment, Str, Versions, decode_response, encode_request};
-use ottla_transport::{Budget, BufferPool, ConnectionLimits, FrameError, RpcChannel};
+use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
+use ottla_transport::{Budget, BufferPool, ConnectionLimits, RpcChannel};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Sleep, sleep, timeout_at};
 
+use super::line::{Line, broken, disconnected, push, range_of};
 use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
 use super::sockets::Sockets;
@@ -57,6 +58,8 @@ pub(crate) struct NodeState {
     failure: Mutex<Option<Failure>>,
     /// Requests that are not done; the one for which a connection is being made, too.
     in_flight: AtomicUsize,
+    /// There while the connection is open.
+    line: Mutex<Option<Line>>,
 }
 
 /// A broker that failed is as good as any other after this time: else a single one might be asked for ever.
@@ -83,6 +86,18 @@ impl Node {
     pub fn send(&self, request: Box<dyn Outgoing>) {
         if let Err(refused) = self.requests.send(request) {
             refused.0.complete(Err(Error::Closed), 0, "");
+        }
+    }
+
+    /// As [`Self::send`], but where the connection is open and nobody is at it, the calling thread writes the request
+    /// itself: it may overtake what was handed to the task.
+    pub fn send_at_once(&self, request: Box<dyn Outgoing>) {
+        match self.state.line.try_lock().as_deref_mut() {
+            Some(Some(line)) => {
+                line.send(request);
+                self.state.in_flight.store(line.in_flight(), Ordering::Relaxed);
+            }
+            _ => self.send(request),
         }
     }
 
@@ -117,22 +132,11 @@ struct NodeTask {
     requests: UnboundedReceiver<Box<dyn Outgoing>>,
 }
 
-/// A request that is not done.
-struct InFlight {
-    request: Box<dyn Outgoing>,
-    correlation_id: i32,
-    version: i16,
-    /// Its time runs when everything before it has left: a slow line is no dead peer.
-    began: Option<Instant>,
-    /// Bytes queued on the connection up to its first, and to its last.
-    begin: u64,
-    end: u64,
-}
-
-impl InFlight {
-    /// `None`: it has all the time there is.
-    fn deadline(&self) -> Option<Instant> {
-        self.began?.checked_add(self.request.timeout())
+impl Drop for NodeTask {
+    fn drop(&mut self) {
+        // Handles outlive the client's thread; the connection and who waits for its answers must not.
+        let line = self.state.line.lock().take();
+        drop(line);
     }
 }
 
@@ -147,7 +151,10 @@ impl NodeTask {
                     *self.state.failure.lock() = None;
                     let peer = Arc::new(peer);
                     *self.state.peer.lock() = Some(Arc::clone(&peer));
-                    if let Err(error) = self.serve(channel, &peer, first).await {
+                    let client_id = self.shared.client_id.clone();
+                    let mut line = Line::new(channel, Arc::clone(&self.address), client_id, peer);
+                    line.push(first);
+                    if let Err(error) = self.serve(line).await {
                         tracing::debug!(node = %self.address, %error, "connection ended");
                         self.refuse_queued(&error);
                         self.shared.refresh.request();
@@ -161,7 +168,7 @@ impl NodeTask {
                     // Nobody waits for a pause: other brokers may be asked meanwhile.
                     loop {
                         self.refuse_queued(&error);
-                        match timeout_at(retry_at, self.requests.recv()).await {
+                        match timeout_at(retry_at.into(), self.requests.recv()).await {
                             Ok(Some(request)) => request.complete(Err(error.clone()), 0, &self.address),
                             Ok(None) => return,
                             Err(_) => break,
@@ -188,18 +195,7 @@ impl NodeTask {
     }
 
     fn disconnected(&self, reason: impl std::fmt::Display) -> Error {
-        Error::Disconnected { node: Arc::clone(&self.address), reason: reason.to_string().into() }
-    }
-
-    /// Bytes that are no answer are told from a connection that ended. Either way there is none any more, and what was
-    /// sent may be sent again: another peer may answer there next.
-    fn broken(&self, error: std::io::Error) -> Error {
-        match stranger(&error) {
-            Some(stranger) => self.disconnected(format_args!(
-                "this looks like {stranger}: it does not speak Kafka's protocol in the clear ({error})"
-            )),
-            None => self.disconnected(error),
-        }
+        disconnected(&self.address, reason)
     }
 
     async fn connect(&self, failures: u32) -> Result<(RpcChannel, ApiVersionsResponse)> {
@@ -214,7 +210,7 @@ impl NodeTask {
             }
             _ => self.disconnected(error),
         })?;
-        match timeout_at(deadline, self.negotiate(&mut channel)).await {
+        match timeout_at(deadline.into(), self.negotiate(&mut channel)).await {
             Ok(peer) => Ok((channel, peer?)),
             Err(_) => Err(self.disconnected(format_args!(
                 "connected, but ApiVersions was not answered within {} ms: is this the port of a Kafka broker, or of \
@@ -236,7 +232,7 @@ impl NodeTask {
                     "closed by the peer at the first request: this looks like a TLS listener, and this client speaks \
                      in the clear only",
                 ),
-                _ => self.broken(error),
+                _ => broken(&self.address, error),
             })?;
             if let Ok((_, response)) = decode_response::<ApiVersionsRequest>(frame.clone(), version)
                 && response.error_code == 0
@@ -257,164 +253,62 @@ impl NodeTask {
     }
 
     /// Sends requests and completes them until the connection breaks (`Err`) or nobody needs it (`Ok`).
-    async fn serve(
-        &mut self,
-        mut channel: RpcChannel,
-        peer: &ApiVersionsResponse,
-        first: Box<dyn Outgoing>,
-    ) -> Result<()> {
-        let mut in_flight = VecDeque::new();
-        let mut correlation_id = 0;
-        let mut next = Some(first);
-        let result = loop {
-            while let Some(request) = next.take().or_else(|| self.requests.try_recv().ok()) {
-                self.send(&mut channel, peer, request, &mut correlation_id, &mut in_flight);
-            }
-            self.state.in_flight.store(in_flight.len(), Ordering::Relaxed);
-            let sent_bytes = channel.sent_bytes();
-            let begins = |sent: &&mut InFlight| sent.began.is_none() && sent.begin <= sent_bytes;
-            in_flight.iter_mut().filter(begins).for_each(|sent| sent.began = Some(Instant::now()));
-            let deadline = match in_flight.is_empty() {
-                true => self.shared.idle_max.map(|idle| Instant::now() + idle),
-                false => in_flight.iter().filter_map(InFlight::deadline).min(),
-            };
-            let is_all_sent =
-                in_flight.iter().all(|sent| sent.request.expects_answer() && sent.began.is_some());
-            let answer = async {
-                match is_all_sent {
-                    true => channel.answer().await.map(Some),
-                    false => channel.answer_or_sent().await,
-                }
-            };
-            tokio::select! {
-                biased;
-                answer = answer => match answer {
-                    Ok(Some(frame)) => if let Err(error) = self.complete(frame, &mut in_flight) { break Err(error) },
-                    Ok(None) => self.complete_sent(&mut in_flight),
-                    Err(error) => break Err(self.broken(error)),
-                },
-                request = self.requests.recv() => match request {
-                    Some(request) => next = Some(request),
-                    None if in_flight.is_empty() => break Ok(()),
-                    None => break Err(self.disconnected("not a broker of the cluster any more")),
-                },
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    let Some(due) = in_flight.iter().find(|sent| sent.deadline() == deadline) else { break Ok(()) };
-                    let missing = if due.request.expects_answer() { "no answer" } else { "not sent" };
-                    let waited = due.request.timeout().as_millis();
-                    break Err(self.disconnected(format_args!("{missing} within {waited} ms")));
-                }
-            }
-        };
-        if let Err(error) = &result {
+    async fn serve(&mut self, line: Line) -> Result<()> {
+        let state = Arc::clone(&self.state);
+        *state.line.lock() = Some(line);
+        let mut timer = pin!(sleep(Duration::ZERO));
+        // Taken under the lock under which it is found to have ended: nothing is sent on it in between.
+        let (result, line) = poll_fn(|cx| {
+            let mut open = state.line.lock();
+            let line = open.as_mut().expect("only this task takes the line");
+            let result = ready!(self.poll_serve(line, timer.as_mut(), cx));
+            Poll::Ready((result, open.take()))
+        })
+        .await;
+        if let (Err(error), Some(line)) = (&result, line) {
             self.failed(error, 0);
-            let sent_bytes = channel.sent_bytes();
-            for sent in in_flight {
-                let is_done = !sent.request.expects_answer() && sent.end <= sent_bytes;
-                let outcome = if is_done { Ok(Bytes::new()) } else { Err(error.clone()) };
-                sent.request.complete(outcome, sent.version, &self.address);
-            }
+            line.fail(error);
         }
         result
     }
 
-    fn send(
-        &self,
-        channel: &mut RpcChannel,
-        peer: &ApiVersionsResponse,
-        request: Box<dyn Outgoing>,
-        correlation_id: &mut i32,
-        in_flight: &mut VecDeque<InFlight>,
-    ) {
-        if request.is_cancelled() {
-            return;
-        }
-        let common = range_of(&peer.api_keys, request.key()).intersect(request.versions());
-        if common.is_empty() {
-            let error = Error::Unsupported { key: request.key(), node: Arc::clone(&self.address) };
-            return request.complete(Err(error), 0, &self.address);
-        }
-        *correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let begin = channel.queued_bytes();
-        match request.encode(common.max, *correlation_id, self.shared.client_id.clone()) {
-            Ok(segments) => push(channel, segments),
-            Err(error) => {
-                let error = unencodable(request.key(), error);
-                return request.complete(Err(error), 0, &self.address);
+    fn poll_serve(
+        &mut self,
+        line: &mut Line,
+        mut timer: Pin<&mut Sleep>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<()>> {
+        line.task.clone_from(cx.waker());
+        let is_wanted = loop {
+            match self.requests.poll_recv(cx) {
+                Poll::Ready(Some(request)) => line.push(request),
+                ended => break ended.is_pending(),
             }
+        };
+        if let Poll::Ready(error) = line.poll_exchange(cx) {
+            return Poll::Ready(Err(error));
         }
-        in_flight.push_back(InFlight {
-            request,
-            correlation_id: *correlation_id,
-            version: common.max,
-            began: None,
-            begin,
-            end: channel.queued_bytes(),
-        });
-    }
-
-    /// Everything was sent, and what has no answer is done.
-    fn complete_sent(&self, in_flight: &mut VecDeque<InFlight>) {
-        let (answered, done): (VecDeque<_>, VecDeque<_>) =
-            std::mem::take(in_flight).into_iter().partition(|sent| sent.request.expects_answer());
-        *in_flight = answered;
-        for sent in done {
-            sent.request.complete(Ok(Bytes::new()), sent.version, &self.address);
-        }
-    }
-
-    fn complete(&self, frame: Bytes, in_flight: &mut VecDeque<InFlight>) -> Result<()> {
-        // The correlation id is the first thing in every version of the header.
-        let found = Decoder::new(frame.clone()).i32().map_err(|error| self.disconnected(error))?;
-        // What has no answer was sent before this one was answered.
-        while let Some(sent) = in_flight.pop_front_if(|sent| !sent.request.expects_answer()) {
-            sent.request.complete(Ok(Bytes::new()), sent.version, &self.address);
-        }
-        match in_flight.pop_front() {
-            Some(sent) if sent.correlation_id == found => {
-                sent.request.complete(Ok(frame), sent.version, &self.address);
-                Ok(())
+        self.state.in_flight.store(line.in_flight(), Ordering::Relaxed);
+        let deadline = match (line.in_flight(), is_wanted) {
+            (0, false) => return Poll::Ready(Ok(())),
+            (_, false) => return Poll::Ready(Err(self.disconnected("not a broker of the cluster any more"))),
+            (0, true) => self.shared.idle_max.and_then(|idle| line.used_at.checked_add(idle)),
+            (_, true) => line.deadline(),
+        };
+        // The timer is never put off: it is set once in a timeout, not for each request.
+        loop {
+            if let Some(deadline) = deadline.filter(|deadline| line.overlooks(*deadline)) {
+                line.looks_at = Some(deadline);
+                timer.as_mut().reset(deadline.into());
             }
-            sent => {
-                let error =
-                    self.disconnected(format_args!("it answered request {found}, which was not next"));
-                if let Some(sent) = sent {
-                    sent.request.complete(Err(error.clone()), sent.version, &self.address);
-                }
-                Err(error)
+            let Some(looks_at) = line.looks_at else { return Poll::Pending };
+            ready!(timer.as_mut().poll(cx));
+            line.looks_at = None;
+            if deadline == Some(looks_at) {
+                return Poll::Ready(line.overdue(looks_at).map_or(Ok(()), Err));
             }
         }
     }
-}
-
-/// What probably sent the bytes that are no length of a Kafka frame.
-fn stranger(error: &std::io::Error) -> Option<&'static str> {
-    let length = match *error.get_ref()?.downcast_ref()? {
-        FrameError::Negative(length) => length,
-        FrameError::TooLarge { len, .. } => i32::try_from(len).ok()?,
-    };
-    Some(match length.to_be_bytes() {
-        // A status line, or a page without one.
-        [b'H', b'T', b'T', b'P'] | [b'<', ..] => "an HTTP server",
-        // An alert or a handshake, and the major version.
-        [0x15 | 0x16, 3, ..] => "a TLS listener",
-        _ => "a server of another kind",
-    })
-}
-
-fn push(channel: &mut RpcChannel, segments: Vec<Segment>) {
-    for segment in segments {
-        match segment {
-            Segment::Bytes(bytes) => channel.push(bytes),
-            Segment::External { .. } => unreachable!("requests carry no file ranges"),
-        }
-    }
-}
-
-fn range_of(keys: &[ApiVersion], key: ApiKey) -> Versions {
-    keys.iter()
-        .find(|row| row.api_key == key as i16)
-        .map_or(Versions::NONE, |row| Versions::new(row.min_version, row.max_version))
 }
 
 /// The highest version of `key` that both sides know.

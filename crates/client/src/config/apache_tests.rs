@@ -17,7 +17,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("*", "client.dns.lookup", "one of Kafka's two ways"),
     ("*", "security.protocol", "one of Kafka's four ways"),
     ("*", "group.protocol", "one of Kafka's two ways"),
-    ("*", "partitioner.availability.timeout.ms", "off only"),
     ("*", "partition.assignment.strategy", "names instead of Java's classes"),
     ("*", "bootstrap.servers", "may be set later than the other settings"),
     ("*", "auto.offset.reset", "parsed by the consumer, with the same words"),

@@ -95,7 +95,7 @@ pub const PRODUCER: &[Setting] = &[
     row("metadata.max.idle.ms", Int(5000, LONG), "300000", "a topic that was not sent to for so long is forgotten"),
     row("partitioner", OneOf(&["default", "round-robin", "uniform-sticky", "murmur2-random", "consistent-crc32"]), "default", "who chooses partitions"),
     row("partitioner.adaptive.partitioning.enable", Bool, "true", "whether slow partitions get fewer records without keys"),
-    row("partitioner.availability.timeout.ms", OneOf(&["0"]), "0", "brokers that take nothing are not passed over yet"),
+    row("partitioner.availability.timeout.ms", Int(0, LONG), "0", "brokers that have answered nothing for so long get no records without keys; 0: they do"),
     row("partitioner.ignore.keys", Bool, "false", "whether keys do not choose partitions"),
 ];
 

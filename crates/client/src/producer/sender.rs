@@ -1,7 +1,7 @@
 //! The task that sends: takes batches whose time has come, gives each node its requests, and settles what comes back.
 //!
-//! Owns every partition's [`Window`] and what is in flight to each node. Runs on the client's thread; callers only meet
-//! it in the queues of partitions.
+//! Owns every partition's [`Window`] and what is in flight to each node. Runs on the client's thread; callers meet it
+//! in the queues of partitions, and may borrow it while it waits, to send a record that comes by itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +22,7 @@ use super::batch::Batch;
 use super::request::{Completed, ProduceCall, Sent};
 use super::topics::Partition;
 use super::{Shared, memory::Buffer};
-use crate::client::{Client, Target, random};
+use crate::client::{Client, Target, Writer, random};
 use crate::error::{Error, Result};
 use crate::state::accumulator::PartitionQueue;
 use crate::state::delivery::Appended;
@@ -44,7 +44,6 @@ pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
     let (completed, completions) = unbounded_channel();
     let sender = Sender {
         shared,
-        metadata_version: client.subscribe_metadata(),
         client: client.clone(),
         events,
         completed,
@@ -52,16 +51,16 @@ pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
         in_flight: HashMap::new(),
         producer: ProducerIdState::Unknown,
         is_held_up: false,
+        is_sparse: false,
         turn: 0,
         tells_at_ms: 0,
     };
-    client.spawn(sender.run(received, completions));
+    client.spawn(Box::new(sender).run(received, completions, client.subscribe_metadata()));
 }
 
-struct Sender {
+pub(super) struct Sender {
     shared: Arc<Shared>,
     client: Client,
-    metadata_version: watch::Receiver<u64>,
     events: UnboundedSender<Result<(ProducerId, ProducerEpoch)>>,
     completed: UnboundedSender<Completed>,
     /// By their number. Those without a queue and with an empty window stay for their sequence numbers.
@@ -71,6 +70,8 @@ struct Sender {
     producer: ProducerIdState,
     /// Whether something waits for an answer before it can be sent.
     is_held_up: bool,
+    /// Whether the last request had one record and no other before it under way: the next will be like it.
+    is_sparse: bool,
     /// Which partition is first, so that none starves.
     turn: usize,
     /// When memory that was released is told of next, if somebody waits for it.
@@ -102,14 +103,47 @@ struct Draft {
     topics: Vec<TopicProduceData>,
     sent: Vec<Sent>,
     bytes: usize,
+    records: usize,
     lacks_ids: bool,
+}
+
+/// The sender while it waits, and callers may have it. It ends with this.
+struct Lent<'a>(&'a Shared);
+
+impl<'a> Lent<'a> {
+    fn new(shared: &'a Shared, sender: Box<Sender>) -> Self {
+        *shared.sender.lock() = Some(sender);
+        Self(shared)
+    }
+
+    fn take_back(self) -> Box<Sender> {
+        self.0.sender.lock().take().expect("callers leave the sender where it is")
+    }
+}
+
+impl Drop for Lent<'_> {
+    fn drop(&mut self) {
+        // Not under the lock: functions that hear of the end may send.
+        let sender = self.0.sender.lock().take();
+        drop(sender);
+    }
+}
+
+/// What ends the sender's waiting.
+enum Event {
+    Completed(Completed),
+    Producer(Result<(ProducerId, ProducerEpoch)>),
+    Metadata,
+    /// It was woken, or its time has come.
+    Due,
 }
 
 impl Sender {
     async fn run(
-        mut self,
+        mut self: Box<Self>,
         mut events: UnboundedReceiver<Result<(ProducerId, ProducerEpoch)>>,
         mut completions: UnboundedReceiver<Completed>,
+        mut metadata_version: watch::Receiver<u64>,
     ) {
         let shared = Arc::clone(&self.shared);
         loop {
@@ -139,29 +173,29 @@ impl Sender {
             let pause = Duration::from_millis(next_ms.saturating_sub(shared.now_ms()).max(1));
             let until = Instant::now() + pause;
             loop {
-                tokio::select! {
+                let lent = Lent::new(&shared, self);
+                let event = tokio::select! {
                     biased;
-                    completed = completions.recv() => match completed {
-                        Some(completed) => self.settle(completed),
-                        None => return,
-                    },
-                    producer = events.recv() => match producer {
-                        Some(producer) => {
-                            self.producer =
-                                producer.map_or_else(ProducerIdState::Refused, ProducerIdState::Known);
-                            break;
-                        }
-                        None => return,
-                    },
-                    () = shared.wake.notified() => break,
-                    changed = self.metadata_version.changed() => {
-                        if changed.is_err() {
-                            return;
-                        }
+                    completed = completions.recv() => completed.map(Event::Completed),
+                    producer = events.recv() => producer.map(Event::Producer),
+                    () = shared.wake.notified() => Some(Event::Due),
+                    changed = metadata_version.changed() => changed.ok().map(|()| Event::Metadata),
+                    () = sleep_until(until) => Some(Event::Due),
+                };
+                self = lent.take_back();
+                match event {
+                    Some(Event::Completed(completed)) => self.settle(completed),
+                    Some(Event::Producer(producer)) => {
+                        self.producer =
+                            producer.map_or_else(ProducerIdState::Refused, ProducerIdState::Known);
+                        break;
+                    }
+                    Some(Event::Metadata) => {
                         self.learn_partitions();
                         break;
                     }
-                    () = sleep_until(until) => break,
+                    Some(Event::Due) => break,
+                    None => return,
                 }
                 // An answer is no reason to send what still gathers.
                 let is_due = self.is_held_up || shared.memory.is_waited_for() || shared.now_ms() >= next_ms;
@@ -207,8 +241,40 @@ impl Sender {
         nodes > 0 && full.count() >= nodes
     }
 
-    /// Looks at every partition that has something, sends what can be sent, and tells when to look again.
-    async fn pass(&mut self) -> u64 {
+    /// Sends a partition's one batch on the caller's thread, where records come one by one and nothing is under way:
+    /// waking the client's thread takes as long as the sending. No function of the application is called.
+    ///
+    /// Whether nothing is left of the partition that the sender has to be woken for.
+    pub(super) fn send_at_once(&mut self, partition: &Partition) -> bool {
+        if !self.is_sparse || !self.is_quiet() {
+            return false;
+        }
+        self.take_listed();
+        let metadata = self.client.metadata();
+        let leader = metadata.partition(&partition.topic, partition.index).and_then(|known| known.leader);
+        let Some((leader, active)) = leader.zip(self.partitions.get_mut(&partition.number)) else {
+            return false;
+        };
+        match self.producer {
+            _ if !active.window.is_empty() => return false,
+            ProducerIdState::Known(producer) => active.window.set_producer(producer),
+            _ if self.shared.settings.idempotence => return false,
+            _ => {}
+        }
+        let draft = self.draft(&[partition.number], &metadata, self.shared.now_ms(), true);
+        if !draft.sent.is_empty() {
+            self.send(leader, draft, Writer::Caller);
+        }
+        partition.queue.lock().batches() == 0
+    }
+
+    /// Whether every request is answered.
+    fn is_quiet(&self) -> bool {
+        self.in_flight.values().all(|count| *count == 0)
+    }
+
+    /// Takes in the partitions that callers have listed.
+    fn take_listed(&mut self) {
         for partition in std::mem::take(&mut *self.shared.listed.lock()) {
             let active = self.partitions.entry(partition.number);
             let new = || Active {
@@ -226,6 +292,11 @@ impl Sender {
                 self.shared.interest.want([Arc::clone(&active.partition.topic)]);
             }
         }
+    }
+
+    /// Looks at every partition that has something, sends what can be sent, and tells when to look again.
+    async fn pass(&mut self) -> u64 {
+        self.take_listed();
         let producer = self.producer();
         let metadata = self.client.metadata();
         let now_ms = self.shared.now_ms();
@@ -297,6 +368,7 @@ impl Sender {
                 ready.insert(leader);
             }
         }
+        self.shared.availability.lock().retain(|node| by_node.contains_key(&node));
         by_node.retain(|node, _| ready.contains(node));
         if gone {
             let (shared, error) = (Arc::clone(&self.shared), ErrorCode::UnknownTopicOrPartition.into());
@@ -322,7 +394,7 @@ impl Sender {
                 break;
             }
             lingering = false;
-            self.send(node, draft);
+            self.send(node, draft, Writer::Task);
             // Where the node is what others wait for, it gets this before the next is made, so that it works meanwhile:
             // what leaves together comes back together, and one side would wait for the other.
             if self.shared.memory.is_waited_for() {
@@ -433,12 +505,14 @@ impl Sender {
             };
             let Some(slot) = sent else { continue };
             let records = slot.batch.to_wire(producer, slot.base_sequence);
+            draft.records += slot.batch.records() as usize;
             draft.add(*number, slot.id, partition, id, records);
         }
         draft
     }
 
-    fn send(&mut self, node: NodeId, draft: Draft) {
+    fn send(&mut self, node: NodeId, draft: Draft, writer: Writer) {
+        self.is_sparse = draft.records == 1 && self.is_quiet();
         let settings = &self.shared.settings;
         let version_max = if draft.lacks_ids { TOPIC_IDS_VERSION - 1 } else { i16::MAX };
         let request = ProduceRequest {
@@ -448,6 +522,7 @@ impl Sender {
             topic_data: draft.topics,
         };
         *self.in_flight.entry(node).or_default() += 1;
+        self.shared.availability.lock().asked(node, self.shared.now_ms());
         let call = ProduceCall {
             request,
             version_max,
@@ -456,13 +531,15 @@ impl Sender {
             sent: draft.sent,
             completed: self.completed.clone(),
         };
-        self.client.send(node, Box::new(call));
+        self.client.send(node, Box::new(call), writer);
     }
 
     /// Settles the batches of a request.
     fn settle(&mut self, completed: Completed) {
-        if let Some(count) = self.in_flight.get_mut(&completed.node) {
-            *count = count.saturating_sub(1);
+        let count = self.in_flight.entry(completed.node).or_default();
+        *count = count.saturating_sub(1);
+        if completed.answer.is_ok() {
+            self.shared.availability.lock().answered(completed.node, self.shared.now_ms(), *count > 0);
         }
         match completed.answer {
             Ok(Some(answer)) => self.settle_answer(completed.node, completed.sent, answer),

@@ -25,6 +25,8 @@ pub struct ProducerSettings {
     pub retries: u32,
     pub partitioner: String,
     pub adaptive: bool,
+    /// 0: no broker is passed over.
+    pub availability_timeout_ms: u64,
     pub ignore_keys: bool,
 }
 
@@ -62,6 +64,7 @@ impl ProducerSettings {
             retries: config.int("retries") as u32,
             partitioner: config.text("partitioner").to_owned(),
             adaptive: config.bool("partitioner.adaptive.partitioning.enable"),
+            availability_timeout_ms: config.int("partitioner.availability.timeout.ms") as u64,
             ignore_keys: config.bool("partitioner.ignore.keys"),
         };
         settings.check(config)?;

@@ -1,11 +1,11 @@
 //! Topics as the producer sees them: queues of partitions, and which one sticks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use hashbrown::HashMap;
-use ottla_model::Uuid;
+use ottla_model::{NodeId, Uuid};
 use parking_lot::Mutex;
 
 use super::memory::Buffer;
@@ -14,6 +14,8 @@ use crate::state::metadata::TopicMetadata;
 use crate::state::partitioner::{by_queue, mix};
 
 type TopicMap = HashMap<Arc<str>, Arc<Topic>, foldhash::fast::RandomState>;
+
+const NO_LEADER: i32 = -1;
 
 /// The topics that were sent to. Looked up without a lock.
 pub(super) struct Topics {
@@ -40,8 +42,8 @@ pub(super) struct Partition {
     pub number: usize,
     pub topic: Arc<str>,
     pub index: i32,
-    /// Whether it has a leader, as far as is known.
-    is_led: AtomicBool,
+    /// Its leader's id as far as that is known, or [`NO_LEADER`].
+    leader: AtomicI32,
     pub queue: Mutex<PartitionQueue<Buffer>>,
     /// The topic's.
     pub shrinkage: Arc<Shrinkage>,
@@ -88,7 +90,7 @@ impl Topics {
         if let Some(topic) = self.load().get(&metadata.name) {
             topic.is_known.store(true, Ordering::Relaxed);
             for (partition, metadata) in topic.partitions.iter().zip(&metadata.partitions) {
-                partition.is_led.store(metadata.leader.is_some(), Ordering::Relaxed);
+                partition.leader.store(metadata.leader.map_or(NO_LEADER, |id| id.0), Ordering::Relaxed);
             }
         }
     }
@@ -107,7 +109,7 @@ impl Topics {
                     number: self.numbers.fetch_add(1, Ordering::Relaxed),
                     topic: Arc::clone(&metadata.name),
                     index: index as i32,
-                    is_led: true.into(),
+                    leader: NO_LEADER.into(),
                     queue: Mutex::default(),
                     shrinkage: Arc::clone(&shrinkage),
                 }));
@@ -152,18 +154,19 @@ impl Shrinkage {
 }
 
 impl Sticky {
-    pub fn partition(&self, topic: &Topic, adaptive: bool) -> usize {
-        match self.partition.load(Ordering::Relaxed) {
-            partition if partition < topic.partitions.len() => partition,
-            _ => self.turn(topic, adaptive),
-        }
+    /// `None` before the first turn, and when the topic has come back with fewer.
+    pub fn partition(&self, topic: &Topic) -> Option<usize> {
+        Some(self.partition.load(Ordering::Relaxed)).filter(|partition| *partition < topic.partitions.len())
     }
 
     /// Goes on to any partition that has a leader, or to any if none has. With `adaptive` those with fewer waiting
-    /// batches are likelier.
-    pub fn turn(&self, topic: &Topic, adaptive: bool) -> usize {
+    /// batches are likelier, and a leader counts only while it is available.
+    pub fn turn(&self, topic: &Topic, adaptive: bool, is_available: impl Fn(NodeId) -> bool) -> usize {
         let random = mix(self.turns.fetch_add(1, Ordering::Relaxed));
-        let is_led = |partition: &&Arc<Partition>| partition.is_led.load(Ordering::Relaxed);
+        let is_led = |partition: &&Arc<Partition>| match partition.leader.load(Ordering::Relaxed) {
+            NO_LEADER => false,
+            leader => !adaptive || is_available(NodeId(leader)),
+        };
         let mut choices: Vec<&Arc<Partition>> = topic.partitions.iter().filter(is_led).collect();
         if choices.is_empty() {
             choices.extend(&topic.partitions);
@@ -184,8 +187,6 @@ impl Sticky {
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::NodeId;
-
     use super::*;
     use crate::state::metadata::PartitionMetadata;
 
@@ -205,7 +206,7 @@ mod tests {
             let topic = Arc::clone(&topics.load()["t"]);
             let mut seen = [false; 3];
             for turn in 0..100 {
-                seen[topic.sticky.turn(&topic, turn % 2 == 0)] = true;
+                seen[topic.sticky.turn(&topic, turn % 2 == 0, |_| true)] = true;
             }
             seen
         };

@@ -1,7 +1,7 @@
 //! Connecting, metadata, coordinators; and the peers that are no brokers.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
@@ -10,7 +10,9 @@ use ottla_client::blocking::block_on;
 use ottla_client::model::{NodeId, Offset, TopicPartition};
 use ottla_client::protocol::ApiKey;
 use ottla_client::protocol::api::describe_cluster::DescribeClusterRequest;
-use ottla_client::{Admin, Client, ClientConfig, Consumer, CoordinatorKey, Error, Producer, Record, Target};
+use ottla_client::{
+    Admin, CallOptions, Client, ClientConfig, Consumer, CoordinatorKey, Error, Producer, Record, Target,
+};
 use ottla_testing::{Fault, TestCluster};
 
 use crate::{Bootstrap, start};
@@ -141,6 +143,32 @@ fn a_broker_that_has_fallen_silent_is_not_asked_for_what_any_can_tell() {
     assert!(block_on(waiting).unwrap_err().to_string().contains("no answer within 1000 ms"));
     ask_any();
     assert_eq!(silent.hits(), 1);
+}
+
+/// Its time counts from the last answer; and that of a request from when it left, not from the one before it.
+#[test]
+fn a_connection_is_closed_when_it_was_not_used_for_long_and_no_sooner() {
+    let (node, proxy) = (start(""), TcpListener::bind("127.0.0.1:0").unwrap());
+    let config = ClientConfig::new(&proxy.local_addr().unwrap().to_string());
+    let client = Client::new(&config.with("connections.max.idle.ms", 1000).unwrap()).unwrap();
+    let mut broker = TcpStream::connect(node.address()).unwrap();
+    let closed = std::thread::spawn(move || {
+        let mut peer = proxy.accept().unwrap().0;
+        let (mut from, mut to) = (broker.try_clone().unwrap(), peer.try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+        peer.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        std::io::copy(&mut peer, &mut broker).unwrap();
+    });
+    let ask = |timeout_ms| {
+        let options = CallOptions { timeout: Some(Duration::from_millis(timeout_ms)), ..Default::default() };
+        block_on(client.call_with(Target::Any, DescribeClusterRequest::default(), options)).unwrap();
+    };
+    ask(900);
+    let (begun, delay) = (Instant::now(), Duration::from_millis(1200));
+    node.inject(Fault::on(ApiKey::DescribeCluster).delay(delay));
+    ask(20_000);
+    closed.join().unwrap();
+    assert!(begun.elapsed() >= delay + Duration::from_millis(1000));
 }
 
 /// What a client says of a peer that answers its first request in this way, within 300 ms.

@@ -1,6 +1,6 @@
 //! Records sent, and what is in the log afterwards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{NewTopic, ReplicationFactorChange};
@@ -418,6 +418,35 @@ fn records_without_a_key_are_spread_over_the_partitions() {
     assert!(counts.iter().all(|count| *count > 0), "{counts:?}");
 }
 
+/// Of all its partitions, also of those that have nothing waiting; and no longer than it is silent.
+#[test]
+fn records_without_a_key_pass_over_a_broker_that_answers_nothing() {
+    let mut cluster = block_on(TestCluster::start());
+    let config = ClientConfig::new(&cluster.bootstrap_servers()).with("batch.size", 1000).unwrap();
+    let topic = NewTopic { name: "t".into(), partitions: Some(6), ..Default::default() };
+    block_on(Admin::new(&config).unwrap().create_topic(&topic)).unwrap();
+    let producer = Producer::new(&config.with("partitioner.availability.timeout.ms", 500).unwrap()).unwrap();
+    let send = |record| block_on(producer.send(record)).unwrap();
+    let keyless = Record::to("t").value(&[7; 900]);
+    let leader = |partition| producer.client().metadata().partition("t", partition).unwrap().leader.unwrap();
+    let leaders_of = |count| -> BTreeSet<NodeId> {
+        (0..count).map(|_| leader(send(keyless).wait().unwrap().partition)).collect()
+    };
+    assert_eq!(leaders_of(100).len(), 3);
+
+    let (silent, delay) = (leader(0), Duration::from_secs(3));
+    cluster.broker(silent.0).inject(Fault::on(ApiKey::Produce).times(1).delay(delay));
+    let kept = send(keyless.partition(0));
+    // tidy: thread::sleep, as nothing but time makes a broker unavailable.
+    std::thread::sleep(Duration::from_millis(700));
+    let receipts: Vec<_> = (0..100).map(|_| send(keyless)).collect();
+    kept.wait().unwrap();
+    let chosen = receipts.into_iter().map(|receipt| leader(receipt.wait().unwrap().partition));
+    // The partition that stuck before keeps its turn.
+    assert!(chosen.skip(2).all(|leader| leader != silent));
+    assert_eq!(leaders_of(100).len(), 3);
+}
+
 /// The record that was refused again and again, at growing intervals, and the one that waited behind it.
 #[test]
 fn records_that_expire_tell_what_the_broker_said_last() {
@@ -648,4 +677,111 @@ fn a_function_hears_of_each_record_once_and_may_panic() {
     block_on(producer.send_with(last, done)).unwrap();
     block_on(producer.close(Duration::from_millis(50))).unwrap_err();
     assert_eq!(heard.recv_timeout(Duration::from_secs(20)).unwrap(), (50, -1));
+}
+
+/// Here the client's thread is kept by a function of another producer.
+#[test]
+fn a_record_that_comes_by_itself_needs_no_other_thread() {
+    let node = start("");
+    let config = node.config().with("linger.ms", 0).unwrap();
+    let (client, reader) = (Client::new(&config).unwrap(), Producer::new(&config).unwrap());
+    let [sparse, other] = [(); 2].map(|()| Producer::with_client(client.clone(), &config).unwrap());
+    let record = Record::to("t").partition(0);
+    for producer in [&reader, &sparse] {
+        block_on(producer.send(record)).unwrap().wait().unwrap();
+    }
+    let (kept, is_kept) = std::sync::mpsc::channel();
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let keep = move |_| {
+        kept.send(()).unwrap();
+        released.recv().unwrap_err();
+    };
+    block_on(other.send_with(Record::to("other"), keep)).unwrap();
+    is_kept.recv().unwrap();
+
+    let receipts = [(); 2].map(|()| sparse.try_send(record).unwrap());
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while stored(reader.client(), "t", 0).0.len() < 3 {
+        assert!(Instant::now() < deadline, "the first record waits for the client's thread");
+    }
+    // The second waits for it, as it comes while the first is under way.
+    assert_eq!(stored(reader.client(), "t", 0).0.len(), 3);
+    drop(release);
+    assert_eq!(receipts.map(|receipt| receipt.wait().unwrap().offset.0), [2, 3]);
+}
+
+/// The connection's task has slept since long before the request left, and is not woken by an answer.
+#[test]
+fn a_record_that_its_caller_sent_is_sent_again_when_no_answer_comes() {
+    let node = start("");
+    let config = node.config().with("linger.ms", 0).unwrap().with("request.timeout.ms", 300).unwrap();
+    let producer = Producer::new(&config).unwrap();
+    let send = || block_on(producer.send(Record::to("t").partition(0))).unwrap().wait().unwrap().offset.0;
+    assert_eq!(send(), 0);
+    // tidy: thread::sleep, as the timer of the first request has to pass, and nothing tells of that.
+    std::thread::sleep(Duration::from_millis(600));
+    let silence = node.inject(Fault::on(ApiKey::Produce).times(1).delay(Duration::from_secs(60)));
+    let begun = Instant::now();
+    assert_eq!((send(), silence.hits()), (1, 1));
+    assert!(begun.elapsed() < Duration::from_secs(30));
+}
+
+/// Callers and the client's thread take turns at the socket, in every order, while it breaks under them.
+#[test]
+fn records_that_their_callers_send_arrive_once_and_in_order() {
+    let node = start("");
+    let pairs = [("linger.ms", 0), ("retry.backoff.ms", 1), ("reconnect.backoff.ms", 1)];
+    let config = pairs.iter().fold(node.config(), |config, (name, ms)| config.with(name, ms).unwrap());
+    let producer = Producer::new(&config).unwrap();
+    let send_all = |thread: u8| {
+        for number in 0..2000_u16 {
+            let fault = Fault::on(ApiKey::Produce).times(1);
+            match number % 101 {
+                30 => drop(node.inject(fault.lose_answer())),
+                60 => drop(node.inject(fault.drop_connection())),
+                _ => {}
+            }
+            let (key, value) = ([thread], number.to_be_bytes());
+            let receipt = block_on(producer.send(Record::to("t").partition(0).key(&key).value(&value)));
+            // Now and then the next one comes right behind.
+            if number % 7 != 0 {
+                receipt.unwrap().wait().unwrap();
+            }
+        }
+    };
+    send_all(0);
+    std::thread::scope(|scope| [1, 2].map(|thread| drop(scope.spawn(move || send_all(thread)))));
+    block_on(producer.flush()).unwrap();
+    let mut next = [0_u16; 3];
+    for record in stored(producer.client(), "t", 0).0 {
+        let next = &mut next[usize::from(record.key.unwrap()[0])];
+        assert_eq!(record.value.unwrap()[..], next.to_be_bytes());
+        *next += 1;
+    }
+    assert_eq!(next, [2000; 3]);
+}
+
+/// The topic is deleted while a request is under way, and the client hears of that before it has the answer.
+#[test]
+fn an_answer_is_of_the_topic_that_was_sent_to() {
+    let mut cluster = block_on(TestCluster::start());
+    let config = ClientConfig::new(&cluster.bootstrap_servers());
+    let admin = Admin::new(&config).unwrap();
+    block_on(admin.create_topic(&NewTopic { name: "t".into(), ..Default::default() })).unwrap();
+    let first = Producer::new(&config).unwrap();
+    block_on(first.send(Record::to("t"))).unwrap().wait().unwrap();
+    let known = first.client().metadata();
+    let (id, leader) = (known.topic("t").unwrap().id, known.partition("t", 0).unwrap().leader.unwrap());
+
+    let config = config.with("enable.idempotence", false).unwrap().with("retries", 0).unwrap();
+    let producer = Producer::new(&config).unwrap();
+    let late = cluster.broker(leader.0).inject(Fault::on(ApiKey::Produce).delay(Duration::from_secs(2)));
+    let receipt = block_on(producer.send(Record::to("t"))).unwrap();
+    while late.hits() == 0 {
+        std::thread::yield_now();
+    }
+    block_on(admin.delete_topic("t")).unwrap();
+    while block_on(producer.client().updated_metadata()).unwrap().topic("t").is_some_and(|t| t.id == id) {}
+    // What the broker said, not that its answer lacks the partition.
+    assert_eq!(receipt.wait().unwrap_err().code(), Some(ErrorCode::UnknownTopicId));
 }
