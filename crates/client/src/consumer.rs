@@ -120,21 +120,37 @@ impl Records {
     }
 
     /// All records. They borrow from the batches; [`RecordRef::to_shared`] makes one that does not.
-    pub fn iter(&self) -> impl Iterator<Item = RecordRef<'_>> {
-        self.batches.iter().flat_map(RecordBatch::iter)
+    pub fn iter(&self) -> RecordsIter<'_> {
+        RecordsIter { batches: self.batches.iter(), records: None }
     }
 }
 
 impl<'a> IntoIterator for &'a Records {
     type Item = RecordRef<'a>;
-    type IntoIter = std::iter::FlatMap<
-        std::slice::Iter<'a, RecordBatch>,
-        RecordRefs<'a>,
-        fn(&'a RecordBatch) -> RecordRefs<'a>,
-    >;
+    type IntoIter = RecordsIter<'a>;
 
-    fn into_iter(self) -> Self::IntoIter {
-        self.batches.iter().flat_map(RecordBatch::iter)
+    fn into_iter(self) -> RecordsIter<'a> {
+        self.iter()
+    }
+}
+
+/// The records of [`Records`].
+// Not a `flat_map`: its step is a call that returns every field, also those that nobody looks at.
+#[derive(Clone, Debug)]
+pub struct RecordsIter<'a> {
+    batches: std::slice::Iter<'a, RecordBatch>,
+    records: Option<RecordRefs<'a>>,
+}
+
+impl<'a> Iterator for RecordsIter<'a> {
+    type Item = RecordRef<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<RecordRef<'a>> {
+        while self.records.as_ref().is_none_or(|records| records.len() == 0) {
+            self.records = Some(self.batches.next()?.iter());
+        }
+        self.records.as_mut()?.next()
     }
 }
 

@@ -83,7 +83,7 @@ pub struct RecordView<'a> {
 
 impl<'a> RecordView<'a> {
     /// Reads the record at `*at` and moves `at` behind it. The error says what is wrong with it.
-    #[inline]
+    #[inline(always)]
     pub fn read(data: &'a [u8], at: &mut usize) -> Result<Self, &'static str> {
         let size =
             varint::read_i32(data, at).ok_or("Incorrect declared batch size, premature EOF reached")?;

@@ -10,13 +10,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
-use ottla_protocol::api::fetch::{
-    AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, PartitionData,
-};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, PartitionData};
 use tokio::time::Instant;
 
+use super::config::ConsumerConfig;
 use super::shared::{Core, Shared};
 use crate::client::{CallOptions, Lane, Target};
 use crate::error::{Error, Result};
@@ -310,6 +308,9 @@ impl Fetcher {
         let shared = &self.shared;
         let now = shared.now();
         let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        // Walked before the lock is taken, which the application needs for every batch.
+        let end = Fetched::end_of(&records);
         let mut core = shared.core.lock();
         // Of another run, or fetched aside meanwhile.
         if !core.positions.is_next(&partition, asked.run, asked.offset) {
@@ -328,8 +329,26 @@ impl Fetcher {
                     core.positions.prefer(&partition, Some((NodeId(data.preferred_read_replica), until)));
                     shared.resolve.notify_one();
                 }
-                let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
-                self.buffer(&mut core, partition, asked, records, data.aborted_transactions)
+                if records.is_empty() {
+                    return false;
+                }
+                // Bytes that are no batch are pushed too: the application hears of them in their turn. Until then they
+                // are not fetched again.
+                match end {
+                    Ok(end) => core.positions.fetched(&partition, asked.run, end.unwrap_or(asked.offset)),
+                    Err(_) => core.positions.failed(&partition, asked.run, Millis::MAX),
+                }
+                let ConsumerConfig { read_committed, check_crcs, .. } = shared.config;
+                let aborted = read_committed.then(|| data.aborted_transactions.unwrap_or_default());
+                core.buffer.push(Fetched::new(
+                    partition,
+                    asked.run,
+                    asked.offset,
+                    records,
+                    aborted,
+                    check_crcs,
+                ));
+                true
             }
             // A follower may lag behind or have another log start: the leader decides.
             ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable | ErrorCode::ReplicaNotAvailable
@@ -367,35 +386,5 @@ impl Fetcher {
                 true
             }
         }
-    }
-
-    fn buffer(
-        &self,
-        core: &mut Core,
-        partition: TopicPartition,
-        asked: Asked,
-        records: Bytes,
-        aborted: Option<Vec<AbortedTransaction>>,
-    ) -> bool {
-        let config = &self.shared.config;
-        if records.is_empty() {
-            return false;
-        }
-        // Bytes that are no batch are pushed too: the application hears of them in their turn. Until then they are not
-        // fetched again.
-        match Fetched::end_of(&records) {
-            Ok(end) => core.positions.fetched(&partition, asked.run, end.unwrap_or(asked.offset)),
-            Err(_) => core.positions.failed(&partition, asked.run, Millis::MAX),
-        }
-        let aborted = config.read_committed.then(|| aborted.unwrap_or_default());
-        core.buffer.push(Fetched::new(
-            partition,
-            asked.run,
-            asked.offset,
-            records,
-            aborted,
-            config.check_crcs,
-        ));
-        true
     }
 }

@@ -86,7 +86,7 @@ pub struct RecordRefs<'a> {
 impl<'a> Iterator for RecordRefs<'a> {
     type Item = RecordRef<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<RecordRef<'a>> {
         self.left = self.left.checked_sub(1)?;
         // All of them were read once when the batch was made.
