@@ -175,7 +175,8 @@ pub fn node_wrapper() -> Result<PathBuf> {
     node_project("node-wrapper", "../../testing/node", &["index.js", "index.test.js"])
 }
 
-fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+/// The directory that `make` has filled, now or in an earlier run with the same `inputs`.
+pub(crate) fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     static MAKERS: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
     let mut makers = MAKERS.lock().unwrap_or_else(PoisonError::into_inner);
     let maker = Arc::clone(makers.entry(name.to_owned()).or_default());

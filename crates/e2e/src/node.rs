@@ -220,6 +220,11 @@ impl Node {
 
     /// Starts the process and does not wait: the nodes of a cluster need each other to be ready.
     pub fn spawn_as(&mut self, brand: Brand) -> Result<()> {
+        self.spawn_with(brand, || Ok(format!("-XX:SharedArchiveFile={}", loaded_classes(brand)?.display())))
+    }
+
+    /// `classes` gives the option that tells a JVM what to do with the classes that it loads.
+    fn spawn_with(&mut self, brand: Brand, classes: impl FnOnce() -> Result<String>) -> Result<()> {
         ensure!(self.child.is_none(), "the node runs already");
         self.brand = brand;
         let log =
@@ -242,6 +247,7 @@ impl Node {
                     "-Xshare:auto",
                 ];
                 words.extend(jvm.map(String::from));
+                words.push(classes()?);
                 words.push(format!("-Dlog4j2.configurationFile={}", tools::log4j_file()?.display()));
                 words.extend([
                     "-cp".into(),
@@ -449,6 +455,20 @@ impl Drop for Node {
         }
         drop(self.mount.take());
     }
+}
+
+/// The classes that a node of Apache Kafka loads, as an archive for the JVM: with it a start takes half the CPU time.
+fn loaded_classes(brand: Brand) -> Result<PathBuf> {
+    const ARCHIVE: &str = "node.jsa";
+    let pom = artifacts::crate_dir().join("apache/pom.xml");
+    let dir = artifacts::made(&format!("classes-{brand:?}"), &[&pom], |dir| {
+        // Features that both releases know.
+        let mut node = Node::formatted(brand, "", &["--release-version", "4.3"])?;
+        node.spawn_with(brand, || Ok(format!("-XX:ArchiveClassesAtExit={}", dir.join(ARCHIVE).display())))?;
+        node.await_ready()?;
+        node.stop().map(drop)
+    })?;
+    Ok(dir.join(ARCHIVE))
 }
 
 /// Ports that were free a moment ago; bound together so that they differ.
