@@ -6,15 +6,14 @@
 
 mod courier;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -24,10 +23,14 @@ use courier::{Courier, QUEUE};
 /// The host number of the clients: the bridge's own address.
 pub const CLIENTS: usize = 14;
 
+/// The numbers that no network of this process has, the one that was given up last behind.
+static UNUSED: LazyLock<Mutex<VecDeque<u32>>> = LazyLock::new(|| Mutex::new((0..16).collect()));
+
 /// A bridge with hosts 1, 2, …, at most 13.
 #[derive(Debug)]
 pub struct Network {
     tag: String,
+    number: u32,
     base: u32,
     hosts: usize,
     /// Who carries the packets of slow links, while there are any, in each host's namespace.
@@ -38,13 +41,13 @@ impl Network {
     /// Makes the bridge, the namespaces and the table of cuts.
     pub fn make(hosts: usize) -> Result<Network> {
         ensure!((1..CLIENTS).contains(&hosts), "a network has 1 to {} hosts", CLIENTS - 1);
-        static MADE: AtomicU32 = AtomicU32::new(0);
         sweep();
-        let (pid, number) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
+        let number = UNUSED.lock().expect("numbers lock").pop_front();
+        let (pid, number) = (std::process::id(), number.context("a process has 16 networks at most")?);
         // 100.64.0.0/10 is routed nowhere; 16 addresses for each network of each process.
-        let base = u32::from(Ipv4Addr::new(100, 64, 0, 0)) | ((pid * 16 + number % 16) & 0x3_ffff) << 4;
+        let base = u32::from(Ipv4Addr::new(100, 64, 0, 0)) | ((pid * 16 + number) & 0x3_ffff) << 4;
         let network =
-            Network { tag: format!("oe{pid}.{}", number % 16), base, hosts, couriers: Mutex::default() };
+            Network { tag: format!("oe{pid}.{number}"), number, base, hosts, couriers: Mutex::default() };
         network.build().context(
             "make network namespaces: suites of several nodes need root, iproute2 and nftables, and a kernel with \
              veth, bridge and nf_tables_bridge",
@@ -139,6 +142,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         remove(&self.tag);
+        UNUSED.lock().expect("numbers lock").push_back(self.number);
     }
 }
 
