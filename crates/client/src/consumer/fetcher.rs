@@ -202,8 +202,7 @@ impl Fetcher {
             else {
                 continue;
             };
-            // One answer waits behind the one that is read; it is a little short of the limit, as batches are whole.
-            if 2 * core.buffer.size_of(|of| of == partition) >= config.max_partition_fetch_bytes as usize {
+            if core.buffer.size_of(|of| of == partition) >= config.max_partition_fetch_bytes as usize {
                 all_have_room = false;
                 continue;
             }
