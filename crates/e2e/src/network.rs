@@ -141,6 +141,8 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
+        // These first: the packets that they hold go with the links.
+        drop(std::mem::take(&mut self.couriers));
         remove(&self.tag);
         UNUSED.lock().expect("numbers lock").push_back(self.number);
     }

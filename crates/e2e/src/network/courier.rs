@@ -52,9 +52,9 @@ impl Courier {
 impl Drop for Courier {
     fn drop(&mut self) {
         self.ends.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.join().expect("the courier does not panic");
-        }
+        let ended = self.thread.take().map_or(Ok(()), JoinHandle::join);
+        // A second panic would end all tests, not this one.
+        assert!(ended.is_ok() || std::thread::panicking(), "the courier panicked");
     }
 }
 
@@ -95,7 +95,8 @@ fn carry(mut queue: Queue, delay: &Range<Duration>, ends: &AtomicBool) {
             queue.verdict(message).expect("let a packet go");
         }
         if ending {
-            return;
+            // Closing would not do: nfq's socket is not closed on exec, so every process started since has it too.
+            return queue.unbind(QUEUE).expect("give up the queue");
         }
         // The step of this clock (tidy: thread::sleep).
         std::thread::sleep(Duration::from_millis(1));

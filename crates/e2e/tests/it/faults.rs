@@ -6,14 +6,17 @@
 //! `apache,ottla,apache43`; `cargo xtask faults` runs a hundred.
 
 use std::fmt::Write as _;
+use std::io::ErrorKind;
+use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, JOINING, PATIENCE, Shape, pause};
 use ottla_e2e::disk::Disk;
 use ottla_e2e::load::Load;
-use ottla_e2e::network::CLIENTS;
+use ottla_e2e::network::{CLIENTS, Network};
 use ottla_e2e::node::Brand;
+use ottla_e2e::process;
 use ottla_e2e::wire::Connection;
 
 use crate::Named;
@@ -25,6 +28,7 @@ pub const TESTS: &[Named] = &[
     ("deposed_leader", deposed_leader),
     ("mixed_brands", || nemesis(combined(&[Brand::candidate(), Brand::Apache, Brand::Apache43]), DECK, 5)),
     ("controllers_apart", || nemesis(Shape::apart(Brand::candidate()), APART, APART.len())),
+    ("slow_links", slow_links),
 ];
 
 const TOPIC: &str = "nemesis";
@@ -397,6 +401,24 @@ fn deposed_leader() -> Result<()> {
     ensure!(error == right, "a deposed leader answers error {error}");
     cluster.network().heal()?;
     cluster.await_in_sync()
+}
+
+/// Of the means, not of a node: a link can be slowed again although a process was started while it was slow, as tests
+/// beside this one do; and a network may end with packets under way, as it does after a failure.
+fn slow_links() -> Result<()> {
+    let network = Network::make(1)?;
+    let slow = || network.slow(&[(CLIENTS, 1)], OVER_THE_SESSION..OVER_THE_REQUEST);
+    slow()?;
+    let mut command = process::bound("sleep");
+    command.arg("60");
+    let mut bystander = process::spawn(command)?;
+    let again = network.heal().and_then(|()| slow());
+    bystander.kill()?;
+    bystander.wait()?;
+    again?;
+    let refusal = TcpStream::connect_timeout(&(network.address(1), 9092).into(), Duration::from_millis(300));
+    ensure!(refusal.is_err_and(|error| error.kind() == ErrorKind::TimedOut), "the link is not slow");
+    Ok(())
 }
 
 fn await_isr(cluster: &mut Cluster, partition: i32, size: usize) -> Result<()> {
