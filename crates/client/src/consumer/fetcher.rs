@@ -28,6 +28,8 @@ const NAMES_MAX: i16 = 12;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A request under way for so long waits at the logs' ends.
 const WAITS_AFTER: Duration = Duration::from_millis(10);
+/// So many bytes of one partition tell of a consumer that is behind: its rate counts more than a record's delay.
+const LARGE_BYTES: usize = 128 * 1024;
 /// How long the answer to a session's end is waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -302,7 +304,18 @@ impl Fetcher {
         }
     }
 
-    /// Whether the application has something to take.
+    /// Lets the next request leave first, checks the records while the node works on that and they are in this core's
+    /// cache, and wakes the application last: woken first, it takes the core that a node on the same machine needs.
+    fn check_and_tell(&self, fetched: &Fetched) {
+        let (check, shared) = (fetched.check_ahead(), Arc::clone(&self.shared));
+        self.shared.client.spawn(async move {
+            tokio::task::yield_now().await;
+            check();
+            shared.ready.notify_one();
+        });
+    }
+
+    /// Whether the application is to be woken now.
     fn partition_answered(&self, partition: TopicPartition, asked: Asked, data: PartitionData) -> bool {
         let shared = &self.shared;
         let now = shared.now();
@@ -339,15 +352,13 @@ impl Fetcher {
                 }
                 let ConsumerConfig { read_committed, check_crcs, .. } = shared.config;
                 let aborted = read_committed.then(|| data.aborted_transactions.unwrap_or_default());
-                core.buffer.push(Fetched::new(
-                    partition,
-                    asked.run,
-                    asked.offset,
-                    records,
-                    aborted,
-                    check_crcs,
-                ));
-                true
+                let is_large = records.len() >= LARGE_BYTES;
+                let fetched = Fetched::new(partition, asked.run, asked.offset, records, aborted, check_crcs);
+                if is_large {
+                    self.check_and_tell(&fetched);
+                }
+                core.buffer.push(fetched);
+                !is_large
             }
             // A follower may lag behind or have another log start: the leader decides.
             ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable | ErrorCode::ReplicaNotAvailable

@@ -1,12 +1,13 @@
 //! What Fetch answers brought and the application has not had yet: records, and why there are none.
 //!
-//! Batches stay slices of the received frames until the application comes for them; then a batch is checked,
-//! decompressed once, and handed out whole or, at `max.poll.records`, in parts that share its buffer. Batches of
-//! aborted transactions and control batches are passed over; the position moves behind them all the same, and behind
-//! what compaction removed.
+//! Batches stay slices of the received frames until the application comes for them; then a batch is checked, unless
+//! it was before, decompressed once, and handed out whole or, at `max.poll.records`, in parts that share its buffer.
+//! Batches of aborted transactions and control batches are passed over; the position moves behind them all the same,
+//! and behind what compaction removed.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
@@ -202,6 +203,7 @@ pub struct Fetched {
     pub partition: TopicPartition,
     /// The run of the partition for which it was fetched.
     pub run: u64,
+    /// The room that it takes in a [`FetchBuffer`].
     bytes: usize,
     /// Batches that nothing was taken of.
     rest: Bytes,
@@ -212,7 +214,8 @@ pub struct Fetched {
     /// `None`: read uncommitted, everything is visible.
     aborted: Option<VecDeque<AbortedTransaction>>,
     aborted_producers: BTreeSet<i64>,
-    check_crcs: bool,
+    /// Whether batches are checked as they are taken; see [`Self::check_ahead`].
+    check_crcs: Arc<AtomicBool>,
     open: Option<RecordBatch>,
     /// What batches are decompressed into.
     buffers: Arc<Buffers>,
@@ -243,7 +246,7 @@ impl Fetched {
             epoch: LeaderEpoch::NONE,
             aborted,
             aborted_producers: BTreeSet::new(),
-            check_crcs,
+            check_crcs: Arc::new(AtomicBool::new(check_crcs)),
             open: None,
             buffers: Arc::default(),
         }
@@ -260,11 +263,6 @@ impl Fetched {
         self.refusal.as_ref()
     }
 
-    /// Size as received.
-    pub fn size_bytes(&self) -> usize {
-        self.bytes
-    }
-
     /// The offset behind the last whole batch of `records`; `None` if there is none. The walk costs a header each.
     ///
     /// Errors: those of bytes that begin with no batch.
@@ -275,6 +273,21 @@ impl Fetched {
                 Ok(Some((batch, behind))) => (rest, end) = (behind, Some(batch.header.next_offset())),
                 Err(error) if end.is_none() => return Err(error),
                 Ok(None) | Err(_) => return Ok(end),
+            }
+        }
+    }
+
+    /// Work for another thread that spares [`Self::take`] the checksums, if all of them hold. It may run at any time or
+    /// never: a batch that does not hold is found in its turn either way.
+    pub fn check_ahead(&self) -> impl FnOnce() + use<> {
+        let (mut rest, is_needed) = (self.rest.clone(), Arc::clone(&self.check_crcs));
+        move || {
+            while is_needed.load(Ordering::Relaxed) {
+                match Batch::split_first(&rest) {
+                    Ok(Some((batch, behind))) if batch.verify_crc().is_ok() => rest = behind,
+                    Ok(None) => is_needed.store(false, Ordering::Relaxed),
+                    _ => return,
+                }
             }
         }
     }
@@ -316,7 +329,7 @@ impl Fetched {
                 return Ok(Some(part));
             }
             let Some((batch, rest)) = split_first(&self.rest)? else { return Ok(None) };
-            if self.check_crcs {
+            if self.check_crcs.load(Ordering::Relaxed) {
                 batch.verify_crc()?;
             }
             self.open = self.visible(&batch)?;
@@ -410,17 +423,24 @@ fn is_abort(batch: &Batch) -> Result<bool, BatchError> {
 pub struct FetchBuffer {
     queue: VecDeque<Fetched>,
     buffers: Arc<Buffers>,
+    /// Whether the application has found the queue empty, and nothing has arrived since.
+    is_awaited: bool,
 }
 
 impl FetchBuffer {
+    /// An answer that the application waits for is as good as taken, and takes no room: else the next request would
+    /// leave only when the application has been woken and has woken the fetcher.
     pub fn push(&mut self, mut fetched: Fetched) {
+        if std::mem::take(&mut self.is_awaited) {
+            fetched.bytes = 0;
+        }
         fetched.buffers = Arc::clone(&self.buffers);
         self.queue.push_back(fetched);
     }
 
     /// Bytes as received that wait, of the partitions that `counts` accepts.
     pub fn size_of(&self, counts: impl Fn(&TopicPartition) -> bool) -> usize {
-        self.queue.iter().filter(|fetched| counts(&fetched.partition)).map(Fetched::size_bytes).sum()
+        self.queue.iter().filter(|fetched| counts(&fetched.partition)).map(|fetched| fetched.bytes).sum()
     }
 
     /// Drops what `keep` does not want any more.
@@ -430,6 +450,7 @@ impl FetchBuffer {
 
     /// Takes the first answer that `wanted` accepts.
     pub fn take_first(&mut self, wanted: impl Fn(&Fetched) -> bool) -> Option<Fetched> {
+        self.is_awaited = self.queue.is_empty();
         let index = self.queue.iter().position(wanted)?;
         self.queue.remove(index)
     }

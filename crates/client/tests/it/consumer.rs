@@ -569,6 +569,24 @@ fn what_is_behind_is_read_beside_a_request_that_waits() {
 }
 
 #[test]
+fn a_large_answer_ends_the_poll_that_waits_for_it() {
+    let node = start("");
+    let topic = Topic::create(&node, "large", 1);
+    let mut consumer = Consumer::new(&config(&node, &[("fetch.max.wait.ms", "20000")])).unwrap();
+    consumer.assign([TopicPartition::new("large", 0)]).unwrap();
+    topic.fill(0, 0, 1, Codec::None);
+    read(&mut consumer, 1);
+    let mut poll = pin!(consumer.poll(60 * POLL));
+    assert!(poll.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    let begun = Instant::now();
+    thread::scope(|scope| {
+        scope.spawn(|| topic.fill(0, 1, 30_000, Codec::None));
+        assert_eq!(block_on(poll).unwrap().iter().next().unwrap().offset(), Offset(1));
+    });
+    assert!(begun.elapsed() < 10 * POLL, "{:?}", begun.elapsed());
+}
+
+#[test]
 fn records_may_be_kept_however_many_they_are() {
     let node = start(GROUPS);
     let producer = Producer::new(&node.config()).unwrap();

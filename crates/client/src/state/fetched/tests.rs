@@ -175,3 +175,38 @@ fn the_buffer_counts_what_waits() {
     buffer.push_front(fetched);
     assert_eq!(buffer.size_of(|_| true), bytes);
 }
+
+#[test]
+fn only_the_answer_that_is_waited_for_takes_no_room() {
+    let mut buffer = FetchBuffer::default();
+    let answer = || Log::new().batch(1, Codec::None, None).fetched(0, None);
+    assert!(buffer.take_first(|_| true).is_none());
+    buffer.push(answer());
+    assert_eq!(buffer.size_of(|_| true), 0);
+    // As for a paused partition: what is passed over again and again must not pile up.
+    assert!(buffer.take_first(|_| false).is_none());
+    buffer.push(answer());
+    let bytes = buffer.size_of(|_| true);
+    assert!(bytes > 0 && buffer.take_first(|_| true).is_some());
+    buffer.push(answer());
+    assert_eq!(buffer.size_of(|_| true), 2 * bytes);
+}
+
+#[test]
+fn a_check_ahead_spares_the_checksums_only_where_all_hold() {
+    let log = || Log::new().batch(2, Codec::None, None).batch(2, Codec::None, None);
+    let mut cut = log();
+    cut.bytes.pop();
+    let mut fetched = cut.fetched(0, None);
+    fetched.check_ahead()();
+    assert!(!fetched.check_crcs.load(Ordering::Relaxed));
+    assert_eq!(taken(&mut fetched, 9), [[0, 1]]);
+
+    let mut damaged = log();
+    let value = damaged.bytes.iter().rposition(|byte| *byte == b'v').unwrap();
+    damaged.bytes[value] = b'w';
+    let mut fetched = damaged.fetched(0, None);
+    fetched.check_ahead()();
+    assert_eq!(fetched.take(9).unwrap().unwrap().len(), 2);
+    assert!(matches!(fetched.take(9), Err(Error::Malformed { .. })));
+}
