@@ -23,21 +23,36 @@ const PARTS: &[&[Part]] = &[
     )],
     &[("schemas", "cargo", &["xtask", "schemas"])],
     &[("unit and crate tests", "cargo", &["test", "--workspace", "--exclude", "ottla-e2e"])],
-    // Simulated worlds have their own time: a busy machine does not disturb them, and a build leaves cores idle.
+    // A build leaves cores idle.
     &[
         ("release build", "cargo", &["build", "--release", "--package", "ottla-cli"]),
+        ("build of the simulator", "cargo", &["build", "--quiet", "--package", "ottla-sim"]),
+        ("build of the black-box tests", "cargo", &["test", "--quiet", "--no-run", "--package", "ottla-e2e"]),
+    ],
+    // Simulated worlds have their own time: they lose nothing by running only while the tests wait.
+    &[
+        ("black-box tests", "cargo", &["test", "--package", "ottla-e2e"]),
         (
             "simulated quorums",
-            "cargo",
-            &["run", "-p", "ottla-sim", "-q", "--", "--world=quorum", "--seeds=120"],
+            "nice",
+            &["-n19", "cargo", "run", "-qp", "ottla-sim", "--", "--world=quorum", "--seeds=120"],
         ),
         (
             "simulated clusters",
-            "cargo",
-            &["run", "-p", "ottla-sim", "-q", "--", "--world=cluster", "--seeds=4", "--seconds=60"],
+            "nice",
+            &[
+                "-n19",
+                "cargo",
+                "run",
+                "-qp",
+                "ottla-sim",
+                "--",
+                "--world=cluster",
+                "--seeds=4",
+                "--seconds=60",
+            ],
         ),
     ],
-    &[("black-box tests", "cargo", &["test", "--package", "ottla-e2e"])],
 ];
 
 pub fn run() -> Result<()> {
