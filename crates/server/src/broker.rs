@@ -39,13 +39,13 @@ use parking_lot::Mutex;
 
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
-use crate::rpc::RpcNetwork;
 use coordinators::{GroupCoordinators, HostConfig};
 use fetch_session::FetchSessions;
 use isr_changes::IsrChanges;
 use lifecycle::Session;
 use log_dir_moves::LogDirMoves;
 use log_dir_states::LogDirStates;
+use ottla_rpc::RpcNetwork;
 use partition::{PartitionHandle, ReplicaContext};
 use producer_ids::ProducerIds;
 use replica_fetchers::ReplicaFetchers;
@@ -114,7 +114,7 @@ impl Broker {
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
         let slots_max = config.fetch.session_cache_slots_max.max(0) as usize;
         // Sessions of an earlier run must not be taken for ours.
-        let seed = crate::clock::now().0 as u64;
+        let seed = ottla_runtime::clock::now().0 as u64;
         let replica_context = Arc::new(ReplicaContext {
             node_id: config.node_id,
             lag_ms_max: config.replication.lag_time_ms_max,

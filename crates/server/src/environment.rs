@@ -1,7 +1,7 @@
 //! What a node stands on: where its files are and whom it can reach.
 //!
-//! The rest of the world is of the thread, not of the node: the clock ([`crate::clock::set_for_thread`]), chance
-//! ([`crate::random::set_for_thread`]) and time to wait, which is tokio's. A node runs as well in a runtime of one
+//! The rest of the world is of the thread, not of the node: the clock ([`ottla_runtime::clock::set_for_thread`]), chance
+//! ([`ottla_runtime::random::set_for_thread`]) and time to wait, which is tokio's. A node runs as well in a runtime of one
 //! thread: then its loops are tasks of it (`loops`), and with a paused clock whole clusters are steps of a simulation.
 
 use std::sync::Arc;

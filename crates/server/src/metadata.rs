@@ -13,10 +13,10 @@ use ottla_model::{Millis, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::loops::{self, Loop};
 use crate::quorum::Committed;
 use crate::quorum::snapshot::SnapshotId;
-use crate::watch;
+use ottla_runtime::loops::{self, Loop};
+use ottla_runtime::watch;
 
 /// Acts on new metadata. Called on the publishing thread, in the order of registration, before the clients that caused
 /// the change are answered.

@@ -32,9 +32,9 @@ use crate::environment::Environment;
 use crate::metadata::MetadataHandle;
 use crate::network::{ClosedPort, Network, OpenPort, accept_limits, descriptors_max};
 use crate::quorum::controller_endpoints;
-use crate::random;
-use crate::rpc::RpcNetwork;
 use crate::storage::{self, Directories};
+use ottla_rpc::RpcNetwork;
+use ottla_runtime::random;
 
 /// Log files that are kept open while nobody uses them, or a quarter of all descriptors where that is less.
 const OPEN_FILES_MAX: usize = 512;

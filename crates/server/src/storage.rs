@@ -12,7 +12,7 @@ pub use format::{
 };
 pub use open::{Directories, Directory, OpenError, info, is_formatted, open};
 
-pub use crate::random::uuid as random_id;
+pub use ottla_runtime::random::uuid as random_id;
 
 use ottla_commit_log::{Disk, IoContext};
 
@@ -38,7 +38,7 @@ pub fn format_if_new(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, For
     }
     let quorum = if config.quorum.voters.is_empty() { Quorum::Standalone } else { Quorum::Configured };
     let options = FormatOptions { cluster_id: random_id().to_string(), quorum, ..FormatOptions::default() };
-    format(disk, config, &options, crate::clock::now(), random_id)?;
+    format(disk, config, &options, ottla_runtime::clock::now(), random_id)?;
     Ok(true)
 }
 

@@ -7,9 +7,9 @@ use std::task::{Context, Poll, Waker};
 use ottla_commit_log::disk::CrashImage;
 use ottla_commit_log::{FileCache, LogContext, SimDisk, TailBudget};
 use ottla_model::{Millis, NodeId, Uuid};
+use ottla_rpc::RpcNetwork;
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{Options, Stepped};
-use ottla_server::rpc::RpcNetwork;
 use ottla_server::storage::{self, FormatOptions, InitialController, Quorum};
 
 use crate::sabotage::{self, Sabotage};

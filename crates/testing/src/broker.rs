@@ -7,11 +7,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_commit_log::{Disk, RealDisk, SimDisk};
+use ottla_runtime::clock;
 use ottla_server::config::{self, ServerConfig, ServerConfigError};
 use ottla_server::environment::Environment;
+use ottla_server::node::Node;
 use ottla_server::node::{self, RunningNode};
 use ottla_server::storage::{self, FormatError, FormatOptions, Quorum};
-use ottla_server::{clock, node::Node};
 use tempfile::TempDir;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ottla_model::Millis;
-use ottla_server::clock::Clock;
+use ottla_runtime::clock::Clock;
 
 /// A clock that runs, and can be moved forward. Clones are the same clock.
 #[derive(Clone, Debug, Default)]

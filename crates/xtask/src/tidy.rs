@@ -20,6 +20,9 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("replication", &["model"]),
     ("commit-log", &["model", "record"]),
     ("transport", &[]),
+    ("runtime", &["model"]),
+    ("rpc", &["model", "protocol", "transport"]),
+    ("admin", &["model", "protocol", "record", "metadata", "client"]),
     (
         "server",
         &[
@@ -33,10 +36,15 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "replication",
             "commit-log",
             "transport",
+            "runtime",
+            "rpc",
         ],
     ),
-    ("client", &["model", "protocol", "record", "transport"]),
-    ("cli", &["model", "protocol", "record", "metadata", "commit-log", "server", "client"]),
+    ("client", &["model", "protocol", "record", "transport", "rpc"]),
+    (
+        "cli",
+        &["model", "protocol", "record", "metadata", "commit-log", "runtime", "server", "client", "admin"],
+    ),
     (
         "sim",
         &[
@@ -48,13 +56,15 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "coordinator",
             "commit-log",
             "transport",
+            "runtime",
+            "rpc",
             "server",
         ],
     ),
     ("scenario", &[]),
     ("bench", &["model", "protocol", "record", "client", "e2e"]),
     ("e2e", &["model", "protocol", "record", "client"]),
-    ("testing", &["model", "protocol", "commit-log", "server"]),
+    ("testing", &["model", "protocol", "commit-log", "runtime", "server"]),
     ("xtask", &["model", "protocol", "bench"]),
 ];
 

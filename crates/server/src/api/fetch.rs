@@ -23,8 +23,8 @@ use super::{Answer, Rejected, RequestContext, leaders};
 use crate::broker::Broker;
 use crate::broker::fetch_session::{FetchPlan, FetchTarget};
 use crate::broker::partition::{PartitionHandle, Served};
-use crate::clock;
 use crate::node::Node;
+use ottla_runtime::clock;
 
 /// From this version on topics are named by id.
 pub(super) const TOPIC_ID_VERSION: i16 = 13;

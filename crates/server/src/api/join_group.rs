@@ -9,7 +9,7 @@ use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use super::RequestContext;
 use super::groups::{self, answer};
 use crate::broker::Broker;
-use crate::random;
+use ottla_runtime::random;
 
 /// From this version on the protocol name may be null.
 const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;

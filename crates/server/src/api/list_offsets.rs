@@ -13,7 +13,7 @@ use ottla_protocol::api::list_offsets::{
 use super::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
-use crate::loops;
+use ottla_runtime::loops;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -24,7 +24,7 @@ use crate::broker::Broker;
 use crate::broker::partition::{Acks, Completion, StagedAppend};
 use crate::broker::shard::{Shard, Work};
 use crate::node::Node;
-use crate::{clock, loops};
+use ottla_runtime::{clock, loops};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION: i16 = 13;

@@ -20,7 +20,7 @@ use crate::broker::partition::PartitionHandle;
 use crate::broker::replica_sessions::{ReplicaFetch, SessionPartition};
 use crate::broker::replication_quota::Side;
 use crate::broker::shard::{Shard, Slot, Work};
-use crate::clock;
+use ottla_runtime::clock;
 
 /// A round costs the same whatever it brings. So a follower that was just given so much waits until there is as much
 /// again. Who writes less before he waits for an acknowledgement never makes it wait; the time is for the last round

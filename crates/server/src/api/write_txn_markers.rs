@@ -20,7 +20,7 @@ use crate::broker::append::{Acks, Completion, StagedAppend};
 use crate::broker::coordinators::Serving;
 use crate::broker::shard::Work;
 use crate::broker::{Broker, internal_topics};
-use crate::clock;
+use ottla_runtime::clock;
 
 /// From this version on of `transaction.version` every transaction of a producer has an epoch of its own, which ends
 /// with the marker.

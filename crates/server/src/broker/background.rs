@@ -15,8 +15,8 @@ use tracing::warn;
 
 use super::Broker;
 use super::partition::PartitionHandle;
-use crate::clock;
-use crate::loops;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
 
 const TICK: Duration = Duration::from_secs(1);
 /// What was written this long ago the kernel has mostly written back, so that a sync costs little.

@@ -18,8 +18,8 @@ use tracing::{debug, error, warn};
 
 use super::Broker;
 use super::partition::PartitionHandle;
-use crate::clock;
-use crate::loops;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
 
 /// Between two looks at all logs, however short `log.cleaner.backoff.ms` is.
 const BACKOFF_MS_MIN: i64 = 10;

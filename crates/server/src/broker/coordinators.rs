@@ -35,10 +35,10 @@ use tracing::{debug, error, warn};
 use super::partition::{Acks, Completion, PartitionHandle, StagedAppend};
 use super::shard::Work;
 use crate::api::produce::AppendOutcome;
-use crate::clock;
 use crate::config::ServerConfig;
-use crate::loops;
-use crate::random;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
+use ottla_runtime::random;
 
 /// Partitions that are read at the same time; each occupies a thread.
 const LOADS_MAX: usize = 2;

@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::Broker;
 use super::partition::PartitionHandle;
-use crate::clock;
+use ottla_runtime::clock;
 
 /// How long to wait before a request that failed is made again.
 const RETRY_AFTER: Duration = Duration::from_millis(50);

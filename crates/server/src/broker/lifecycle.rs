@@ -21,7 +21,7 @@ use super::log_dir_states::LogDirStates;
 use crate::config::{Endpoint, ServerConfig};
 use crate::controller::{ControllerClient, ControllerError};
 use crate::metadata::MetadataHandle;
-use crate::watch;
+use ottla_runtime::watch;
 
 /// How long to wait between heartbeats while something is expected to happen.
 const EAGER_INTERVAL: Duration = Duration::from_millis(10);

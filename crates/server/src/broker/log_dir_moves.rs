@@ -23,8 +23,8 @@ use super::partition::PartitionHandle;
 use super::reconcile::Reconciler;
 use super::replication_quota::Meter;
 use super::topic_settings::TopicSettings;
-use crate::clock;
-use crate::loops;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
 
 /// What is copied at once.
 const CHUNK_BYTES: usize = 1 << 20;

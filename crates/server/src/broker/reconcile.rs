@@ -21,7 +21,7 @@ use super::partition::{Partition, PartitionHandle};
 use super::table::{PartitionTable, TopicPartitions};
 use super::topic_settings::TopicSettings;
 use super::{Broker, BrokerDir};
-use crate::clock;
+use ottla_runtime::clock;
 
 /// Applies images to a broker.
 pub struct Reconciler {

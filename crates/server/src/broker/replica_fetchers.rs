@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use super::Broker;
 use super::partition::PartitionHandle;
-use crate::rpc::RpcNetwork;
+use ottla_rpc::RpcNetwork;
 
 type PartitionKey = (Uuid, i32);
 type FetcherKey = (NodeId, u32);

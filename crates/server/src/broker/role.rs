@@ -21,8 +21,8 @@ use super::internal_topics;
 use super::lifecycle::{BrokerLifecycle, LifecycleError, Registration};
 use super::reconcile::Reconciler;
 use crate::controller::{ControllerError, ControllerHandle};
-use crate::loops::{self, Loop};
 use crate::metadata::{MetadataHandle, Publisher};
+use ottla_runtime::loops::{self, Loop};
 
 /// How long leaders may take to move away when the node stops.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::partition::{Partition, PartitionHandle, StagedAppend};
-use crate::clock;
+use ottla_runtime::clock;
 
 /// Work that one caller does for others before a helper takes over, so that its own answers are not held up.
 const DRAIN_ITEMS_MAX: usize = 1024;

@@ -13,8 +13,8 @@ use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
 use super::partition::PartitionHandle;
-use crate::clock;
-use crate::loops;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
 
 /// Threads per directory.
 const WORKERS_MAX: usize = 16;

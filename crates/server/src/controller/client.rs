@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::handle::{ControllerError, ControllerHandle, QuorumLeader};
 use crate::config::ServerConfig;
-use crate::rpc::{self, NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_rpc::{self as rpc, NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// How long a request is repeated.
 const RETRY_WINDOW: Duration = Duration::from_secs(60);

@@ -28,14 +28,14 @@ use super::handle::{
 };
 use super::leadership::{Active, Intervals};
 use super::syncer::Syncer;
-use crate::clock;
-use crate::loops;
 use crate::metadata::MetadataLoader;
 use crate::quorum::snapshots::Snapshots;
 use crate::quorum::wire::Reply;
 use crate::quorum::{Driver, QuorumError, batches};
-use crate::rpc::NodeAddress;
-use crate::watch;
+use ottla_rpc::NodeAddress;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
+use ottla_runtime::watch;
 
 /// Messages handled before a sync; more wait for the next.
 const MESSAGES_PER_SYNC_MAX: usize = 1000;

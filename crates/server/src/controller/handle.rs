@@ -41,8 +41,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::metadata::Publisher;
 use crate::quorum::snapshot::SnapshotId;
 use crate::quorum::wire::Reply;
-use crate::rpc::NodeAddress;
-use crate::watch;
+use ottla_rpc::NodeAddress;
+use ottla_runtime::watch;
 
 /// Why the controller did not decide. Requests that it refused are answered by their own response instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -19,16 +19,16 @@ use super::event_loop::{ControllerThread, Fault, RunAside};
 use super::handle::{ControllerHandle, Message, QuorumLeader};
 use super::leadership::Intervals;
 use super::syncer::Syncer;
-use crate::clock;
 use crate::config::ServerConfig;
-use crate::loops;
 use crate::metadata::{MetadataHandle, MetadataLoader};
 use crate::quorum::peers::{Answered, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
 use crate::quorum::wire::ask::Asker;
 use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints};
-use crate::rpc::RpcNetwork;
 use crate::storage::Directories;
+use ottla_rpc::RpcNetwork;
+use ottla_runtime::clock;
+use ottla_runtime::loops;
 
 /// What the thread is started with.
 pub struct Options<'a> {
@@ -154,7 +154,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         retention_ms: config.metadata_log.retention_ms,
     };
     let kraft_version = Arc::new(AtomicI16::new(driver.raft().history().kraft_version()));
-    let (leader, leader_receiver) = crate::watch::channel(QuorumLeader::default());
+    let (leader, leader_receiver) = ottla_runtime::watch::channel(QuorumLeader::default());
     let controller = ControllerHandle::new(inbox_sender.clone(), kraft_version.clone(), leader_receiver);
     let mut thread = ControllerThread {
         snapshots: Snapshots::new(limits, recovered.snapshot, now),

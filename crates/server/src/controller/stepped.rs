@@ -127,8 +127,8 @@ mod tests {
     use crate::config::{Properties, ServerConfig};
     use crate::metadata::Publisher;
     use crate::quorum::snapshot::{self, SnapshotId};
-    use crate::rpc::RpcNetwork;
     use crate::storage::{self, FormatOptions, Quorum};
+    use ottla_rpc::RpcNetwork;
 
     const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
     const START: Millis = Millis(1_795_364_503_039);

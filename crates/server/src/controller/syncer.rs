@@ -4,7 +4,7 @@ use ottla_commit_log::SyncJob;
 use tokio::sync::mpsc;
 
 use super::handle::Message;
-use crate::loops::{self, Loop};
+use ottla_runtime::loops::{self, Loop};
 
 /// Hands jobs to the thread, which ends when this is dropped.
 pub(super) struct Syncer {

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::wire::Reply;
 use super::wire::ask::{AskError, Asker};
-use crate::rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// Takes what became of a request.
 pub type Answered = Arc<dyn Fn(RequestId, Result<Reply, Failure>) + Send + Sync>;

@@ -29,7 +29,7 @@ use ottla_protocol::api::write_txn_markers::{
 };
 use ottla_protocol::records::metadata::{BeginTransactionRecord, MetadataRecord, TopicRecord};
 use ottla_record::{Batch, BatchBuilder, Batches, Compression, StampedBatch};
-use ottla_server::clock::{self, Clock};
+use ottla_runtime::clock::{self, Clock};
 
 use crate::node::{Client, TestNode};
 use crate::replication::{self, Peer};

@@ -13,12 +13,12 @@ use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_rpc::RpcNetwork;
 use ottla_server::broker::lifecycle::{BrokerLifecycle, Registration, Session};
 use ottla_server::broker::log_dir_states::LogDirStates;
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{self, ControllerClient, ControllerError, Options, Running};
 use ottla_server::quorum::snapshot;
-use ottla_server::rpc::RpcNetwork;
 use ottla_server::storage::{self, Directories, FormatOptions, Quorum};
 
 pub const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";

@@ -12,7 +12,7 @@ use ottla_protocol::Records;
 use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_record::{BatchBuilder, Batches, Compression};
-use ottla_server::rpc::NodeClient;
+use ottla_rpc::NodeClient;
 
 use crate::cluster::{Cluster, Voters, within};
 use crate::quorum::create;

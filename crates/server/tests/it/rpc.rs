@@ -8,7 +8,7 @@ use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersi
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
 use ottla_protocol::{Message, Segment, encode_response};
-use ottla_server::rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -24,7 +24,7 @@ use ottla_protocol::api::offset_fetch::{
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Records, Request, Str};
 use ottla_record::{BatchBuilder, Batches, Compression};
-use ottla_server::rpc::{NodeAddress, NodeClient, RpcNetwork};
+use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
 
 use super::host::{CLIENT_PORT, Layout};

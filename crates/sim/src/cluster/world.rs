@@ -8,9 +8,9 @@ use bytes::Bytes;
 use ottla_commit_log::FirstBatch;
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_model::{NodeId, Offset, Uuid};
+use ottla_rpc::RpcNetwork;
+use ottla_runtime::random;
 use ottla_server::node::Node;
-use ottla_server::random;
-use ottla_server::rpc::RpcNetwork;
 
 use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared, TOPIC, lock};
 use super::host::{Driven, Host, Layout};
@@ -82,7 +82,7 @@ pub fn play(seed: u64, seconds: u64, sabotage: Option<Sabotage>) -> Result<Repor
     let mut world = World::new(seed, sabotage);
     let outcome = world.run(seconds * 1000);
     random::set_for_thread(None);
-    ottla_server::clock::set_for_thread(None);
+    ottla_runtime::clock::set_for_thread(None);
     if let Err(what) = &outcome {
         world.note(what.clone());
         world.describe();

@@ -24,8 +24,8 @@ use super::super::replication_quota::Side;
 use super::super::shard::{Shard, Work};
 use super::session::{FetchLimits, FetchSession};
 use super::{Command, FetcherKey, Inbox, PartitionKey, upgrade};
-use crate::clock;
-use crate::rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_runtime::clock;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

@@ -30,7 +30,7 @@ use ottla_raft::{
 };
 
 use super::{METADATA_TOPIC_ID, Reply};
-use crate::rpc::{NodeClient, RpcError};
+use ottla_rpc::{NodeClient, RpcError};
 
 /// What every request of this node says or needs.
 #[derive(Clone, Debug)]
