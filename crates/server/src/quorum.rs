@@ -1,8 +1,8 @@
-//! The quorum as this node runs it: the step machine of `ottla-raft` with its log, its files and its clock.
+//! The metadata quorum on this node: the `ottla-raft` state machine with its log, files and clock.
 //!
-//! Owns `__cluster_metadata-0`: log, `quorum-state`, snapshots. Everything happens on the one thread that owns the
-//! [`Driver`]; what is committed goes to the metadata loader, what waits for it to the controller's event loop. Must
-//! not know what the records mean.
+//! Owns `__cluster_metadata-0`: the log, `quorum-state` and snapshots. Everything runs on the thread that owns the
+//! [`Driver`]. Committed records go to the metadata loader, and requests that wait for a commit to the controller's
+//! event loop. Must not know what the records mean.
 
 pub mod batches;
 mod driver;
@@ -21,8 +21,9 @@ use crate::config::ServerConfig;
 /// The levels of `kraft.version` that this node supports.
 pub const KRAFT_VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 
-/// Where other nodes reach this controller, the default listener first: unless it has a host, where
-/// `controller.quorum.voters` says. `opened` has the ports of listeners that were opened on any free one, by name.
+/// Returns this controller's advertised endpoints, the default listener first. If that listener has a wildcard host,
+/// its address comes from `controller.quorum.voters`. `opened` has the bound ports, by listener name, of listeners
+/// configured with port 0.
 pub fn controller_endpoints(config: &ServerConfig, opened: &[(String, u16)]) -> Vec<Endpoint> {
     let default = config.controller_listener_names.first();
     let own_voter = config.quorum.voters.iter().find(|voter| voter.id == config.node_id);
@@ -49,17 +50,17 @@ pub fn controller_endpoints(config: &ServerConfig, opened: &[(String, u16)]) -> 
     endpoints
 }
 
-/// This machine's name, told to others where an address answers on every interface: the canonical one, as Java finds
-/// it. In a pod of Kubernetes that is the one that others can resolve.
+/// Returns the host name to advertise for a wildcard address: the canonical name, as in Java. In a Kubernetes pod, that
+/// is the name that other pods can resolve.
 pub fn host_name() -> String {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    match read("/proc/sys/kernel/hostname").trim() {
+    let hosts = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+    match rustix::system::uname().nodename().to_str().unwrap_or_default().trim() {
         "" => "localhost".to_owned(),
-        name => canonical_name(name, &read("/etc/hosts")).to_owned(),
+        name => canonical_name(name, &hosts).to_owned(),
     }
 }
 
-/// The first name of the line in `/etc/hosts` that has `name`.
+/// Returns the first name on the `/etc/hosts` line that contains `name`.
 fn canonical_name<'a>(name: &'a str, hosts: &'a str) -> &'a str {
     let entries = hosts.lines().filter_map(|line| line.split('#').next());
     let mut names = entries.map(|entry| entry.split_whitespace().skip(1));
@@ -75,7 +76,7 @@ mod tests {
     use crate::config::Properties;
 
     #[test]
-    fn a_controller_that_answers_everywhere_is_where_the_voters_say() {
+    fn wildcard_controller_listener_advertises_its_voter_address() {
         let of = |listeners: &str| {
             let settings = format!(
                 "process.roles=controller\nnode.id=2\nlog.dirs=/data\ncontroller.listener.names=CONTROLLER\n\
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_is_called_by_its_canonical_name() {
+    fn host_name_is_canonicalized_through_etc_hosts() {
         let hosts = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n\n\
                      10.1.2.3\tkafka-0.kafka.data.svc.cluster.local\tkafka-0 # not kafka-1\n";
         assert_eq!(canonical_name("kafka-0", hosts), "kafka-0.kafka.data.svc.cluster.local");

@@ -1,16 +1,18 @@
-//! `--add-scram`: credentials that exist from the first start on.
+//! `--add-scram`: SCRAM credentials for the bootstrap metadata.
 //!
-//! The key derivation is RFC 5802's: PBKDF2 with HMAC, and two keys from it, of which the server keeps one hashed.
+//! Keys are derived as in RFC 5802: PBKDF2 with HMAC yields the client key, which is stored hashed, and the server key.
 
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::{Engine, alphabet};
 use bytes::Bytes;
-use hmac::{Hmac, KeyInit, Mac};
+use hmac::{EagerHash, Hmac, KeyInit, Mac};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::UserScramCredentialRecord;
 use sha2::{Digest, Sha256, Sha512};
 
 use super::FormatError;
 
-/// What Kafka accepts as `iterations`, and its default.
+/// The range of `iterations` that Kafka accepts. The minimum is the default.
 const ITERATIONS_MIN: i32 = 4096;
 const ITERATIONS_MAX: i32 = 16_384;
 
@@ -29,7 +31,7 @@ pub fn parse(
         _ => return Err(wrong("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512")),
     };
     let inner = rest.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    let inner = inner.ok_or_else(|| wrong("the arguments must stand in [ ]"))?;
+    let inner = inner.ok_or_else(|| wrong("the arguments must be enclosed in [ ]"))?;
     let (mut name, mut password, mut salt, mut iterations) = (None, None, None, ITERATIONS_MIN);
     for argument in inner.split(',') {
         let (key, value) = argument.split_once('=').ok_or_else(|| wrong("expected key=value"))?;
@@ -49,15 +51,8 @@ pub fn parse(
     let name = name.filter(|name| !name.is_empty()).ok_or_else(|| wrong("name is missing"))?;
     let password = password.ok_or_else(|| wrong("password is missing"))?;
     let salt = salt.unwrap_or_else(new_salt);
-    let rounds = iterations as usize;
-    let (stored_key, server_key) = match number {
-        1 => {
-            keys(password.as_bytes(), &salt, rounds, sign::<Hmac<Sha256>>, |key| Sha256::digest(key).to_vec())
-        }
-        _ => {
-            keys(password.as_bytes(), &salt, rounds, sign::<Hmac<Sha512>>, |key| Sha512::digest(key).to_vec())
-        }
-    };
+    let keys = if number == 1 { keys::<Sha256> } else { keys::<Sha512> };
+    let (stored_key, server_key) = keys(password.as_bytes(), &salt, iterations.unsigned_abs());
     Ok(UserScramCredentialRecord {
         name: Str::from(name),
         mechanism: number,
@@ -68,42 +63,30 @@ pub fn parse(
     })
 }
 
-fn sign<M: Mac + KeyInit>(key: &[u8], message: &[u8]) -> Vec<u8> {
-    let mut mac = <M as KeyInit>::new_from_slice(key).expect("HMAC takes keys of any length");
+fn sign<D: EagerHash>(key: &[u8], message: &[u8]) -> Vec<u8> {
+    let mut mac = Hmac::<D>::new_from_slice(key).expect("HMAC accepts keys of any length");
     mac.update(message);
     mac.finalize().into_bytes().to_vec()
 }
 
-/// Stored key and server key.
-fn keys(
-    password: &[u8],
-    salt: &[u8],
-    iterations: usize,
-    sign: fn(&[u8], &[u8]) -> Vec<u8>,
-    hash: fn(&[u8]) -> Vec<u8>,
-) -> (Vec<u8>, Vec<u8>) {
-    let mut block = sign(password, &[salt, &1u32.to_be_bytes()].concat());
-    let mut salted = block.clone();
-    for _ in 1..iterations {
-        block = sign(password, &block);
-        salted.iter_mut().zip(&block).for_each(|(sum, byte)| *sum ^= byte);
-    }
-    (hash(&sign(&salted, b"Client Key")), sign(&salted, b"Server Key"))
+/// Derives the stored key and the server key.
+fn keys<D: EagerHash + Digest>(password: &[u8], salt: &[u8], iterations: u32) -> (Vec<u8>, Vec<u8>) {
+    let mut salted = vec![0; <D as Digest>::output_size()];
+    pbkdf2::pbkdf2_hmac::<D>(password, salt, iterations, &mut salted);
+    (D::digest(sign::<D>(&salted, b"Client Key")).to_vec(), sign::<D>(&salted, b"Server Key"))
 }
 
+/// Decodes standard base64. Any amount of padding is accepted, and bits that do not fill a byte are dropped.
 fn base64(text: &str) -> Option<Vec<u8>> {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bits, mut count, mut bytes) = (0u32, 0, Vec::new());
-    for symbol in text.trim_end_matches('=').bytes() {
-        let six = ALPHABET.iter().position(|known| *known == symbol)? as u32;
-        bits = bits << 6 | six;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-            bits &= (1 << count) - 1;
-        }
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+    let symbols = text.trim_end_matches('=');
+    if symbols.len() % 4 != 1 {
+        return LENIENT.decode(symbols).ok();
     }
+    // The decoder rejects a last group of one symbol: complete it to a byte, and drop that byte.
+    let mut bytes = LENIENT.decode(format!("{symbols}A")).ok()?;
+    bytes.pop();
     Some(bytes)
 }
 
@@ -111,7 +94,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// The client and server of RFC 7677, section 3: what the server keeps must verify what that client sent.
+    /// Uses the exchange of RFC 7677, section 3: the stored keys must verify that client's proof.
     #[test]
     fn keys_are_those_of_the_rfc() {
         let text = "SCRAM-SHA-256=[name=user,password=pencil,salt=W22ZaJ0SNY7soEsUEjb6gQ==,iterations=4096]";
@@ -119,16 +102,40 @@ mod tests {
         assert_eq!((record.mechanism, record.iterations, &*record.name), (1, 4096, "user"));
         let message = b"n=user,r=rOprNGfwEbeRWgbNEkqO,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
             s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let signature = sign::<Hmac<Sha256>>(&record.server_key, message);
+        let signature = sign::<Sha256>(&record.server_key, message);
         assert_eq!(Some(signature), base64("6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-        let client = sign::<Hmac<Sha256>>(&record.stored_key, message);
+        let client = sign::<Sha256>(&record.stored_key, message);
         let proof = base64("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=").unwrap();
         let client_key: Vec<u8> = proof.iter().zip(&client).map(|(a, b)| a ^ b).collect();
         assert_eq!(Sha256::digest(&client_key)[..], record.stored_key[..]);
     }
 
+    /// The expected keys were computed with Python's `hashlib` and `hmac`.
     #[test]
-    fn mistakes_are_named() {
+    fn sha_512_keys_match_an_independent_implementation() {
+        let text = "SCRAM-SHA-512=[name=user,password=pencil,iterations=4097]";
+        let record = parse(text, || b"salt".to_vec()).unwrap();
+        let stored =
+            "eUhIekQDb+W+yo6SmJXqHnzd9Lv45Zrml7Q9cex4YmeN3cn1J9fZLUGUcQBPENZgcZgGxTCzvuvyZlb7K7PQ8w==";
+        let server =
+            "dITbv9OFWF2hohgtChj4b5c6bg3LhsF5sIupTon6Q6M+GD8tRsmMOoGNO5eWHQ1RPYTJpNiIw07iWJMB4dGAtg==";
+        assert_eq!(record.stored_key, base64(stored).unwrap());
+        assert_eq!(record.server_key, base64(server).unwrap());
+    }
+
+    #[test]
+    fn salt_is_decoded_with_any_padding_and_trailing_bits() {
+        for text in ["c2FsdA==", "c2FsdA", "c2FsdA=", "c2FsdA===", "c2FsdB"] {
+            assert_eq!(base64(text).unwrap(), b"salt", "{text}");
+        }
+        assert_eq!(base64("c2Fsd").unwrap(), b"sal");
+        for text in ["c2Fs-", "c2=Fs", "c2 F"] {
+            assert_eq!(base64(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_arguments_are_named_in_the_error() {
         for (text, why) in [
             ("alice", "expected MECHANISM"),
             ("SCRAM-MD5=[name=a,password=b]", "mechanism"),
