@@ -1,7 +1,7 @@
-//! The table of Kafka's settings, their values, and how an effective value is found.
+//! The table of Kafka's configs, their values, and the resolution of effective values.
 //!
-//! Owns names, types, defaults, allowed values and the messages of refusal, which clients see and which
-//! therefore are Kafka's. Must not know files or who asks.
+//! Owns names, types, defaults, allowed values, each config's [`Support`] in Ottla, and the error messages, which are
+//! Kafka's because clients see them. Must not know files or callers.
 
 mod alter;
 mod broker;
@@ -15,9 +15,10 @@ mod topic;
 mod value;
 
 pub use alter::{AlterOperation, edit_list};
-pub use check::{Refused, check_client_metrics, check_group, check_topic};
-pub use def::{ConfigDef, ConfigType, Synonym, UpdateMode, Valid};
-pub use dynamic::{BrokerTarget, NotDynamic, check_broker_value, heeded, ignored, not_dynamic};
+pub use check::{Rejection, check_client_metrics, check_group, check_topic};
+pub use def::{ConfigDef, ConfigType, Support, Synonym, UpdateMode, Valid};
+pub use dynamic::without_ignored as heeded;
+pub use dynamic::{BrokerTarget, NotDynamic, check_broker_value, ignored, not_dynamic, without_ignored};
 pub use effective::{
     ConfigMap, ConfigSource, Described, Layers, SynonymValue, broker_or_listener, broker_synonyms,
     split_listener_prefix,
@@ -26,27 +27,27 @@ pub use value::{ConfigError, ConfigValue, iso_8601_millis, split_host_port};
 
 use ottla_model::ConfigResourceType;
 
-/// The definition of a node's setting, by its name without listener prefix.
+/// The definition of a node's config, by its name without listener prefix.
 pub fn broker(name: &str) -> Option<&'static ConfigDef> {
     find(&broker::BROKER, name).or_else(|| find(&broker::OTTLA_BROKER, name))
 }
 
-/// The definition of a topic's setting.
+/// The definition of a topic's config.
 pub fn topic(name: &str) -> Option<&'static ConfigDef> {
     find(&topic::TOPIC, name).or_else(|| find(&topic::OTTLA_TOPIC, name))
 }
 
-/// The definition of a group's setting.
+/// The definition of a group's config.
 pub fn group(name: &str) -> Option<&'static ConfigDef> {
     find(&group::GROUP, name)
 }
 
-/// The definition of a setting of a client-metrics subscription.
+/// The definition of a config of a client-metrics subscription.
 pub fn client_metrics(name: &str) -> Option<&'static ConfigDef> {
     find(&client_metrics::CLIENT_METRICS, name)
 }
 
-/// Whether `kind` has a setting of this name. A broker's may be a plugin's: any name will do.
+/// Returns whether `kind` has a config of this name. Any name is valid for a broker, because it may belong to a plugin.
 pub fn is_known(kind: ConfigResourceType, name: &str) -> bool {
     match kind {
         ConfigResourceType::Topic => topic(name).is_some(),
@@ -56,27 +57,37 @@ pub fn is_known(kind: ConfigResourceType, name: &str) -> bool {
     }
 }
 
-/// Every setting of a node, Ottla's own last.
+/// Every config of a node, Ottla's own last.
 pub fn all_broker() -> impl Iterator<Item = &'static ConfigDef> {
     broker::BROKER.iter().chain(&broker::OTTLA_BROKER)
 }
 
-/// Every setting of a topic, Ottla's own last.
+/// Returns the broker configs that Apache Kafka does not have.
+pub fn ottla_broker() -> &'static [ConfigDef] {
+    &broker::OTTLA_BROKER
+}
+
+/// Returns the topic configs that Apache Kafka does not have.
+pub fn ottla_topic() -> &'static [ConfigDef] {
+    &topic::OTTLA_TOPIC
+}
+
+/// Every config of a topic, Ottla's own last.
 pub fn all_topic() -> impl Iterator<Item = &'static ConfigDef> {
     topic::TOPIC.iter().chain(&topic::OTTLA_TOPIC)
 }
 
-/// Every setting of a group.
+/// Every config of a group.
 pub fn all_group() -> impl Iterator<Item = &'static ConfigDef> {
     group::GROUP.iter()
 }
 
-/// Every setting of a client-metrics subscription.
+/// Every config of a client-metrics subscription.
 pub fn all_client_metrics() -> impl Iterator<Item = &'static ConfigDef> {
     client_metrics::CLIENT_METRICS.iter()
 }
 
-/// Tables are sorted by name, which a test holds.
+/// Finds a config by binary search. A test checks that the tables are sorted by name.
 fn find(table: &'static [ConfigDef], name: &str) -> Option<&'static ConfigDef> {
     table.binary_search_by(|def| def.name.cmp(name)).ok().and_then(|at| table.get(at))
 }
@@ -106,6 +117,16 @@ mod tests {
                 for synonym in def.synonyms {
                     assert!(broker(synonym.name).is_some(), "{}", synonym.name);
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn topic_config_and_its_broker_defaults_agree_on_whether_they_take_effect() {
+        for def in all_topic() {
+            for synonym in def.synonyms {
+                let default = broker(synonym.name).unwrap();
+                assert_eq!(def.support.takes_effect(), default.support.takes_effect(), "{}", synonym.name);
             }
         }
     }

@@ -1,9 +1,10 @@
-//! A node's settings: Apache Kafka's `server.properties` as it is, checked, typed.
+//! A node's static configuration: reads Apache Kafka's `server.properties`, validates it and converts it to types.
 //!
-//! Owns reading, the rules across settings, and what is told about them: a wrong value or a broken rule is an
-//! error that names file, line, setting, value and what is allowed (all of them at once); a setting that is
-//! unknown or cannot be honoured yet is a warning; a setting that protects and cannot be honoured yet is an
-//! error: what was configured closed is never run open. Must not know what the settings do elsewhere.
+//! Owns parsing, the rules that span several configs, and their diagnostics. An invalid value or a broken rule is an
+//! error that names the file, line, config, value and allowed values; all errors are reported together. An unknown
+//! config is a warning. An unsupported config is handled as its `Support` in the config table says; one that protects
+//! the cluster is an error, so that a secured cluster never runs unprotected. Must not know how other modules use the
+//! configs.
 
 pub mod dynamic;
 mod listeners;
@@ -11,6 +12,8 @@ pub mod log_levels;
 mod node;
 mod properties;
 mod providers;
+#[cfg(test)]
+mod reference;
 mod rules;
 mod support;
 
@@ -27,7 +30,7 @@ use std::path::Path;
 
 use ottla_model::properties::decode;
 
-/// What a node runs with when no file is given: one node, both roles, reachable from this machine only.
+/// The properties used when no file is given: one node with both roles, listening on loopback only.
 pub const DEFAULT_PROPERTIES: &str = "\
 node.id=1
 process.roles=broker,controller
@@ -43,9 +46,9 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 ";
 
-/// Reads the file (or the built-in default) and the `--override name=value` arguments, which win.
+/// Reads the file (or the built-in properties) and applies the `--override name=value` arguments on top.
 ///
-/// The warnings are for the log; nothing has been logged yet.
+/// Returns the warnings for the caller to log.
 pub fn load(
     file: Option<&Path>,
     overrides: &[String],
@@ -72,7 +75,7 @@ pub fn load(
     }
 }
 
-/// Everything that is wrong with a node's settings, a line each.
+/// All problems found in a node's configs, one line each.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ServerConfigError {
     pub problems: Vec<String>,
@@ -107,7 +110,7 @@ mod tests {
         assert!(config.quorum.voters.is_empty());
     }
 
-    /// What Apache Kafka's own file sets, with nothing to say about any of it.
+    /// The properties of Apache Kafka's sample file produce no warning.
     #[test]
     fn the_file_that_comes_with_kafka_is_read_as_it_is() {
         let text = "process.roles=broker,controller\nnode.id=1\n\
@@ -142,15 +145,37 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_without_effect_is_told_unless_it_says_the_default() {
+    fn ignored_config_logs_a_warning_unless_it_has_its_default() {
         let overrides = ["request.timeout.ms=20000".to_owned(), "log.initial.task.delay.ms=30000".to_owned()];
         let (_, warnings) = load(None, &overrides).unwrap();
-        assert_eq!(warnings, ["--override: request.timeout.ms is not honoured by this version yet"]);
+        assert_eq!(warnings, ["--override: request.timeout.ms is not supported and is ignored"]);
     }
 
-    /// Each block of testdata/config-rules.txt: settings, what Kafka does with them, what we say.
     #[test]
-    fn rules_across_settings_are_kafkas() {
+    fn rejected_config_stops_the_start_unless_it_has_its_default() {
+        let builder = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+        for (name, harmless, rejected) in [
+            ("authorizer.class.name", " ", "x.Authorizer"),
+            ("create.topic.policy.class.name", "", "x.Policy"),
+            ("alter.config.policy.class.name", "", "x.Policy"),
+            ("principal.builder.class", builder, ""),
+            ("remote.log.storage.system.enable", "FALSE", "TRUE"),
+        ] {
+            assert!(load(None, &[format!("{name}={harmless}")]).is_ok(), "{name}");
+            let error = load(None, &[format!("{name}={rejected}")]).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("--override: {name}={rejected}: ")), "{error}");
+        }
+        let controller = [
+            "process.roles=controller",
+            "listeners=CONTROLLER://:9093",
+            "remote.log.storage.system.enable=true",
+        ];
+        assert!(load(None, &controller.map(str::to_owned)).is_ok());
+    }
+
+    /// Each block of testdata/config-rules.txt has properties, Apache Kafka's verdict, and Ottla's messages.
+    #[test]
+    fn rules_across_configs_match_kafka() {
         const BASE: &str = "node.id=1\nprocess.roles=broker,controller\n\
              listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n";

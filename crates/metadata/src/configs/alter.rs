@@ -1,8 +1,8 @@
-//! How one setting of a resource is changed (IncrementalAlterConfigs, KIP-339).
+//! How one config of a resource is changed (IncrementalAlterConfigs, KIP-339).
 
 use std::collections::HashSet;
 
-/// What is done to a setting; the numbers are the request's.
+/// What is done to a config; the numbers are the request's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum AlterOperation {
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_edited_without_doubles() {
+    fn lists_are_edited_without_duplicates() {
         assert_eq!(edit_list("", AlterOperation::Append, "compact"), "compact");
         assert_eq!(edit_list("delete", AlterOperation::Append, "compact,delete"), "delete,compact");
         assert_eq!(edit_list("delete,compact", AlterOperation::Subtract, "delete,x"), "compact");

@@ -1,4 +1,4 @@
-//! Whether the settings of a resource are allowed, as a whole. Messages and codes are Kafka's.
+//! Validates the complete configs of a resource. Messages and error codes are Kafka's.
 
 use ottla_model::ErrorCode;
 
@@ -6,11 +6,11 @@ use super::def::ConfigDef;
 use super::effective::{ConfigMap, Layers};
 use super::{client_metrics, group, topic};
 
-/// A refusal: its code, and the message for the client.
-pub type Refused = (ErrorCode, String);
+/// An error code and the message for the client.
+pub type Rejection = (ErrorCode, String);
 
 /// Checks everything that is set on a topic. INVALID_CONFIG.
-pub fn check_topic(settings: &ConfigMap, layers: &Layers) -> Result<(), Refused> {
+pub fn check_topic(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejection> {
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown topic config name: {name}"));
     check_each(settings, topic, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
@@ -34,7 +34,7 @@ pub fn check_topic(settings: &ConfigMap, layers: &Layers) -> Result<(), Refused>
 }
 
 /// Checks everything that is set on a group, also against the broker's limits. INVALID_CONFIG.
-pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Refused> {
+pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejection> {
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown group config name: {name}"));
     check_each(settings, group, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
@@ -83,7 +83,7 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Refused>
 
 /// Checks everything that is set on a client-metrics subscription. INVALID_REQUEST for unknown names and
 /// intervals out of range, otherwise INVALID_CONFIG.
-pub fn check_client_metrics(settings: &ConfigMap) -> Result<(), Refused> {
+pub fn check_client_metrics(settings: &ConfigMap) -> Result<(), Rejection> {
     let unknown =
         |name: &str| (ErrorCode::InvalidRequest, format!("Unknown client metrics configuration: {name}"));
     check_each(settings, client_metrics, unknown)?;
@@ -113,8 +113,8 @@ pub fn check_client_metrics(settings: &ConfigMap) -> Result<(), Refused> {
 fn check_each(
     settings: &ConfigMap,
     find: fn(&str) -> Option<&'static ConfigDef>,
-    unknown: impl Fn(&str) -> Refused,
-) -> Result<(), Refused> {
+    unknown: impl Fn(&str) -> Rejection,
+) -> Result<(), Rejection> {
     if let Some(name) = settings.keys().find(|name| find(name).is_none()) {
         return Err(unknown(name));
     }
@@ -141,8 +141,8 @@ fn is_client_pattern(pattern: &str) -> bool {
     pattern.split_once('=').is_some_and(known)
 }
 
-/// Whether groups and classes are closed, nothing is escaped at the end, and no repetition comes first. What
-/// this lets through and is no expression all the same matches no client.
+/// Returns whether groups and classes are closed, no escape is left open, and no repetition comes first. An invalid
+/// expression that passes this check matches no client.
 fn is_regex(expression: &str) -> bool {
     let (mut groups, mut in_class, mut escaped, mut start) = (0, false, false, true);
     for c in expression.chars() {
@@ -177,9 +177,9 @@ mod tests {
         entries.iter().map(|(name, value)| (Arc::from(*name), Arc::from(*value))).collect()
     }
 
-    /// What Apache Kafka 4.4.0 answered.
+    /// The expected errors are those that Apache Kafka 4.4.0 returned.
     #[test]
-    fn settings_as_a_whole() {
+    fn resource_configs_are_validated_as_in_kafka() {
         let layers = Layers::default();
         let topic =
             |entries: &[_]| check_topic(&map(entries), &layers).map_err(|(code, text)| (code.code(), text));
@@ -187,11 +187,11 @@ mod tests {
             |entries: &[_]| check_group(&map(entries), &layers).map_err(|(code, text)| (code.code(), text));
         let metrics =
             |entries: &[_]| check_client_metrics(&map(entries)).map_err(|(code, text)| (code.code(), text));
-        let refused = |code: i16, text: &str| Err((code, text.to_owned()));
-        assert_eq!(topic(&[("foo", "1")]), refused(40, "Unknown topic config name: foo"));
+        let rejected = |code: i16, text: &str| Err((code, text.to_owned()));
+        assert_eq!(topic(&[("foo", "1")]), rejected(40, "Unknown topic config name: foo"));
         assert_eq!(
             topic(&[("min.compaction.lag.ms", "9"), ("max.compaction.lag.ms", "3")]),
-            refused(
+            rejected(
                 40,
                 "conflict topic config setting min.compaction.lag.ms (9) > max.compaction.lag.ms (3)"
             )
@@ -220,22 +220,25 @@ mod tests {
             ),
             ("foo", "5", "Unknown group config name: foo"),
         ] {
-            assert_eq!(group(&[(name, value)]), refused(40, text));
+            assert_eq!(group(&[(name, value)]), rejected(40, text));
         }
         assert_eq!(
             group(&[("consumer.session.timeout.ms", "50000"), ("share.partition.max.record.locks", "101")]),
             Ok(())
         );
-        assert_eq!(metrics(&[("foo", "1")]), refused(42, "Unknown client metrics configuration: foo"));
+        assert_eq!(metrics(&[("foo", "1")]), rejected(42, "Unknown client metrics configuration: foo"));
         assert_eq!(
             metrics(&[("interval.ms", "5")]),
-            refused(42, "Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)")
+            rejected(
+                42,
+                "Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)"
+            )
         );
         for bad in ["bad", "client_software_name=(", "foo=a", "client_id=[a", "client_id=*a", "client_id=a\\"]
         {
             assert_eq!(
                 metrics(&[("match", bad)]),
-                refused(40, &format!("Illegal client matching pattern: {bad}"))
+                rejected(40, &format!("Illegal client matching pattern: {bad}"))
             );
         }
         assert_eq!(metrics(&[("match", "client_id=a.*,client_source_address=(?i)[(]x?")]), Ok(()));

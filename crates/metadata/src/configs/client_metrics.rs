@@ -1,13 +1,13 @@
-//! Settings of a subscription to client metrics (resource CLIENT_METRICS) as of Apache Kafka 4.4; rows as in
+//! Configs of a subscription to client metrics (resource CLIENT_METRICS) as of Apache Kafka 4.4; rows as in
 //! `topic`.
 
 use super::def::{ConfigDef, config_table};
 
 config_table! {
-    /// Kafka's settings, by name.
+    /// Kafka's configs, by name.
     pub static CLIENT_METRICS: scoped;
 
-    Int "interval.ms" = "300000", Any, [], "Time between a client's pushes of metrics.";
-    List "match" = "", List, [], "Selectors of clients, as attribute=pattern; empty is every client.";
-    List "metrics" = "", List, [], "Prefixes of the metrics to push; empty is none, `*` is all.";
+    Int "interval.ms" = "300000", Any, [], Ignored, "Time between a client's pushes of metrics.";
+    List "match" = "", List, [], Ignored, "Selectors of clients, as attribute=pattern; empty is every client.";
+    List "metrics" = "", List, [], Ignored, "Prefixes of the metrics to push; empty is none, `*` is all.";
 }

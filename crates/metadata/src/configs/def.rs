@@ -1,10 +1,10 @@
-//! One setting: its row in the table.
+//! The definition of a config: one row of the table.
 
 use std::fmt;
 
 use super::value::{ConfigError, ConfigValue};
 
-/// One setting, as a row of the table.
+/// One config, as a row of the table.
 #[derive(Debug)]
 pub struct ConfigDef {
     pub name: &'static str,
@@ -14,25 +14,48 @@ pub struct ConfigDef {
     /// Whether a node cannot start without it.
     pub required: bool,
     pub valid: Valid,
-    /// How a broker's setting can change while it runs; settings of other resources always can.
+    /// How a broker's config can change while it runs; configs of other resources always can.
     pub mode: UpdateMode,
-    /// The broker settings that are this one's default, highest precedence first.
+    /// The broker configs that are this one's default, highest precedence first.
     pub synonyms: &'static [Synonym],
-    /// Honoured, but not described to clients.
+    /// Whether DescribeConfigs omits the config unless it is set.
     pub internal: bool,
-    /// What it does, in a line.
+    pub support: Support,
+    /// A one-line description of the config's meaning in Kafka, returned by DescribeConfigs.
     pub doc: &'static str,
 }
 
-/// A broker setting from which a topic's or group's default comes.
+/// What Ottla does with a config. The node's start-up checks and `docs/configuration.md` both follow it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    /// The config takes effect.
+    Honoured,
+    /// The config takes effect, with the limitation that the sentence describes.
+    Partial(&'static str),
+    /// The value is validated and has no effect. A static value other than the default logs a warning.
+    Warned,
+    /// The value is validated and has no effect. No warning is logged.
+    Ignored,
+    /// A value other than the default is an error, for the given reason.
+    Rejected(&'static str),
+}
+
+impl Support {
+    /// Returns whether the config is honoured, fully or partially.
+    pub fn takes_effect(self) -> bool {
+        matches!(self, Self::Honoured | Self::Partial(_))
+    }
+}
+
+/// A broker config from which a topic's or group's default comes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Synonym {
     pub name: &'static str,
-    /// Units of the setting per unit of this synonym (hours of a retention in milliseconds: 3,600,000).
+    /// Units of the config per unit of this synonym (hours of a retention in milliseconds: 3,600,000).
     pub factor: i64,
 }
 
-/// A setting's type; the numbers are DescribeConfigs' `ConfigType`.
+/// A config's type; the numbers are DescribeConfigs' `ConfigType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
@@ -47,7 +70,7 @@ pub enum ConfigType {
     Password = 9,
 }
 
-/// How a broker's setting can be changed while the broker runs.
+/// How a broker's config can be changed while the broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
     ReadOnly,
@@ -67,7 +90,7 @@ pub enum Valid {
     OneOf(&'static [&'static str]),
     OneOfIgnoringCase(&'static [&'static str]),
     NonEmptyString,
-    /// No entry is empty; duplicates go.
+    /// No entry may be empty; duplicates are removed.
     List,
     NonEmptyList,
     ListOf(&'static [&'static str]),
@@ -90,7 +113,7 @@ impl ConfigDef {
         self.kind == ConfigType::Password
     }
 
-    /// The default, or `None` for a setting that is unset (or required) without one.
+    /// The default, or `None` for a config that is unset (or required) without one.
     pub fn default_value(&self) -> Result<Option<ConfigValue>, ConfigError> {
         self.default.map(|text| self.parse(text)).transpose()
     }
@@ -131,7 +154,7 @@ impl fmt::Display for ConfigType {
 }
 
 impl fmt::Display for Valid {
-    /// What is allowed, for a person who has to correct a value.
+    /// Describes the allowed values for an error message.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Valid::Any => f.write_str("any value"),
@@ -168,30 +191,30 @@ pub(super) const fn hours(name: &'static str) -> Synonym {
     Synonym { name, factor: 3_600_000 }
 }
 
-/// Rows of settings; the forms are explained in the heads of the tables.
+/// Builds a table of configs. The module documentation of each table explains its rows.
 macro_rules! config_table {
     ($(#[$doc:meta])* pub static $table:ident: broker;
-     $($kind:ident $name:literal = $default:tt, $valid:expr, $mode:ident $($internal:ident)?, $text:literal;)*) => {
+     $($kind:ident $name:literal = $default:tt, $valid:expr, $mode:ident $($internal:ident)?, $support:expr, $text:literal;)*) => {
         $(#[$doc])*
         pub static $table: [ConfigDef; { [$($name),*].len() }] = {
             #[allow(unused_imports)]
-            use $crate::configs::def::Valid::*;
-            [$($crate::configs::def::config_row!($kind $name $default ($valid) $mode [] [$($internal)?] $text)),*]
+            use $crate::configs::def::{Support::*, Valid::*};
+            [$($crate::configs::def::config_row!($kind $name $default ($valid) $mode [] [$($internal)?] ($support) $text)),*]
         };
     };
     ($(#[$doc:meta])* pub static $table:ident: scoped;
-     $($kind:ident $name:literal = $default:tt, $valid:expr, [$($synonym:expr),*] $($internal:ident)?, $text:literal;)*) => {
+     $($kind:ident $name:literal = $default:tt, $valid:expr, [$($synonym:expr),*] $($internal:ident)?, $support:expr, $text:literal;)*) => {
         $(#[$doc])*
         pub static $table: [ConfigDef; { [$($name),*].len() }] = {
             #[allow(unused_imports)]
-            use $crate::configs::def::Valid::*;
-            [$($crate::configs::def::config_row!($kind $name $default ($valid) ClusterWide [$($synonym),*] [$($internal)?] $text)),*]
+            use $crate::configs::def::{Support::*, Valid::*};
+            [$($crate::configs::def::config_row!($kind $name $default ($valid) ClusterWide [$($synonym),*] [$($internal)?] ($support) $text)),*]
         };
     };
 }
 
 macro_rules! config_row {
-    ($kind:ident $name:literal $default:tt ($valid:expr) $mode:ident [$($synonym:expr),*] [$($internal:ident)?] $text:literal) => {
+    ($kind:ident $name:literal $default:tt ($valid:expr) $mode:ident [$($synonym:expr),*] [$($internal:ident)?] ($support:expr) $text:literal) => {
         $crate::configs::def::ConfigDef {
             name: $name,
             kind: $crate::configs::def::ConfigType::$kind,
@@ -201,6 +224,7 @@ macro_rules! config_row {
             mode: $crate::configs::def::UpdateMode::$mode,
             synonyms: &[$($synonym),*],
             internal: $crate::configs::def::config_row!(@internal $($internal)?),
+            support: $support,
             doc: $text,
         }
     };

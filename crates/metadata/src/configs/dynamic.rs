@@ -1,6 +1,6 @@
-//! Which of the settings that the cluster keeps for brokers a broker heeds.
+//! Decides which of the dynamic broker configs in the metadata a broker applies.
 //!
-//! A broker refuses such changes when it is asked, but a controller that is asked past it keeps anything.
+//! A broker rejects invalid changes, but a controller that receives the request directly stores anything.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::def::UpdateMode;
 use super::effective::{ConfigMap, broker_or_listener, split_listener_prefix};
 use super::value::ConfigError;
 
-/// Whose settings are changed.
+/// The target of a dynamic broker config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerTarget {
     /// One broker's own.
@@ -17,10 +17,10 @@ pub enum BrokerTarget {
     AllBrokers,
 }
 
-/// Why a setting cannot be a dynamic one, by its name.
+/// Why a config cannot be a dynamic one, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotDynamic {
-    /// It is the file's alone.
+    /// It can only be set in the file.
     ReadOnly,
     /// Only with a listener's prefix.
     PerListener,
@@ -42,7 +42,7 @@ const PER_LISTENER: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// Of the settings with a listener's prefix, those that all brokers may share.
+/// Of the configs with a listener's prefix, those that all brokers may share.
 const SHARED_BY_LISTENERS: &[&str] =
     &["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
@@ -66,21 +66,22 @@ pub fn not_dynamic(target: BrokerTarget, name: &str) -> Option<NotDynamic> {
     (own && target == BrokerTarget::AllBrokers).then_some(NotDynamic::PerBroker)
 }
 
-/// Why `value` is none for `name`. Of unknown names everything is.
+/// Validates `value` for `name`. Any value is valid for an unknown name.
 pub fn check_broker_value(name: &str, value: &str) -> Result<(), ConfigError> {
     broker_or_listener(name).map_or(Ok(()), |def| def.parse(value).map(drop))
 }
 
-/// Those of a broker's dynamic settings that count; as Kafka does, [`ignored`] ones are left out.
-pub fn heeded(target: BrokerTarget, mut settings: ConfigMap) -> ConfigMap {
+/// Returns a broker's dynamic configs without the [`ignored`] ones, as Kafka does.
+pub fn without_ignored(target: BrokerTarget, mut settings: ConfigMap) -> ConfigMap {
     for name in ignored(target, &settings) {
         settings.remove(&name);
     }
     settings
 }
 
-/// What the type of a setting allows and no broker does: all records would go at once, or each get a file of its own.
-fn is_ruinous(name: &str, value: &str) -> bool {
+/// Returns whether a value is valid for its type but rejected by brokers, because it would delete all records at once
+/// or give each record its own segment.
+fn is_destructive(name: &str, value: &str) -> bool {
     let least = match name {
         "log.retention.ms" => return value.trim() == "0",
         "log.roll.ms" => 1,
@@ -90,14 +91,14 @@ fn is_ruinous(name: &str, value: &str) -> bool {
     value.trim().parse::<i64>().is_ok_and(|value| value < least)
 }
 
-/// Names of dynamic settings that no broker would have let in.
+/// Returns the names of the dynamic configs that a broker would have rejected.
 pub fn ignored(target: BrokerTarget, settings: &ConfigMap) -> Vec<Arc<str>> {
-    let is_heeded = |name: &str, value: &str| {
+    let is_valid = |name: &str, value: &str| {
         not_dynamic(target, name).is_none()
             && check_broker_value(name, value).is_ok()
-            && !is_ruinous(name, value)
+            && !is_destructive(name, value)
     };
-    settings.iter().filter(|(name, value)| !is_heeded(name, value)).map(|(name, _)| name.clone()).collect()
+    settings.iter().filter(|(name, value)| !is_valid(name, value)).map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_broker_would_let_in_is_ignored() {
+    fn dynamic_configs_that_a_broker_would_reject_are_ignored() {
         let settings = [
             ("background.threads", "soon"),
             ("listener.name.a.num.network.threads", "2"),
@@ -121,11 +122,12 @@ mod tests {
         ];
         let settings: ConfigMap =
             settings.iter().map(|(name, value)| (Arc::from(*name), Arc::from(*value))).collect();
-        let heeded =
-            |target| heeded(target, settings.clone()).keys().map(|name| name.to_string()).collect::<Vec<_>>();
+        let applied = |target| {
+            without_ignored(target, settings.clone()).keys().map(|name| name.to_string()).collect::<Vec<_>>()
+        };
         let shared = ["listener.name.a.num.network.threads", "log.retention.ms", "no.such"];
-        assert_eq!(heeded(BrokerTarget::AllBrokers), shared);
+        assert_eq!(applied(BrokerTarget::AllBrokers), shared);
         let own = [shared[0], "listener.name.a.ssl.keystore.type", "listeners", shared[1], shared[2]];
-        assert_eq!(heeded(BrokerTarget::ThisBroker), own);
+        assert_eq!(applied(BrokerTarget::ThisBroker), own);
     }
 }

@@ -1,4 +1,4 @@
-//! Which value counts: a resource's own, else the broker's dynamic, dynamic default, static, or the default.
+//! Resolves effective values: the resource's own, else the broker's dynamic, dynamic default, static or default value.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::def::{ConfigDef, ConfigType, UpdateMode};
 use super::value::ConfigValue;
 use super::{all_broker, all_client_metrics, all_group, all_topic, broker, group, topic};
 
-/// Settings of one resource as text, by name. Persistent: a clone is cheap.
+/// Configs of one resource as text, by name. Persistent: a clone is cheap.
 pub type ConfigMap = imbl::OrdMap<Arc<str>, Arc<str>>;
 
 /// Where a value comes from; the numbers are DescribeConfigs' `ConfigSource`.
@@ -24,7 +24,7 @@ pub enum ConfigSource {
     Group = 8,
 }
 
-/// What DescribeConfigs answers about one setting.
+/// One config in a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     pub name: String,
@@ -39,7 +39,7 @@ pub struct Described {
     pub doc: Option<&'static str>,
 }
 
-/// One place where a setting or a synonym of it is set, by precedence.
+/// One place where a config or a synonym of it is set, by precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SynonymValue {
     pub name: String,
@@ -47,10 +47,10 @@ pub struct SynonymValue {
     pub source: ConfigSource,
 }
 
-/// A broker's settings: three layers over the defaults.
+/// A broker's configs: three layers over the defaults.
 ///
-/// Values that do not parse are as good as not set: a log may hold values that an older or another broker
-/// let in, and the node must run all the same.
+/// A value that does not parse is treated as unset. The log may hold values that an older or different broker accepted,
+/// and the node must still run.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     /// Records of resource BROKER with this broker's id.
@@ -62,10 +62,10 @@ pub struct Layers {
 }
 
 impl Layers {
-    /// The value of the node's setting `name`; `None` when it is unset or unknown.
+    /// The value of the node's config `name`; `None` when it is unset or unknown.
     ///
-    /// A synonym set in a higher layer hides this one in a lower: a dynamic `log.retention.ms` wins over a
-    /// static `log.retention.hours`, but each is answered in its own unit only when asked by its own name.
+    /// A synonym set in a higher layer hides this config in a lower one: a dynamic `log.retention.ms` overrides a
+    /// static `log.retention.hours`. A value is returned only under its own name, in its own unit.
     pub fn broker(&self, name: &str) -> Option<ConfigValue> {
         let def = broker_or_listener(name)?;
         let names = broker_synonyms(name);
@@ -84,19 +84,19 @@ impl Layers {
         }
     }
 
-    /// The value of a topic's setting given what is set on the topic; `None` when it is unset or unknown.
+    /// The value of a topic's config given what is set on the topic; `None` when it is unset or unknown.
     pub fn topic(&self, overrides: &ConfigMap, name: &str) -> Option<ConfigValue> {
         let def = topic(name)?;
         parsed(overrides, name, def).or_else(|| self.inherited(def))
     }
 
-    /// The value of a group's setting given what is set on the group; `None` when it is unset or unknown.
+    /// The value of a group's config given what is set on the group; `None` when it is unset or unknown.
     pub fn group(&self, overrides: &ConfigMap, name: &str) -> Option<ConfigValue> {
         let def = group(name)?;
         parsed(overrides, name, def).or_else(|| self.inherited(def))
     }
 
-    /// What the broker's settings make of a topic's or group's setting.
+    /// Returns the value that a topic or group config inherits from the broker's configs.
     fn inherited(&self, def: &ConfigDef) -> Option<ConfigValue> {
         for (layer, _) in self.layers() {
             for synonym in def.synonyms {
@@ -114,7 +114,7 @@ impl Layers {
         })
     }
 
-    /// What DescribeConfigs tells of a node: all settings that are not internal, and whatever else is set.
+    /// Describes a node's configs: all that are not internal, and any others that are set.
     pub fn describe_node(&self) -> Vec<Described> {
         let set = self.layers().into_iter().flat_map(|(layer, _)| layer.keys().map(|name| &**name));
         let listed =
@@ -123,7 +123,7 @@ impl Layers {
         names.into_iter().map(|name| self.describe_broker(name)).collect()
     }
 
-    /// What DescribeConfigs tells of the defaults of all brokers: what is set there.
+    /// Describes the configs that are set as the dynamic default of all brokers.
     pub fn describe_default_brokers(&self) -> Vec<Described> {
         let only_default = |mut described: Described| {
             described.synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
@@ -135,7 +135,7 @@ impl Layers {
         self.dynamic_default.keys().map(|name| only_default(self.describe_broker(name))).collect()
     }
 
-    /// What DescribeConfigs tells of a node's setting, known or not.
+    /// Describes one broker config, known or not.
     pub fn describe_broker(&self, name: &str) -> Described {
         let def = broker_or_listener(name);
         let sensitive = def.is_none_or(ConfigDef::is_sensitive);
@@ -156,18 +156,18 @@ impl Layers {
         }
     }
 
-    /// What DescribeConfigs tells of a topic: all its settings that are not internal.
+    /// Describes all configs of a topic that are not internal.
     pub fn describe_topic_configs(&self, overrides: &ConfigMap) -> Vec<Described> {
         let listed = all_topic().filter(|def| !def.internal || overrides.contains_key(def.name));
         listed.map(|def| self.describe_topic(overrides, def)).collect()
     }
 
-    /// What DescribeConfigs tells of a group: all its settings that are not internal.
+    /// Describes all configs of a group that are not internal.
     pub fn describe_group_configs(&self, overrides: &ConfigMap) -> Vec<Described> {
         all_group().filter(|def| !def.internal).map(|def| self.describe_group(overrides, def)).collect()
     }
 
-    /// What DescribeConfigs tells of a client-metrics subscription.
+    /// Describes a client metrics subscription.
     pub fn describe_client_metrics(overrides: &ConfigMap) -> Vec<Described> {
         let describe = |def: &'static ConfigDef| {
             let own = parsed(overrides, def.name, def);
@@ -194,12 +194,12 @@ impl Layers {
         all_client_metrics().map(describe).collect()
     }
 
-    /// What DescribeConfigs tells of a topic's setting.
+    /// Describes one topic config.
     pub fn describe_topic(&self, overrides: &ConfigMap, def: &'static ConfigDef) -> Described {
         self.describe_scoped(overrides, def, ConfigSource::Topic, self.topic(overrides, def.name))
     }
 
-    /// What DescribeConfigs tells of a group's setting.
+    /// Describes one group config.
     pub fn describe_group(&self, overrides: &ConfigMap, def: &'static ConfigDef) -> Described {
         let value = self.group(overrides, def.name);
         let mut described = self.describe_scoped(overrides, def, ConfigSource::Group, value);
@@ -271,7 +271,7 @@ impl Layers {
     }
 }
 
-/// Settings that exist only as dynamic ones, and are told only when they are set.
+/// Returns whether a config exists only as a dynamic one. Such configs are described only when set.
 fn is_dynamic_only(name: &str) -> bool {
     let rates = [
         "follower.replication.throttled.rate",
@@ -283,7 +283,7 @@ fn is_dynamic_only(name: &str) -> bool {
 
 const LISTENER_PREFIX: &str = "listener.name.";
 
-/// Settings that may stand behind `listener.name.<listener>.<mechanism>.`.
+/// Configs that may follow `listener.name.<listener>.<mechanism>.`.
 const MECHANISM_CONFIGS: [&str; 5] = [
     "sasl.jaas.config",
     "sasl.login.callback.handler.class",
@@ -292,8 +292,8 @@ const MECHANISM_CONFIGS: [&str; 5] = [
     "connections.max.reauth.ms",
 ];
 
-/// Splits `listener.name.<listener>.<setting>`; a setting without that prefix is `(None, name)`. A SASL
-/// mechanism in between stays with the setting: see [`broker_synonyms`].
+/// Splits `listener.name.<listener>.<config>`; a config without that prefix is `(None, name)`. A SASL
+/// mechanism in between stays with the config: see [`broker_synonyms`].
 pub fn split_listener_prefix(name: &str) -> (Option<&str>, &str) {
     match name.strip_prefix(LISTENER_PREFIX).and_then(|rest| rest.split_once('.')) {
         Some((listener, base)) => (Some(listener), base),
@@ -301,7 +301,7 @@ pub fn split_listener_prefix(name: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// The definition of a node's setting, with or without listener and mechanism prefix.
+/// The definition of a node's config, with or without listener and mechanism prefix.
 pub fn broker_or_listener(name: &str) -> Option<&'static ConfigDef> {
     let (listener, base) = split_listener_prefix(name);
     match listener {
@@ -315,7 +315,7 @@ fn without_mechanism(base: &str) -> &str {
     MECHANISM_CONFIGS.iter().find(ends).map_or(base, |config| &base[base.len() - config.len()..])
 }
 
-/// The names under which a node's setting may be given, highest precedence first.
+/// The names under which a node's config may be given, highest precedence first.
 pub fn broker_synonyms(name: &str) -> Vec<String> {
     let families: [&[&str]; 4] = [
         &["log.roll.ms", "log.roll.hours"],
@@ -324,7 +324,7 @@ pub fn broker_synonyms(name: &str) -> Vec<String> {
         &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
     ];
     if let Some(family) = families.iter().find(|family| family.contains(&name)) {
-        // The scheduler's interval is a default of the other but not the same setting.
+        // The scheduler's interval is a default of the other but not the same config.
         if name != "log.flush.scheduler.interval.ms" {
             return family.iter().map(|name| name.to_string()).collect();
         }

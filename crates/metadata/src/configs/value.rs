@@ -1,4 +1,4 @@
-//! A setting's value: from text, checked, and back to text. Messages and text forms are Kafka's.
+//! A config's value: from text, checked, and back to text. Messages and text forms are Kafka's.
 
 use std::fmt;
 
@@ -18,7 +18,8 @@ pub enum ConfigValue {
     Password(String),
 }
 
-/// A refused value, with Kafka's message (error code INVALID_CONFIG or INVALID_REQUEST, as the request says).
+/// An invalid value, with Kafka's message. The error code is INVALID_CONFIG or INVALID_REQUEST, depending on the
+/// request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConfigError(pub String);
@@ -94,7 +95,7 @@ impl ConfigValue {
 }
 
 impl fmt::Display for ConfigValue {
-    /// Kafka's text form, as DescribeConfigs answers it. Passwords are written in clear: ask
+    /// Formats the value as DescribeConfigs returns it. Passwords are written in clear, so check
     /// `ConfigDef::is_sensitive` before showing a value.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -119,7 +120,7 @@ impl fmt::Debug for ConfigValue {
 }
 
 impl Valid {
-    /// Refuses what is not allowed, in Kafka's words.
+    /// Rejects a value that is not allowed, with Kafka's message.
     pub fn check(&self, name: &str, value: &ConfigValue) -> Result<(), ConfigError> {
         match (self, value) {
             (Valid::Any, _) => Ok(()),

@@ -1,7 +1,7 @@
-//! Changes of a broker's settings while it runs: what the broker refuses before the controller is asked.
+//! Dynamic broker configs: the validation that a broker performs before it forwards a change to the controller.
 //!
-//! Codes and messages are Kafka's where Kafka has its own; what a rule across settings refuses is said in the
-//! words of `rules`.
+//! Error codes and messages are Kafka's where Kafka has one. A broken rule across configs uses the message from
+//! `rules`.
 
 use ottla_metadata::configs::{
     self, AlterOperation, BrokerTarget, ConfigMap, Layers, NotDynamic, broker_or_listener, broker_synonyms,
@@ -24,30 +24,31 @@ const THREAD_COUNTS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// What needs a restart of this software, although Kafka can change it.
-const NOT_WHILE_RUNNING: &[&str] = &["listeners", "listener.security.protocol.map", "num.network.threads"];
+/// Configs that are dynamic in Kafka but need a restart in Ottla.
+pub(super) const NOT_WHILE_RUNNING: &[&str] =
+    &["listeners", "listener.security.protocol.map", "num.network.threads"];
 
-/// What Kafka can change, and this version does not honour.
-const WITHOUT_EFFECT: &[&str] = &["max.connection.creation.rate"];
+/// Configs that are dynamic in Kafka and whose change Ottla rejects, because it ignores them.
+pub(super) const WITHOUT_EFFECT: &[&str] = &["max.connection.creation.rate"];
 
-/// Checks what would be set on `target` (`after`, everything, not only the change), given what counts now. An
-/// error's text goes to the client with INVALID_REQUEST.
+/// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers. The error
+/// text is returned to the client with INVALID_REQUEST.
 pub fn check_broker_change(
     config: &ServerConfig,
     now: &Layers,
     target: BrokerTarget,
     after: &ConfigMap,
 ) -> Result<(), String> {
-    let refuse = |reason, why: &str| refuse_names(target, after, reason, why);
-    refuse(NotDynamic::ReadOnly, "Cannot update these configs dynamically")?;
-    refuse(
+    let reject = |reason, why: &str| reject_names(target, after, reason, why);
+    reject(NotDynamic::ReadOnly, "Cannot update these configs dynamically")?;
+    reject(
         NotDynamic::PerListener,
         "These security configs can be dynamically updated only per-listener using the listener prefix",
     )?;
     for (name, value) in after {
         configs::check_broker_value(name, value).map_err(|error| error.to_string())?;
     }
-    refuse(
+    reject(
         NotDynamic::PerBroker,
         "Cannot update these configs at default cluster level, broker id must be specified",
     )?;
@@ -59,25 +60,25 @@ pub fn check_broker_change(
     for name in NOT_WHILE_RUNNING {
         if after.contains_key(*name) && next.broker(name) != now.broker(name) {
             return Err(format!(
-                "{name} cannot be changed while this broker runs; change its file and restart it"
+                "{name} cannot be changed dynamically; change it in the properties file and restart the broker"
             ));
         }
     }
     for name in WITHOUT_EFFECT {
         if after.contains_key(*name) && next.broker(name) != now.broker(name) {
-            return Err(format!("{name} cannot be changed: this version does not honour it yet"));
+            return Err(format!("{name} cannot be changed: it is not supported"));
         }
     }
     check_rules(config, &next)?;
     check_threads(now, &next)
 }
 
-/// What a broker would be told that started with these settings.
+/// Applies the start-up validation to the configs that would be in effect.
 fn check_rules(config: &ServerConfig, next: &Layers) -> Result<(), String> {
     let mut effective = config.static_broker.clone();
     for layer in [&next.dynamic_default, &next.dynamic_broker] {
         for (name, value) in layer {
-            // A synonym of lower precedence must not shine through.
+            // Remove the synonyms from lower layers, which this value overrides.
             if split_listener_prefix(name).0.is_none() {
                 for synonym in broker_synonyms(name) {
                     effective.remove(synonym.as_str());
@@ -100,7 +101,7 @@ fn check_rules(config: &ServerConfig, next: &Layers) -> Result<(), String> {
 fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
     let count =
         |layers: &Layers, name: &str| layers.broker(name).and_then(|value| value.as_i64()).unwrap_or(0);
-    // Kafka wraps these twice, and clients may look for the words inside.
+    // Kafka wraps these errors twice, and clients may match on the inner text.
     let wrapped = |text: String| {
         Err(format!(
             "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic \
@@ -137,21 +138,21 @@ fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
     Ok(())
 }
 
-fn refuse_names(
+fn reject_names(
     target: BrokerTarget,
     after: &ConfigMap,
     reason: NotDynamic,
     why: &str,
 ) -> Result<(), String> {
-    let is_refused = |name: &&str| configs::not_dynamic(target, name) == Some(reason);
-    let refused: Vec<&str> = after.keys().map(|name| &**name).filter(is_refused).collect();
-    match refused.is_empty() {
+    let is_rejected = |name: &&str| configs::not_dynamic(target, name) == Some(reason);
+    let rejected: Vec<&str> = after.keys().map(|name| &**name).filter(is_rejected).collect();
+    match rejected.is_empty() {
         true => Ok(()),
-        false => Err(format!("{why}: [{}]", refused.join(", "))),
+        false => Err(format!("{why}: [{}]", rejected.join(", "))),
     }
 }
 
-/// Applies one change to a broker's settings. An error's text goes to the client.
+/// Applies one change to a broker's configs. The error text is returned to the client.
 pub fn apply_change(
     settings: &mut ConfigMap,
     name: &str,
@@ -185,9 +186,9 @@ pub fn apply_change(
 mod tests {
     use super::*;
 
-    /// The answers of Apache Kafka 4.4.0, where the words are its own.
+    /// The expected messages are Apache Kafka 4.4.0's, except for the rules across configs.
     #[test]
-    fn changes_are_refused_as_kafka_does() {
+    fn invalid_changes_are_rejected_as_in_kafka() {
         let (config, _) = super::super::load(None, &[]).unwrap();
         let mut now = config.layers();
         apply_change(&mut now.dynamic_broker, "log.cleaner.threads", AlterOperation::Set, "2").unwrap();

@@ -38,14 +38,14 @@ impl SecurityProtocol {
     }
 }
 
-/// One address under a listener's name: to open, or to tell others.
+/// The address of a listener, either to bind or to advertise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// In upper case, as Kafka keeps it.
     pub listener: String,
-    /// Empty: every interface when opened, this machine's name when told. IPv6 without brackets.
+    /// An empty host binds every interface and advertises this machine's name. IPv6 addresses have no brackets.
     pub host: String,
-    /// 0: any free port when opened, the opened one when told.
+    /// Port 0 binds any free port and advertises the bound one.
     pub port: u16,
     pub protocol: SecurityProtocol,
 }
@@ -71,7 +71,7 @@ impl Endpoint {
         })
     }
 
-    /// Whether this address answers on every interface.
+    /// Returns whether this address binds every interface.
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::" | "0:0:0:0:0:0:0:0")
     }

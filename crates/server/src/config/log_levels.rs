@@ -1,7 +1,7 @@
 //! The levels of the process's log, by logger: what Kafka calls BROKER_LOGGER.
 //!
-//! A logger is `root` or a path of modules such as `ottla_raft`. The process has one log, so this is one global
-//! table; whoever set the log up installs the function that applies it.
+//! A logger is `root` or a module path such as `ottla_raft`. The process has one log, so the table is global. The code
+//! that sets up logging installs the function that applies the levels.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 pub const ROOT: &str = "root";
 
-/// The levels that clients may set; the log knows no FATAL and takes it as ERROR.
+/// The levels that clients may set. FATAL is treated as ERROR.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// The crates that write to the log.
@@ -34,7 +34,7 @@ struct Table {
 
 static TABLE: Mutex<Table> = Mutex::new(Table { root: String::new(), levels: BTreeMap::new(), apply: None });
 
-/// Tells how the log is filtered at first (`info`, or `info,ottla_raft=debug`) and how a new filter is applied.
+/// Sets the initial filter (`info`, or `info,ottla_raft=debug`) and the function that applies a new one.
 pub fn install(filter: &str, apply: impl Fn(&str) + Send + Sync + 'static) {
     let mut table = TABLE.lock();
     table.levels.clear();
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_is_applied_and_taken_back() {
+    fn log_level_is_applied_and_reset() {
         let applied = Arc::new(Mutex::new(String::new()));
         let filter = Arc::clone(&applied);
         install("info,ottla_raft=debug", move |directives| *filter.lock() = directives.to_owned());

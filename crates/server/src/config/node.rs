@@ -1,4 +1,4 @@
-//! The typed settings of a node, grouped by who uses them. Units are in the names; -1 means what Kafka says.
+//! The typed configs of a node, grouped by the component that uses them. Names carry the unit; -1 has Kafka's meaning.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::{ServerConfigError, rules, support};
 
-/// Everything a node is told before it starts. Settings that can change while it runs (all `log.*` defaults
-/// of topics, limits on connections, thread counts) are asked of [`ServerConfig::layers`] plus the image.
+/// The static configuration of a node. Read dynamic configs (all `log.*` defaults of topics, connection limits, thread
+/// counts) from [`ServerConfig::layers`] combined with the metadata image.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     pub node_id: NodeId,
     pub roles: Roles,
-    /// What this node opens.
+    /// The endpoints that this node binds.
     pub listeners: Vec<Endpoint>,
-    /// What this node tells others; hosts may be empty and ports 0 until the listeners are open.
+    /// The endpoints that this node advertises. Hosts may be empty and ports 0 until the listeners are bound.
     pub advertised_listeners: Vec<Endpoint>,
     /// In upper case; brokers connect to controllers with the first.
     pub controller_listener_names: Vec<String>,
     /// In upper case.
     pub inter_broker_listener: String,
-    /// Listener name (upper case) and protocol, also of listeners that only others open.
+    /// Listener name (upper case) and protocol, including listeners that only other nodes bind.
     pub security_protocols: Vec<(String, SecurityProtocol)>,
     pub rack: Option<String>,
     pub log_dirs: Vec<PathBuf>,
@@ -41,7 +41,7 @@ pub struct ServerConfig {
     pub offsets: OffsetsConfig,
     pub transactions: TransactionConfig,
     pub shares: ShareCoordinatorConfig,
-    /// All settings as written, the layer above the defaults.
+    /// All properties as written: the layer above the defaults.
     pub static_broker: ConfigMap,
 }
 
@@ -120,7 +120,7 @@ pub struct TopicDefaults {
     pub replication_factor: i32,
     pub auto_create: bool,
     pub delete_enabled: bool,
-    /// Most partitions in one answer to DescribeTopicPartitions.
+    /// The maximum number of partitions in one DescribeTopicPartitions response.
     pub request_partition_size_limit: i32,
 }
 
@@ -193,7 +193,7 @@ pub struct ShareCoordinatorConfig {
 }
 
 impl ServerConfig {
-    /// Checks and types the settings; the warnings name settings that have no effect.
+    /// Validates the properties and converts them to types. The warnings name ignored configs.
     pub fn from_properties(properties: &Properties) -> Result<(Self, Vec<String>), ServerConfigError> {
         let mut problems = support::wrong_values(properties);
         if !problems.is_empty() {
@@ -202,14 +202,14 @@ impl ServerConfig {
         let values = Values::new(properties);
         let config = Self::typed(&values, &mut problems);
         rules::check(&config, properties, &mut problems);
-        support::refuse_unprotected(&config, properties, &mut problems);
+        support::reject_unsupported(&config, properties, &mut problems);
         match problems.is_empty() {
             true => Ok((config, support::warnings(properties))),
             false => Err(ServerConfigError { problems }),
         }
     }
 
-    /// The node's settings without what the cluster has set dynamically.
+    /// Returns the node's configs without the dynamic layers.
     pub fn layers(&self) -> Layers {
         Layers { static_broker: self.static_broker.clone(), ..Layers::default() }
     }
@@ -268,14 +268,16 @@ impl ServerConfig {
         };
         let listeners = endpoints("listeners");
         let mut advertised_listeners = endpoints("advertised.listeners");
-        // Controllers may advertise theirs too; what is not advertised is told as opened.
+        // Controller listeners may be advertised too. One that is not is advertised with its bind address.
         if !values.is_set("advertised.listeners") {
             advertised_listeners = listeners.clone();
         }
-        let told = |name: &str| advertised_listeners.iter().any(|endpoint| endpoint.listener == name);
-        let untold = |e: &&Endpoint| controller_listener_names.contains(&e.listener) && !told(&e.listener);
-        let mut untold: Vec<Endpoint> = listeners.iter().filter(untold).cloned().collect();
-        advertised_listeners.append(&mut untold);
+        let is_advertised =
+            |name: &str| advertised_listeners.iter().any(|endpoint| endpoint.listener == name);
+        let unadvertised =
+            |e: &&Endpoint| controller_listener_names.contains(&e.listener) && !is_advertised(&e.listener);
+        let mut unadvertised: Vec<Endpoint> = listeners.iter().filter(unadvertised).cloned().collect();
+        advertised_listeners.append(&mut unadvertised);
         for endpoint in &mut advertised_listeners {
             if endpoint.host == "0.0.0.0" && controller_listener_names.contains(&endpoint.listener) {
                 endpoint.host.clear();
@@ -424,7 +426,7 @@ impl ServerConfig {
     }
 }
 
-/// Whichever name of the node's id was given, clients see both.
+/// Sets both `node.id` and `broker.id` if either is given, so that DescribeConfigs shows both.
 fn with_both_ids(mut settings: ConfigMap) -> ConfigMap {
     let names = ["node.id", "broker.id"];
     if let Some(id) = names.iter().find_map(|name| settings.get(*name).cloned()) {
@@ -459,7 +461,8 @@ fn voter(entry: &str) -> Option<QuorumVoter> {
     Some(QuorumVoter { id: NodeId(id.parse().ok()?), host: host.to_owned(), port })
 }
 
-/// The map as written; when it is not, controller listeners without TLS or SASL in sight are plaintext.
+/// Parses `listener.security.protocol.map`. If it is unset and no listener uses TLS or SASL, controller listeners
+/// default to PLAINTEXT.
 fn security_protocols(
     values: &Values<'_>,
     controller_names: &[String],
@@ -492,8 +495,7 @@ fn security_protocols(
     map
 }
 
-/// Typed access to checked settings. Asking for a setting that is not in the table, or as another type, is a
-/// bug.
+/// Typed access to validated configs. Panics if a config is not in the table or has another type.
 pub(super) struct Values<'a> {
     properties: &'a Properties,
     layers: Layers,
@@ -545,7 +547,7 @@ impl<'a> Values<'a> {
         self.get(name).and_then(|value| value.as_list().map(<[String]>::to_vec)).unwrap_or_default()
     }
 
-    /// Where a setting was set, with its name and value, for messages.
+    /// Formats the place, name and value of a config for messages.
     fn place(&self, name: &str) -> String {
         match self.properties.get(name) {
             Some(property) => format!("{}: {name}={}", property.place, property.value),

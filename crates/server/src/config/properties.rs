@@ -1,10 +1,10 @@
-//! A node's settings as they are written, each with the place where it was set.
+//! A node's properties as text, each with the place where it was set.
 
 use ottla_model::properties::parse;
 
 use super::ServerConfigError;
 
-/// One setting as written.
+/// One property as written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
     pub name: String,
@@ -13,7 +13,7 @@ pub struct Property {
     pub place: String,
 }
 
-/// Settings in the order of their first appearance; a later one of the same name replaces the value.
+/// Properties in the order of their first appearance. A later one with the same name replaces the value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
     entries: Vec<Property>,
@@ -30,7 +30,7 @@ impl Properties {
         Ok(properties)
     }
 
-    /// Sets or replaces a setting.
+    /// Sets or replaces a property.
     pub fn set(&mut self, place: &str, name: &str, value: &str) {
         let property = Property { name: name.to_owned(), value: value.to_owned(), place: place.to_owned() };
         match self.entries.iter_mut().find(|entry| entry.name == name) {
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn later_settings_replace_earlier_ones_and_tell_their_place() {
+    fn later_property_replaces_the_earlier_value_and_place() {
         let properties = Properties::parse("f", "a=1\nb=2\na=9\n").unwrap();
         let pairs: Vec<_> = properties.iter().map(|p| (p.name.as_str(), p.value.as_str())).collect();
         assert_eq!(pairs, [("a", "9"), ("b", "2")]);

@@ -1,7 +1,7 @@
 //! Config providers: values such as `${env:NAME}` or `${file:/path:key}` are taken from elsewhere.
 //!
-//! The three providers that come with Apache Kafka are built in. What cannot be resolved is an error; Kafka would go
-//! on with the text as it stands.
+//! The three providers that come with Apache Kafka are built in. An unresolvable reference is an error, whereas Kafka
+//! would keep the literal text.
 
 use std::path::{Component, Path};
 
@@ -20,7 +20,7 @@ enum Provider<'a> {
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
-/// Replaces what `config.providers` provide, in all values. A line for each that fails.
+/// Resolves the references to `config.providers` in all values. Returns a message for each failure.
 pub(super) fn resolve(properties: &mut Properties) -> Vec<String> {
     let Some(names) = properties.value("config.providers").filter(|names| !names.trim().is_empty()) else {
         return Vec::new();
@@ -46,7 +46,7 @@ pub(super) fn resolve(properties: &mut Properties) -> Vec<String> {
     problems
 }
 
-/// Whether `name` configures a provider.
+/// Returns whether `name` configures a provider.
 pub(super) fn is_provider_setting(name: &str) -> bool {
     name.starts_with("config.providers.")
 }
@@ -92,24 +92,27 @@ fn replace(value: &str, providers: &[(&str, Provider<'_>)]) -> Result<String, St
 }
 
 impl Provider<'_> {
-    /// `key` may hold a path in front: `path:key`.
+    /// Looks up `key`, which may be prefixed with a path: `path:key`.
     fn get(&self, key: &str) -> Result<String, String> {
-        let with_path = || key.rsplit_once(':').ok_or_else(|| format!("${{...:{key}}} names no path"));
+        let with_path = || {
+            key.rsplit_once(':')
+                .ok_or_else(|| format!("${{...:{key}}} has no path: expected ${{provider:path:key}}"))
+        };
         match self {
             Self::Environment => {
                 let name = key.rsplit_once(':').map_or(key, |(_, name)| name);
-                std::env::var(name).map_err(|_| format!("there is no environment variable {name}"))
+                std::env::var(name).map_err(|_| format!("environment variable {name} is not set"))
             }
             Self::File { allowed } => {
                 let (path, key) = with_path()?;
                 let text = decode(read(path, *allowed)?);
                 let file = Properties::parse(path, &text).map_err(|error| error.to_string())?;
-                file.value(key).map(str::to_owned).ok_or_else(|| format!("{path} has no {key}"))
+                file.value(key).map(str::to_owned).ok_or_else(|| format!("{path} has no property {key}"))
             }
             Self::Directory { allowed } => {
                 let (path, key) = with_path()?;
                 if key.contains('/') {
-                    return Err(format!("{key} is not the name of a file"));
+                    return Err(format!("{key} is not a file name: it contains a slash"));
                 }
                 Ok(decode(read(&format!("{path}/{key}"), *allowed)?))
             }
@@ -156,8 +159,8 @@ mod tests {
         assert_eq!(properties.value("four"), Some("${unknown:x} ${open"));
 
         for (value, why) in [
-            (format!("${{file:{path}/secrets.properties:no}}"), "has no no"),
-            ("${env:NO_SUCH_VARIABLE}".to_owned(), "there is no environment variable NO_SUCH_VARIABLE"),
+            (format!("${{file:{path}/secrets.properties:no}}"), "has no property no"),
+            ("${env:NO_SUCH_VARIABLE}".to_owned(), "environment variable NO_SUCH_VARIABLE is not set"),
             ("${dir:/etc:hostname}".to_owned(), "/etc/hostname is not among the allowed paths"),
             (format!("${{dir:{path}/..:x}}"), "is not among the allowed paths"),
         ] {

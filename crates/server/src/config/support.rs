@@ -1,59 +1,15 @@
-//! What Ottla makes of each setting that was given: wrong, unknown, without effect, or not safe to ignore.
+//! Classifies each given config as invalid, unknown, ignored or rejected, following the config table.
 
-use ottla_metadata::configs::{self, ConfigDef, ConfigType, split_listener_prefix};
+use ottla_metadata::configs::{self, ConfigDef, ConfigType, Support, split_listener_prefix};
 
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
 use super::providers::is_provider_setting;
 
-/// Known to Kafka and to us, but without effect so far: names, or beginnings that end with a dot.
-const NOT_YET: &[&str] = &[
-    "add.partitions.to.txn.",
-    "client.quota.callback.class",
-    "controlled.shutdown.enable",
-    "controller.quorum.append.linger.ms",
-    "controller.quota.",
-    "delegation.token.",
-    "errors.deadletterqueue.",
-    "follower.fetch.last.tiered.offset.enable",
-    "group.consumer.",
-    "group.coordinator.append.linger.ms",
-    "group.share.",
-    "group.streams.",
-    "kafka.metrics.",
-    "log.dir.failure.timeout.ms",
-    "log.initial.task.delay.ms",
-    "max.connection.creation.rate",
-    "metric.reporters",
-    "metrics.",
-    "producer.id.expiration.check.interval.ms",
-    "queued.max.requests",
-    "quota.window.",
-    "replica.socket.receive.buffer.bytes",
-    "request.timeout.ms",
-    "security.providers",
-    "share.coordinator.append.linger.ms",
-    "share.coordinator.load.buffer.size",
-    "share.coordinator.snapshot.",
-    "share.coordinator.state.topic.compression.codec",
-    "share.coordinator.write.timeout.ms",
-    "socket.connection.setup.",
-    "telemetry.max.bytes",
-    "transaction.abort.",
-    "transaction.max.timeout.ms",
-    "transaction.remove.",
-    "transaction.state.log.load.buffer.size",
-    "transaction.two.phase.commit.enable",
-    "transactional.id.expiration.ms",
-];
-
-/// Settings of the authorizer, which are not in Kafka's table.
+/// The authorizer's configs, which are not in Kafka's table.
 const AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
-/// Java classes that decide what is allowed: not to be ignored.
-const POLICIES: &[&str] = &["create.topic.policy.class.name", "alter.config.policy.class.name"];
-
-/// A line for each value that does not parse or is not allowed.
+/// Returns a message for each invalid value and each missing required config.
 pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
     let mut problems = Vec::new();
     for property in properties.iter() {
@@ -75,50 +31,34 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
     problems
 }
 
-/// A line for each setting that protects and that this version cannot honour.
-pub(super) fn refuse_unprotected(config: &ServerConfig, properties: &Properties, problems: &mut Vec<String>) {
+/// Adds a message for each unsupported config that is not safe to ignore.
+pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties, problems: &mut Vec<String>) {
     let opened = config.listeners.iter().map(|endpoint| (endpoint.to_string(), endpoint.protocol));
     let names = config.controller_listener_names.iter().filter(|_| !config.roles.controller);
     let reached = names.filter_map(|name| Some((name.clone(), config.security_protocol(name)?)));
     for (endpoint, protocol) in opened.chain(reached) {
         if protocol.is_tls() || protocol.is_sasl() {
             problems.push(format!(
-                "listeners: {endpoint} is {}, which this version cannot speak yet; it does not start, as speaking \
-                 it unprotected would be worse",
+                "listeners: {endpoint} uses {}, which is not supported; the node does not start, because it would have \
+                 to run the listener unprotected",
                 protocol.name()
             ));
         }
     }
-    let tiered = "remote.log.storage.system.enable";
-    let enabled =
-        properties.get(tiered).filter(|property| property.value.trim().eq_ignore_ascii_case("true"));
-    if let Some(property) = enabled.filter(|_| config.roles.broker) {
-        problems.push(format!(
-            "{}: {tiered}={}: tiered storage is not available in this version; it does not start, as it would take \
-             what is only in remote storage for deleted, and have Apache Kafka's brokers delete it there",
-            property.place, property.value
-        ));
-    }
-    for name in [&["authorizer.class.name"], POLICIES].concat() {
-        if let Some(property) = properties.get(name).filter(|property| !property.value.trim().is_empty()) {
-            problems.push(format!(
-                "{}: {name}={}: not available in this version; it does not start, as running without would allow \
-                 what this setting is to refuse",
-                property.place, property.value
-            ));
+    for def in configs::all_broker() {
+        let (Support::Rejected(reason), Some(property)) = (def.support, properties.get(def.name)) else {
+            continue;
+        };
+        // A node that is only a controller stores no topic data.
+        let applies = def.name != "remote.log.storage.system.enable" || config.roles.broker;
+        // An empty class name is the same as no class.
+        if applies && def.parse(&property.value).ok() != def.parse(def.default.unwrap_or_default()).ok() {
+            problems.push(format!("{}: {reason}", shown(property, def)));
         }
-    }
-    let builder = "principal.builder.class";
-    let standard = configs::broker(builder).and_then(|def| def.default);
-    if let Some(property) = properties.get(builder).filter(|p| Some(p.value.trim()) != standard) {
-        problems.push(format!(
-            "{}: {builder}={}: Java classes cannot be loaded; only the default is available",
-            property.place, property.value
-        ));
     }
 }
 
-/// A line for each setting that has no effect.
+/// Returns a warning for each config that is unknown, per-listener, or [`Support::Warned`] and not at its default.
 pub(super) fn warnings(properties: &Properties) -> Vec<String> {
     let mut warnings = Vec::new();
     for property in properties.iter() {
@@ -128,14 +68,12 @@ pub(super) fn warnings(properties: &Properties) -> Vec<String> {
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
             None if is_provider_setting(name) => (),
-            None => warnings.push(format!("{place}: {name} is not a known setting and is ignored")),
+            None => warnings.push(format!("{place}: {name} is not a known config and is ignored")),
             Some(def) => {
-                let listed =
-                    |entry: &str| entry == def.name || entry.ends_with('.') && def.name.starts_with(entry);
                 let changed = def.parse(&property.value).ok() != def.default_value().ok().flatten();
                 let per_listener = split_listener_prefix(name).0.is_some();
-                if per_listener || changed && NOT_YET.iter().any(|entry| listed(entry)) {
-                    warnings.push(format!("{place}: {name} is not honoured by this version yet"));
+                if per_listener || changed && def.support == Support::Warned {
+                    warnings.push(format!("{place}: {name} is not supported and is ignored"));
                 }
             }
         }

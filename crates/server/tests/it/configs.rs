@@ -1,4 +1,4 @@
-//! The APIs of settings on a running node. Codes and messages are those of Apache Kafka 4.4.0.
+//! The config APIs on a running node. Error codes and messages are those of Apache Kafka 4.4.0.
 
 use ottla_model::Millis;
 use ottla_protocol::api::alter_configs::{self, AlterConfigsRequest};
@@ -75,8 +75,8 @@ fn resource(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> Alter
 
 async fn alter(client: &mut Client, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    let answers = client.send(&request, 1).await.responses;
-    answers
+    let responses = client.send(&request, 1).await.responses;
+    responses
         .into_iter()
         .map(|a| (a.error_code, a.error_message.map(|m| m.to_string()).unwrap_or_default()))
         .collect()
@@ -124,7 +124,7 @@ async fn a_change_takes_effect_at_once() {
     assert_eq!(set(&mut client, TOPIC, "t", "acks.durability", "kafka").await, ok());
     assert_eq!(seen().await.1, Durability::PageCache);
 
-    // The old request deletes what it does not name.
+    // The non-incremental request deletes the configs that it does not name.
     let config = alter_configs::AlterableConfig { name: "retention.ms".into(), value: Some("7".into()) };
     let old = alter_configs::AlterConfigsResource {
         resource_type: TOPIC,
@@ -140,14 +140,14 @@ async fn a_change_takes_effect_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_on_connections_follow_their_settings() {
+async fn connection_limits_follow_dynamic_configs() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     assert_eq!(set(&mut client, BROKER, "1", "max.connections.per.ip", "1").await, ok());
-    let mut refused = node.client().await;
-    let ended = tokio::io::AsyncReadExt::read(refused.stream(), &mut [0; 1]).await;
+    let mut rejected = node.client().await;
+    let ended = tokio::io::AsyncReadExt::read(rejected.stream(), &mut [0; 1]).await;
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-    // Other nodes come in all the same.
+    // The controller listener is not subject to the limit.
     node.client_of("CONTROLLER").await.send(&ApiVersionsRequest::default(), 0).await;
     assert_eq!(set(&mut client, BROKER, "1", "max.connections.per.ip", "2").await, ok());
     let mut other = node.client().await;
@@ -156,7 +156,7 @@ async fn limits_on_connections_follow_their_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_refused_as_kafka_does() {
+async fn invalid_config_changes_are_rejected_as_in_kafka() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     create(&mut client, "t", 1).await;
@@ -204,12 +204,12 @@ async fn what_is_wrong_is_refused_as_kafka_does() {
         ),
         (64, "x", ("a", 0, Some("1")), 42, "Unknown resource type 64"),
     ] {
-        let answered = alter(&mut client, vec![resource(kind, name, &[change])]).await;
-        assert_eq!(answered, [(code, message.to_owned())], "{kind} {name} {change:?}");
+        let results = alter(&mut client, vec![resource(kind, name, &[change])]).await;
+        assert_eq!(results, [(code, message.to_owned())], "{kind} {name} {change:?}");
     }
-    // One refusal does not keep the other resources from being changed, and answers are in the order asked.
+    // One rejected resource does not block the others, and responses are in request order.
     let retention = ("retention.ms", 0, Some("9"));
-    let answered = alter(
+    let results = alter(
         &mut client,
         vec![
             resource(BROKER, "1", &[("node.id", 0, Some("3"))]),
@@ -220,8 +220,8 @@ async fn what_is_wrong_is_refused_as_kafka_does() {
         ],
     )
     .await;
-    let codes: Vec<i16> = answered.iter().map(|(code, _)| *code).collect();
-    assert_eq!(codes, [42, 0, 42, 42, 42], "{answered:?}");
+    let codes: Vec<i16> = results.iter().map(|(code, _)| *code).collect();
+    assert_eq!(codes, [42, 0, 42, 42, 42], "{results:?}");
     assert_eq!(value(&mut client, TOPIC, "t", "retention.ms").await.0, "9");
 
     for (kind, name, code, message) in [
@@ -289,7 +289,7 @@ async fn resources_and_partitions_are_listed() {
     node.running.stop().await;
 }
 
-/// `flush.messages=1` is how Kafka's users ask for durable appends: nothing is acknowledged before it is synced.
+/// Kafka users set `flush.messages=1` for durable appends: nothing is acknowledged before it is synced.
 #[tokio::test(flavor = "multi_thread")]
 async fn flush_messages_syncs_before_the_acknowledgement() {
     let node = TestNode::start("").await;
@@ -314,7 +314,7 @@ async fn flush_messages_syncs_before_the_acknowledgement() {
     assert_eq!(set(&mut client, TOPIC, "t", "flush.messages", "1").await, ok());
     produce(&mut client, "t").await;
     assert_eq!(offsets().await, (4, 4));
-    // Nor does it count for replicas and readers.
+    // Unsynced records are not committed for replicas or consumers either.
     assert!(partition.is_durable());
     node.running.stop().await;
 }

@@ -1,0 +1,174 @@
+//! Generates the reference part of `docs/configuration.md` from the config table, and tests that the page is current.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::Path;
+
+use ottla_metadata::configs::{self, ConfigDef, Support, UpdateMode};
+
+use super::DEFAULT_PROPERTIES;
+use super::dynamic::{NOT_WHILE_RUNNING, WITHOUT_EFFECT};
+
+/// The text above this line of the page is written by hand.
+const MARKER: &str = "<!-- Generated from here on. Run `UPDATE_EXPECT=1 cargo test -p ottla-server --lib config::reference`. -->\n";
+
+/// Ignored configs are listed as `prefix.*` when at least this many share the prefix.
+const FAMILY_SIZE_MIN: usize = 4;
+const COLUMNS_MAX: usize = 120;
+
+fn reference() -> String {
+    let mut page = format!(
+        "\n## Built-in properties\n\n`ottla server` uses these when no file is given.\n\n\
+         ```properties\n{DEFAULT_PROPERTIES}```\n\n## Ottla's own configs\n\n\
+         | Config | Set on | Type | Default | Meaning |\n|---|---|---|---|---|\n"
+    );
+    for (resource, table) in [("broker", configs::ottla_broker()), ("topic", configs::ottla_topic())] {
+        for def in table {
+            let default = match def.synonyms.first() {
+                Some(synonym) => format!("the broker's `{}`", synonym.name),
+                None => def.default.map_or("none".to_owned(), |default| format!("`{default}`")),
+            };
+            let ConfigDef { name, kind, doc, .. } = def;
+            let mark = if resource == "broker" && is_dynamic(def) { " †" } else { "" };
+            writeln!(page, "| `{name}`{mark} | {resource} | {kind} | {default} | {doc} |").unwrap();
+        }
+    }
+
+    page.push_str("\n## Apache Kafka's broker configs\n");
+    statuses(&mut page, &kafkas(configs::all_broker(), configs::ottla_broker()), is_dynamic);
+    let fixed: Vec<String> =
+        NOT_WHILE_RUNNING.iter().chain(WITHOUT_EFFECT).map(|name| format!("`{name}`")).collect();
+    let intro = "Apache Kafka can change these configs while it runs, but Ottla rejects the change:";
+    writeln!(page, "\n### Dynamic in Apache Kafka only\n\n{intro}\n{}", wrapped(&fixed)).unwrap();
+
+    page.push_str("\n## Apache Kafka's topic configs\n");
+    statuses(&mut page, &kafkas(configs::all_topic(), configs::ottla_topic()), |_| false);
+    page
+}
+
+/// Returns the configs of `all` that are not Ottla's own.
+fn kafkas(all: impl Iterator<Item = &'static ConfigDef>, own: &[ConfigDef]) -> Vec<&'static ConfigDef> {
+    all.filter(|def| own.iter().all(|own| own.name != def.name)).collect()
+}
+
+fn is_dynamic(def: &ConfigDef) -> bool {
+    // Providers are resolved once, when the file is read.
+    def.mode != UpdateMode::ReadOnly
+        && !NOT_WHILE_RUNNING.contains(&def.name)
+        && def.name != "config.providers"
+}
+
+/// Appends one section for each status that occurs in `table`.
+fn statuses(page: &mut String, table: &[&ConfigDef], is_marked: fn(&ConfigDef) -> bool) {
+    let (mut honoured, mut warned, mut ignored) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut partial, mut rejected) = (Notes::new(), Notes::new());
+    for def in table {
+        let mark = if def.support.takes_effect() && is_marked(def) { " †" } else { "" };
+        let name = format!("`{}`{mark}", def.name);
+        match def.support {
+            Support::Honoured => honoured.push(name),
+            Support::Partial(note) => partial.entry(note).or_default().push(name),
+            Support::Warned => warned.push(family(def, table).unwrap_or(name)),
+            Support::Ignored => ignored.push(family(def, table).unwrap_or(name)),
+            Support::Rejected(reason) => rejected.entry(reason).or_default().push(name),
+        }
+    }
+    warned.dedup();
+    ignored.dedup();
+    for (title, body) in [
+        ("Honoured", wrapped(&honoured)),
+        ("Honoured in part", notes("Limitation", &partial)),
+        ("Ignored with a warning", wrapped(&warned)),
+        ("Ignored without a warning", wrapped(&ignored)),
+        ("Rejected", notes("Reason", &rejected)),
+    ] {
+        if !body.is_empty() {
+            writeln!(page, "\n### {title}\n\n{body}").unwrap();
+        }
+    }
+}
+
+/// Returns the shortest `prefix.*` that matches `def`, enough other configs, and no config with another status.
+fn family(def: &ConfigDef, table: &[&ConfigDef]) -> Option<String> {
+    def.name.match_indices('.').map(|(dot, _)| &def.name[..=dot]).find_map(|prefix| {
+        let mut members = table.iter().filter(|other| other.name.starts_with(prefix));
+        let is_large = members.clone().count() >= FAMILY_SIZE_MIN;
+        (is_large && members.all(|other| other.support == def.support)).then(|| format!("`{prefix}*`"))
+    })
+}
+
+/// Config names, grouped by their note.
+type Notes = BTreeMap<&'static str, Vec<String>>;
+
+fn notes(heading: &str, notes: &Notes) -> String {
+    let mut rows: Vec<String> =
+        notes.iter().map(|(note, names)| format!("| {} | {note} |", names.join(", "))).collect();
+    rows.sort();
+    match rows.is_empty() {
+        true => String::new(),
+        false => format!("| Config | {heading} |\n|---|---|\n{}", rows.join("\n")),
+    }
+}
+
+/// Joins `names` with commas into lines of at most [`COLUMNS_MAX`] columns.
+fn wrapped(names: &[String]) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for name in names {
+        match lines.last_mut() {
+            Some(line) if line.len() + name.len() + 3 <= COLUMNS_MAX => write!(line, ", {name}").unwrap(),
+            _ => lines.push(name.clone()),
+        }
+    }
+    lines.join(",\n")
+}
+
+/// Appends the code under `path` to `code`, without tests and without the files that only validate configs.
+fn read_code(path: &Path, code: &mut String) {
+    let skipped =
+        ["config/dynamic.rs", "config/reference.rs", "config/rules.rs", "config/support.rs", "tests.rs"];
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path).unwrap() {
+            read_code(&entry.unwrap().path(), code);
+        }
+    } else if path.extension().is_some_and(|ext| ext == "rs")
+        && !skipped.iter().any(|name| path.ends_with(name))
+    {
+        let text = std::fs::read_to_string(path).unwrap();
+        code.push_str(text.split("#[cfg(test)]\nmod tests {").next().unwrap());
+    }
+}
+
+#[test]
+fn configuration_page_matches_the_config_table() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let (written, _) = page.split_once(MARKER).expect("the page contains the marker");
+    let expected = format!("{written}{MARKER}{}", reference());
+    if std::env::var_os("UPDATE_EXPECT").is_some() {
+        std::fs::write(path, &expected).unwrap();
+    } else {
+        assert!(page == expected, "docs/configuration.md is stale; UPDATE_EXPECT=1 rewrites it");
+    }
+}
+
+/// This catches a row that is marked as honoured before any code names it. It cannot show that the value is used.
+#[test]
+fn every_honoured_config_is_named_by_the_server_or_the_controller() {
+    let mut code = String::new();
+    for directory in ["src", "../controller/src"] {
+        read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
+    }
+    let is_named = |name: &str| code.contains(&format!("\"{name}\""));
+    let is_default_of_topics = |name: &str| {
+        configs::all_topic()
+            .any(|def| is_named(def.name) && def.synonyms.iter().any(|synonym| synonym.name == name))
+    };
+    let unread: Vec<&str> = configs::all_broker()
+        .chain(configs::all_topic())
+        .chain(configs::all_group())
+        .chain(configs::all_client_metrics())
+        .filter(|def| def.support.takes_effect() && !is_named(def.name) && !is_default_of_topics(def.name))
+        .map(|def| def.name)
+        .collect();
+    assert!(unread.is_empty(), "marked as honoured, but never read: {unread:?}");
+}
