@@ -1,4 +1,4 @@
-//! The controller role: the thread that owns quorum and decisions, and the ways on which requests reach it.
+//! The controller role: the thread that owns the quorum and the controller, and the paths by which requests reach it.
 
 pub mod client;
 mod event_loop;

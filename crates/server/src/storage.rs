@@ -1,4 +1,4 @@
-//! The directories a node stores in: formatting them, and opening formatted ones.
+//! A node's storage directories: formatting and opening them.
 //!
 //! Owns `meta.properties` and the snapshot that formatting writes; `meta.properties` is written last, so a directory
 //! that has it is formatted. Must not know what is in the logs.
@@ -20,15 +20,15 @@ use std::path::PathBuf;
 
 use crate::config::ServerConfig;
 
-/// Says which cluster, node and directory this is.
+/// The file that identifies the cluster, the node and the directory.
 pub const META_PROPERTIES: &str = "meta.properties";
 /// Bootstrap records as versions up to 4.3 wrote them, in every directory.
 pub const BOOTSTRAP_CHECKPOINT: &str = "bootstrap.checkpoint";
 /// The directory of the metadata log below the metadata log directory.
 pub const METADATA_PARTITION: &str = "__cluster_metadata-0";
 
-/// Formats the directories of a node that is started for the first time without being told how: a cluster of its own,
-/// with this node as the only voter. Does nothing if any directory is formatted; returns whether it formatted.
+/// Formats the directories of a node on its first start, as a new cluster with this node as the only voter. Does
+/// nothing if any directory is already formatted. Returns whether it formatted.
 pub fn format_if_new(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, FormatError> {
     for path in directories(config) {
         let formatted = is_formatted(disk, &path);
@@ -42,7 +42,7 @@ pub fn format_if_new(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, For
     Ok(true)
 }
 
-/// Every directory of the node, the metadata log's first, each once.
+/// Returns the node's distinct directories, starting with the metadata log directory.
 pub fn directories(config: &ServerConfig) -> Vec<PathBuf> {
     let mut all = vec![config.metadata_log_dir.clone()];
     for directory in &config.log_dirs {

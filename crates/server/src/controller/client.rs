@@ -1,8 +1,8 @@
-//! The way of this node's parts to the active controller, wherever it is.
+//! The client through which this node's components reach the active controller, local or remote.
 //!
-//! In this process it is reached through its handle, elsewhere by requests to its listener. A request is sent again
-//! until a controller has decided or time is up, so callers see neither elections nor broken connections. As with
-//! Apache Kafka's brokers, a request whose connection broke may have been decided already.
+//! A local controller is reached through its handle, a remote one through its listener. A request is retried until a
+//! controller handles it or the timeout expires, so callers see neither elections nor broken connections. As with
+//! Apache Kafka's brokers, a request whose connection broke may already have been applied.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,14 +30,13 @@ use super::handle::{ControllerError, ControllerHandle, QuorumLeader};
 use crate::config::ServerConfig;
 use ottla_rpc::{self as rpc, NodeAddress, NodeClient, RpcError, RpcNetwork};
 
-/// How long a request is repeated.
+/// How long a request is retried.
 const RETRY_WINDOW: Duration = Duration::from_secs(60);
-/// Pause after an attempt that reached no active controller, unless another node is known to lead before: short at
-/// first, as who was just elected is active within milliseconds, then twice as long each time.
+/// The backoff after an attempt that reached no active controller; a leader change ends it early. It starts short,
+/// because a new leader becomes active within milliseconds, and then doubles.
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(50);
-/// Connections without a request that are kept. Each request under way has one of its own, so that none waits for
-/// another.
+/// The maximum number of idle connections. Each request in flight has its own connection, so none blocks another.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// Reaches the active controller. Cheap to clone.
@@ -51,7 +50,7 @@ struct Inner {
     client_id: String,
     request_timeout: Duration,
     idle: Mutex<Vec<(NodeAddress, NodeClient)>>,
-    /// What the controller that was reached last serves.
+    /// The API versions of the controller that was last reached.
     served: ArcSwapOption<(NodeAddress, Vec<ApiVersion>)>,
 }
 
@@ -80,7 +79,7 @@ impl ControllerClient {
         }))
     }
 
-    /// The versions of `key` that the active controller serves, if it is in another process and was asked before.
+    /// Returns the versions of `key` that the active controller supports, if it is remote and has been contacted.
     pub fn served(&self, key: ApiKey) -> Option<Versions> {
         let served = self.0.served.load();
         let (address, keys) = served.as_deref()?;
@@ -93,7 +92,7 @@ impl ControllerClient {
     pub async fn cut_off_for(&self, period: Duration) {
         let mut leaders = self.0.local.leader().clone();
         loop {
-            // An error: the quorum's thread has ended.
+            // An error means that the quorum thread has stopped.
             let lost = leaders.wait_for(|known| known.is_cut_off).await.is_ok();
             let found = leaders.wait_for(|known| !known.is_cut_off);
             if !lost || !matches!(timeout(period, found).await, Ok(Ok(_))) {
@@ -102,7 +101,7 @@ impl ControllerClient {
         }
     }
 
-    /// Has what is asked from now on go over new connections: where one brought no answer, the idle ones may be dead.
+    /// Makes later requests use new connections. If one connection got no response, the idle ones may be dead too.
     pub fn connect_anew(&self) {
         self.0.idle.lock().clear();
     }
@@ -122,8 +121,8 @@ impl ControllerClient {
             |response| response.responses.first().map_or(0, |resource| resource.error_code);
     }
 
-    /// Passes a client's request on; the answer, header included. `None` where the controller is in this process, or
-    /// none is found in time.
+    /// Forwards a client's request and returns the response, including its header. Returns `None` if the controller is
+    /// in this process or none is found in time.
     pub async fn forward(&self, envelope: &EnvelopeRequest) -> Option<Bytes> {
         let deadline = Instant::now() + RETRY_WINDOW;
         let mut pause = RETRY_BACKOFF;
@@ -137,7 +136,7 @@ impl ControllerClient {
                     Some(ErrorCode::None) => return response.response_data,
                     Some(ErrorCode::NotController) => {}
                     code => {
-                        tracing::warn!(?code, "the controller refused a request that was passed on");
+                        tracing::warn!(?code, "the controller rejected a forwarded request");
                         return None;
                     }
                 }
@@ -159,7 +158,7 @@ impl ControllerClient {
         let mut pause = RETRY_BACKOFF;
         loop {
             let leader = self.leader();
-            let answer = if leader.leader == Some(self.0.node_id) {
+            let outcome = if leader.leader == Some(self.0.node_id) {
                 match decide(self.0.local.clone(), request.clone()).await {
                     Err(ControllerError::NotController) => None,
                     Err(error) => return Err(error),
@@ -168,7 +167,7 @@ impl ControllerClient {
             } else {
                 self.remote(&leader, &request).await
             };
-            if let Some(response) = answer
+            if let Some(response) = outcome
                 && code(&response) != ErrorCode::NotController.code()
             {
                 return Ok(response);
@@ -181,7 +180,7 @@ impl ControllerClient {
         self.0.local.leader().borrow().clone()
     }
 
-    /// One attempt at another node; given up when somebody else is known to lead.
+    /// Makes one attempt on a remote node. The attempt is abandoned when the leader changes.
     async fn remote<R: Request>(&self, leader: &QuorumLeader, request: &R) -> Option<R::Response> {
         let address = leader.address.as_ref().filter(|_| leader.leader != Some(self.0.node_id))?;
         let mut leaders = self.0.local.leader().clone();
@@ -190,7 +189,7 @@ impl ControllerClient {
             result = self.call(address, request) => result,
             _ = leaders.wait_for(|known| known.leader != leader.leader) => return None,
         };
-        result.inspect_err(|error| tracing::debug!(%address, %error, "cannot ask the controller")).ok()
+        result.inspect_err(|error| tracing::debug!(%address, %error, "request to the controller failed")).ok()
     }
 
     async fn call<R: Request>(&self, address: &NodeAddress, request: &R) -> Result<R::Response, RpcError> {
@@ -223,7 +222,7 @@ impl ControllerClient {
         }
     }
 
-    /// Waits until another attempt makes sense. Errors: `NotController` when time is up, `Stopping`.
+    /// Waits until the next attempt is due. Fails with `NotController` when the timeout expires, or with `Stopping`.
     async fn wait_for_another(
         &self,
         tried: &QuorumLeader,

@@ -1,11 +1,11 @@
-//! The thread that owns the quorum, the controller and the loader of images. Every node has one: a broker's only
-//! observes and publishes.
+//! The thread that owns the quorum, the controller and the metadata loader. Every node has one; on a broker it only
+//! observes the quorum and publishes images.
 //!
-//! It takes what is in the inbox: requests for the controller are decided one by one and their records appended,
-//! messages of the quorum go through the step machine. Then it sends what is to be sent, syncs once for all that was
-//! appended, publishes what is committed, and releases the answers that waited for it. So many requests share one
-//! sync, followers write at the same time as their leader, and a client that was answered finds what it asked for; a
-//! broker waits for nobody else's disks.
+//! Each pass drains the inbox: controller requests are decided one by one and their records appended, and quorum
+//! messages go through the state machine. The thread then sends outgoing messages, syncs once for all appends,
+//! publishes committed records and releases the responses that waited for them. Many requests therefore share one sync,
+//! followers write concurrently with the leader, and a client sees its change once it has the response. A broker's
+//! request never waits for another node to apply the change to its disks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use ottla_raft::{Outgoing, ReplicaKey, Token};
 use tokio::sync::{mpsc, oneshot};
 
 use super::handle::{
-    AnswerTo, Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Release,
+    Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Recipient, Release,
 };
 use super::leadership::{Active, Intervals};
 use super::syncer::Syncer;
@@ -40,35 +40,35 @@ use ottla_runtime::watch;
 /// Messages handled before a sync; more wait for the next.
 const MESSAGES_PER_SYNC_MAX: usize = 1000;
 
-/// How long records without effect may wait for a sync, unless something else is appended: every sync of a file that
-/// grows makes the file system's journal hold up all who write.
+/// How long no-op records may stay unsynced if nothing else is appended. Every sync of a growing file makes the file
+/// system's journal delay all other writers.
 const NO_OP_SYNC_DELAY_MS: i64 = 5_000;
 
-/// What ends the thread.
+/// A fatal error of the controller thread.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     #[error(transparent)]
     Quorum(#[from] QuorumError),
     #[error("cannot start the thread that publishes metadata: {0}")]
     Thread(std::io::Error),
-    #[error("a metadata record cannot be replayed: {0}")]
+    #[error("cannot replay a metadata record: {0}")]
     Replay(#[from] ReplayError),
-    #[error("a metadata record cannot be encoded: {0}")]
+    #[error("cannot encode a metadata record: {0}")]
     Encode(#[from] ottla_protocol::EncodeError),
 }
 
-/// Work that would keep the thread from its own, to be done elsewhere; it is told the time.
-pub(super) type Aside = Box<dyn FnOnce(Millis) + Send>;
-pub(super) type RunAside = Box<dyn FnMut(Aside) -> std::io::Result<()> + Send>;
+/// Slow work that runs off the controller thread. Its argument is the current time.
+pub(super) type BackgroundJob = Box<dyn FnOnce(Millis) + Send>;
+pub(super) type RunInBackground = Box<dyn FnMut(BackgroundJob) -> std::io::Result<()> + Send>;
 
-/// What the thread owns.
+/// The state of the controller thread.
 pub(super) struct ControllerThread {
     pub driver: Driver,
     pub loader: MetadataLoader,
-    /// Takes requests to the quorum's other nodes.
+    /// Sends a request to another quorum node.
     pub send_request: Box<dyn FnMut(Outgoing) + Send>,
-    pub run_aside: RunAside,
-    /// There while this node is the active controller.
+    pub run_in_background: RunInBackground,
+    /// Set while this node is the active controller.
     pub active: Option<Active>,
     pub controller_config: ControllerConfig,
     pub seed: [u64; 2],
@@ -76,7 +76,7 @@ pub(super) struct ControllerThread {
     pub bootstrap: Vec<MetadataRecord>,
     /// Offsets of the brokers' registration records.
     pub registered_at: BTreeMap<NodeId, Offset>,
-    /// Requests of other nodes to the quorum that are not answered yet.
+    /// Pending quorum requests from other nodes.
     pub waiting: BTreeMap<Token, oneshot::Sender<Reply>>,
     pub next_token: u64,
     pub inbox: mpsc::UnboundedReceiver<Message>,
@@ -84,18 +84,18 @@ pub(super) struct ControllerThread {
     /// For ApiVersions.
     pub kraft_version: Arc<AtomicI16>,
     pub leader: watch::Sender<QuorumLeader>,
-    /// The voter in this node's place that was last warned of.
-    pub namesake: Option<ReplicaKey>,
-    /// `None` before the thread runs and when it ends: everything is synced at once then.
+    /// The voter with this node's id and another directory id that the last warning was about.
+    pub conflicting_voter: Option<ReplicaKey>,
+    /// `None` before the thread runs and while it stops; syncs are then synchronous.
     pub syncer: Option<Syncer>,
     pub snapshots: Snapshots,
     pub intervals: Intervals,
-    /// A broker that only observes promises nobody that its log is on disk.
+    /// False on an observer, whose log does not need to be durable.
     pub is_controller: bool,
-    /// While nothing but records without effect waits for a sync: where they begin and end, and when the sync is due.
-    pub unhurried: Option<(Offset, Offset, Millis)>,
+    /// Set while only no-op records are unsynced: their start and end offsets, and when the sync is due.
+    pub deferred_sync: Option<(Offset, Offset, Millis)>,
     pub listener: String,
-    /// Told when this node leads no more, before it stops.
+    /// Notified when this node has given up leadership before a stop.
     pub handing_over: Option<oneshot::Sender<()>>,
 }
 
@@ -119,7 +119,7 @@ impl ControllerThread {
                 }
                 self.settle(now)?;
                 self.close(now).await?;
-                // Whoever waits may open the directory again: nothing of it is held any more.
+                // Release the directory first, because the caller may reopen it.
                 drop(self);
                 let _ = stopped.send(());
                 return Ok(());
@@ -127,8 +127,8 @@ impl ControllerThread {
         }
     }
 
-    /// Handles what is in the inbox after `first`, and does what it and the time call for. Comes back early with whom
-    /// to tell when the thread is to end.
+    /// Handles `first` and the messages in the inbox, then the timers. On a stop request, returns early with the sender
+    /// to notify once the thread has stopped.
     pub fn pass(
         &mut self,
         now: Millis,
@@ -177,7 +177,7 @@ impl ControllerThread {
             Message::Answered(id, result) => self.driver.answered(now, id, result)?,
             Message::AddPublisher(publisher, added) => {
                 let sender = self.self_sender.clone();
-                // The thread has ended: nobody misses it.
+                // The send fails only if the thread has already stopped.
                 let published = move |offset| drop(sender.send(Message::Published(offset)));
                 self.loader.add_publisher(publisher, added, published).map_err(Fault::Thread)?;
             }
@@ -204,14 +204,14 @@ impl ControllerThread {
         Ok(None)
     }
 
-    /// Does everything that the messages handled so far call for, until nothing is left to do.
+    /// Sends, syncs and publishes the effects of the messages handled so far, until nothing is left to do.
     pub fn settle(&mut self, now: Millis) -> Result<(), Fault> {
         loop {
             self.send();
             if self.is_sync_due(now) {
                 self.sync(now)?;
             }
-            // Before whoever raised it is answered.
+            // Publish the version before the response to the request that raised it.
             let kraft_version = self.driver.raft().history().kraft_version();
             self.kraft_version.store(kraft_version, Ordering::Relaxed);
             self.deliver(now)?;
@@ -224,8 +224,8 @@ impl ControllerThread {
                 break;
             }
         }
-        self.warn_of_namesake();
-        // Also what rests on nothing new.
+        self.warn_of_conflicting_voter();
+        // Also release the responses that depend on no new record.
         self.release();
         self.send();
         if self.driver.raft().may_stop()
@@ -239,10 +239,10 @@ impl ControllerThread {
     fn is_sync_due(&self, now: Millis) -> bool {
         self.is_controller
             && self.driver.is_dirty()
-            && self.unhurried_until().is_none_or(|until| now >= until)
+            && self.deferred_sync_deadline().is_none_or(|until| now >= until)
     }
 
-    /// Beside this thread, which goes on with what others ask; one sync at a time.
+    /// Starts a sync in the background, so that this thread can keep handling requests. Only one sync runs at a time.
     fn sync(&mut self, now: Millis) -> Result<(), Fault> {
         match &mut self.syncer {
             None => self.driver.flush(now)?,
@@ -256,21 +256,21 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn unhurried_until(&self) -> Option<Millis> {
-        let (_, end, until) = self.unhurried?;
+    fn deferred_sync_deadline(&self) -> Option<Millis> {
+        let (_, end, until) = self.deferred_sync?;
         (end == self.driver.raft().end().offset).then_some(until)
     }
 
-    /// Behind the last record that has an effect: what answers rest on.
+    /// Returns the offset after the last record that is not a no-op. Responses wait for this offset to be committed.
     fn effective_end(&self) -> Offset {
         let end = self.driver.raft().end().offset;
-        self.unhurried.filter(|(_, until, _)| *until == end).map_or(end, |(begin, ..)| begin)
+        self.deferred_sync.filter(|(_, until, _)| *until == end).map_or(end, |(begin, ..)| begin)
     }
 
     fn send(&mut self) {
         for (token, reply) in self.driver.take_answers() {
             if let Some(waiting) = self.waiting.remove(&token) {
-                // Whoever asked may have gone.
+                // The requester may have disconnected.
                 let _ = waiting.send(reply);
             }
         }
@@ -280,7 +280,7 @@ impl ControllerThread {
     }
 
     pub fn perform(&mut self, now: Millis, decision: Decision) -> Result<(), Fault> {
-        let Decision { answer_to, mut records, atomicity, kraft_version, release } = decision;
+        let Decision { recipient, mut records, atomicity, kraft_version, release } = decision;
         let Some(active) = &self.active else {
             release(Err(ControllerError::NotController));
             return Ok(());
@@ -304,14 +304,14 @@ impl ControllerThread {
         match &mut self.active {
             Some(active) => {
                 active.controller.advance(end);
-                active.pending(answer_to).push_back((rests_on, release));
+                active.pending(recipient).push_back((rests_on, release));
             }
             None => release(Err(ControllerError::NotController)),
         }
         Ok(())
     }
 
-    /// Appends the records, as `values` in the log, as one batch and lets the controller see them at once.
+    /// Appends the records, encoded as `values`, as one batch and replays them in the controller immediately.
     fn append(&mut self, now: Millis, records: Vec<MetadataRecord>, values: &[Bytes]) -> Result<(), Fault> {
         let Some(active) = self.active.as_mut().filter(|_| !records.is_empty()) else { return Ok(()) };
         active.controller.replay(now, self.driver.raft().end().offset, &records)?;
@@ -320,14 +320,14 @@ impl ControllerThread {
         let begin = self.effective_end();
         let until = match self.driver.is_dirty() {
             false => Some(now + NO_OP_SYNC_DELAY_MS),
-            true => self.unhurried_until(),
+            true => self.deferred_sync_deadline(),
         };
         if self.driver.append(now, records, values)?.is_err() {
             self.deactivate();
             return Ok(());
         }
         let end = self.driver.raft().end().offset;
-        self.unhurried = until.filter(|_| is_no_op).map(|until| (begin, end, until));
+        self.deferred_sync = until.filter(|_| is_no_op).map(|until| (begin, end, until));
         Ok(())
     }
 
@@ -337,9 +337,9 @@ impl ControllerThread {
             if records.is_empty() {
                 break;
             }
-            let (answer_to, atomicity) = (AnswerTo::Broker, Atomicity::Splittable);
+            let (recipient, atomicity) = (Recipient::Broker, Atomicity::Splittable);
             let release: Release = Box::new(|_| ());
-            self.perform(now, Decision { answer_to, records, atomicity, kraft_version: None, release })?;
+            self.perform(now, Decision { recipient, records, atomicity, kraft_version: None, release })?;
         }
         if self.snapshots.clean(now, &mut self.driver)? {
             self.driver.snapshots_changed(now)?;
@@ -350,11 +350,11 @@ impl ControllerThread {
     pub fn next_deadline(&self) -> Millis {
         let active = self.active.as_ref().map_or(Millis::MAX, |active| active.deadline(&self.intervals));
         let is_waiting = self.driver.is_dirty() && self.syncer.as_ref().is_none_or(|syncer| syncer.is_idle);
-        let sync = self.unhurried_until().filter(|_| is_waiting).unwrap_or(Millis::MAX);
+        let sync = self.deferred_sync_deadline().filter(|_| is_waiting).unwrap_or(Millis::MAX);
         active.min(self.driver.deadline()).min(self.snapshots.next_clean()).min(sync)
     }
 
-    /// Lets go the answers to what is committed, and published where that counts.
+    /// Releases the responses whose records are committed and, for clients, published.
     fn release(&mut self) {
         let high_watermark = self.driver.raft().high_watermark().unwrap_or(Offset::ZERO);
         if let Some(active) = &mut self.active {
@@ -362,7 +362,7 @@ impl ControllerThread {
         }
     }
 
-    /// Publishes what is committed, and releases what waited for it.
+    /// Publishes committed records and releases the responses that waited for them.
     fn deliver(&mut self, now: Millis) -> Result<(), Fault> {
         let Some(delivery) = self.driver.deliver() else { return Ok(()) };
         if let Some(snapshot) = delivery.snapshot {
@@ -384,7 +384,7 @@ impl ControllerThread {
         Ok(())
     }
 
-    /// Takes note of a snapshot's registrations; they take the place of all before.
+    /// Replaces the known broker registrations with those of a snapshot.
     pub fn note_snapshot(&mut self, end: Offset, records: &[MetadataRecord]) {
         self.registered_at.clear();
         for record in records {
@@ -404,7 +404,7 @@ impl ControllerThread {
         }
     }
 
-    /// Becomes the active controller, or ceases to be it, as the quorum has decided; tells who leads.
+    /// Activates or deactivates the controller to match the quorum's leadership, and publishes the current leader.
     fn follow_leadership(&mut self, now: Millis) -> Result<(), Fault> {
         let raft = self.driver.raft();
         let (epoch, leads) = (raft.epoch(), raft.is_leader());
@@ -433,16 +433,17 @@ impl ControllerThread {
         Ok(())
     }
 
-    fn warn_of_namesake(&mut self) {
-        let namesake = self.driver.raft().namesake();
-        if let Some(voter) = namesake.filter(|_| namesake != self.namesake) {
+    fn warn_of_conflicting_voter(&mut self) {
+        let conflicting_voter = self.driver.raft().namesake();
+        if let Some(voter) = conflicting_voter.filter(|_| conflicting_voter != self.conflicting_voter) {
             tracing::warn!(
                 directory = %voter.directory,
-                "this controller has no vote, as the voter of its id has another metadata directory: bring that back, or \
-                 have kafka-metadata-quorum remove-controller that one and add-controller this one"
+                "this controller has no vote, because the voter with its node id has a different directory id; restore \
+                 that metadata directory, or replace the voter with kafka-metadata-quorum remove-controller and \
+                 add-controller"
             );
         }
-        self.namesake = namesake;
+        self.conflicting_voter = conflicting_voter;
     }
 
     fn activate(&mut self, now: Millis) -> Result<(), Fault> {
@@ -470,7 +471,7 @@ impl ControllerThread {
         );
         let values = encode(active.controller.image().metadata_version(), &records)?;
         if open_transaction {
-            // The controller's image is the one before the transaction; the end of it is for the loaders.
+            // The controller's image predates the transaction; only the loaders need the record that ends it.
             if self.driver.append(now, records, &values)?.is_ok() {
                 self.active = Some(active);
             }
@@ -480,13 +481,13 @@ impl ControllerThread {
         self.append(now, records, &values)
     }
 
-    /// Waiting requests are refused; whoever sent them finds the new controller. This node follows it, which takes a
-    /// synced log.
+    /// Fails the pending requests, so that their senders find the new controller. This node becomes a follower, which
+    /// requires a synced log.
     fn deactivate(&mut self) {
-        self.unhurried = None;
+        self.deferred_sync = None;
         if let Some(active) = self.active.take() {
             tracing::info!(epoch = active.epoch.0, "no longer the active controller");
-            // First, so that nobody takes the refusals for decisions.
+            // Publish the change first, so that callers do not mistake the failures for the controller's decisions.
             self.leader.send_if_modified(|known| std::mem::take(&mut known.is_active));
             active.abandon(ControllerError::NotController);
         }
@@ -512,13 +513,13 @@ impl ControllerThread {
                 .map_err(crate::quorum::snapshot::SnapshotError::from)
                 .and_then(|values| job.run(now, values.into_iter()));
             match &written {
-                Ok(id) => tracing::info!(snapshot = id.file_name(), "wrote a snapshot of the metadata"),
-                Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
+                Ok(id) => tracing::info!(snapshot = id.file_name(), "wrote a metadata snapshot"),
+                Err(error) => tracing::error!(%error, "cannot write a metadata snapshot"),
             }
             let _ = sender.send(Message::SnapshotWritten(written.ok()));
         });
-        if let Err(error) = (self.run_aside)(write) {
-            tracing::error!(%error, "cannot start a thread for a snapshot of the metadata");
+        if let Err(error) = (self.run_in_background)(write) {
+            tracing::error!(%error, "cannot start the thread that writes a metadata snapshot");
             self.snapshots.written(None);
         }
         Ok(())
@@ -545,7 +546,7 @@ impl ControllerThread {
     }
 }
 
-/// Records as they stand in the metadata log at `version`.
+/// Encodes records for the metadata log at `version`.
 fn encode(version: MetadataVersion, records: &[MetadataRecord]) -> Result<Vec<Bytes>, EncodeError> {
     records.iter().map(|record| record.encode(version.record_version(record))).collect()
 }

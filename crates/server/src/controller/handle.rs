@@ -1,4 +1,4 @@
-//! How requests reach the controller's thread, and how their answers come back.
+//! The handle that passes requests to the controller thread and returns their responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
@@ -44,7 +44,8 @@ use crate::quorum::wire::Reply;
 use ottla_rpc::NodeAddress;
 use ottla_runtime::watch;
 
-/// Why the controller did not decide. Requests that it refused are answered by their own response instead.
+/// The reason why the controller did not handle a request. A request that it rejects gets an ordinary error response
+/// instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
     #[error("this node is not the active controller")]
@@ -75,16 +76,16 @@ pub struct QuorumInfo {
     pub kraft_version: i16,
 }
 
-/// Who leads the quorum, as far as this node knows.
+/// The quorum's leader, as known to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumLeader {
     pub epoch: LeaderEpoch,
     pub leader: Option<NodeId>,
     /// Its `controller.listener.names[0]`.
     pub address: Option<NodeAddress>,
-    /// This node leads and has everything before its epoch: it decides.
+    /// This node is the leader and has replayed all earlier epochs, so it handles controller requests.
     pub is_active: bool,
-    /// This node is a voter and can reach so few others that nobody can lead.
+    /// This node is a voter and reaches too few other voters to elect a leader.
     pub is_cut_off: bool,
 }
 
@@ -101,17 +102,17 @@ pub(super) enum Atomicity {
     Splittable,
 }
 
-/// Whom a decision is for. A client that is answered finds what it asked for on this node, which has acted on it.
-/// Brokers act on images of their own, and are fenced if they are kept waiting for this node's disks.
+/// The recipient of a response. A client's response waits until this node has applied the change, so that the client
+/// sees it here. Brokers apply their own images, and would be fenced if they had to wait for this node's disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AnswerTo {
+pub(super) enum Recipient {
     Client,
     Broker,
 }
 
-/// What a request led to, and what to do when it is committed (or was not).
+/// The records that a request produced, and the callback to run when they are committed or abandoned.
 pub(super) struct Decision {
-    pub answer_to: AnswerTo,
+    pub recipient: Recipient,
     pub records: Vec<MetadataRecord>,
     pub atomicity: Atomicity,
     pub kraft_version: Option<i16>,
@@ -120,7 +121,7 @@ pub(super) struct Decision {
 
 pub(super) type Release = Box<dyn FnOnce(Result<(), ControllerError>) + Send>;
 
-/// A request on its way to the controller: decides when it is its turn.
+/// A queued controller request, which the controller thread runs in turn.
 pub(super) type Decide =
     Box<dyn FnOnce(Millis, Result<&mut Controller, ControllerError>, &Raft) -> Decision + Send>;
 
@@ -129,22 +130,22 @@ pub(super) enum Message {
     /// The connection of a broker of this epoch has ended.
     Lost(NodeId, BrokerEpoch),
     DescribeQuorum(oneshot::Sender<QuorumInfo>),
-    /// Another node, or a tool, asks the quorum.
+    /// A quorum request from another node or a tool.
     Quorum(Request, oneshot::Sender<Reply>),
-    /// What became of a request of this node's quorum.
+    /// The outcome of a quorum request that this node sent.
     Answered(RequestId, Result<Reply, Failure>),
     AddPublisher(Box<dyn Publisher>, oneshot::Sender<()>),
-    /// Everybody has acted on the image of this offset.
+    /// All publishers have applied the image at this offset.
     Published(Offset),
     SnapshotWritten(Option<SnapshotId>),
     /// The metadata log was synced.
     Synced(SyncOutcome),
-    /// The node is about to stop: lead no more. Told when a successor is known.
+    /// Gives up leadership before the node stops. The sender is notified when a successor is known.
     HandOver(oneshot::Sender<()>),
     Stop(oneshot::Sender<()>),
 }
 
-/// The way to the controller. Cheap to clone.
+/// A handle to the controller thread. Cheap to clone.
 #[derive(Clone)]
 pub struct ControllerHandle {
     inbox: mpsc::UnboundedSender<Message>,
@@ -153,16 +154,16 @@ pub struct ControllerHandle {
 }
 
 macro_rules! requests {
-    ($answer_to:ident: $($(#[$doc:meta])* $atomicity:ident $name:ident($request:ident) -> $response:ident;)*) => {
+    ($recipient:ident: $($(#[$doc:meta])* $atomicity:ident $name:ident($request:ident) -> $response:ident;)*) => {
         $($(#[$doc])*
         pub async fn $name(&self, request: $request) -> Result<$response, ControllerError> {
             let decide = move |_, controller: &mut Controller| controller.$name(&request);
-            self.decide(AnswerTo::$answer_to, Atomicity::$atomicity, decide).await
+            self.decide(Recipient::$recipient, Atomicity::$atomicity, decide).await
         })*
     };
 }
 
-/// Each answers when its records are committed, and to clients when this node has acted on them.
+/// Each method returns when its records are committed and, for client requests, applied on this node.
 impl ControllerHandle {
     pub(super) fn new(
         inbox: mpsc::UnboundedSender<Message>,
@@ -172,7 +173,7 @@ impl ControllerHandle {
         Self { inbox, kraft_version, leader }
     }
 
-    /// Who leads the quorum, now and later.
+    /// Returns a watch of the quorum's leader.
     pub fn leader(&self) -> &watch::Receiver<QuorumLeader> {
         &self.leader
     }
@@ -214,7 +215,7 @@ impl ControllerHandle {
         request: BrokerRegistrationRequest,
     ) -> Result<BrokerRegistrationResponse, ControllerError> {
         let decide = move |now, controller: &mut Controller| controller.register_broker(now, &request);
-        self.decide(AnswerTo::Broker, Atomicity::Splittable, decide).await
+        self.decide(Recipient::Broker, Atomicity::Splittable, decide).await
     }
 
     pub async fn heartbeat(
@@ -222,10 +223,10 @@ impl ControllerHandle {
         request: BrokerHeartbeatRequest,
     ) -> Result<BrokerHeartbeatResponse, ControllerError> {
         let decide = move |now, controller: &mut Controller| controller.heartbeat(now, &request);
-        self.decide(AnswerTo::Broker, Atomicity::Splittable, decide).await
+        self.decide(Recipient::Broker, Atomicity::Splittable, decide).await
     }
 
-    /// Tells that the connection has ended on which a broker of this epoch was heard: it may be gone.
+    /// Reports that the connection used by a broker with this epoch has closed; the broker may be down.
     pub fn lost(&self, broker: NodeId, epoch: BrokerEpoch) {
         let _ = self.send(Message::Lost(broker, epoch));
     }
@@ -234,7 +235,7 @@ impl ControllerHandle {
         &self,
         request: ListPartitionReassignmentsRequest,
     ) -> Result<ListPartitionReassignmentsResponse, ControllerError> {
-        self.decide(AnswerTo::Client, Atomicity::Atomic, move |_, controller| {
+        self.decide(Recipient::Client, Atomicity::Atomic, move |_, controller| {
             Outcome::answer(controller.list_partition_reassignments(&request))
         })
         .await
@@ -248,7 +249,7 @@ impl ControllerHandle {
         let decide: Decide = Box::new(move |_, controller, raft| {
             let controller = match controller {
                 Ok(controller) => controller,
-                Err(error) => return refused(sender, error),
+                Err(error) => return failed(sender, error),
             };
             let voters: Vec<_> = raft.voters().ids().collect();
             let mut decided = controller.update_features(&request, raft.history().kraft_version(), &voters);
@@ -261,7 +262,7 @@ impl ControllerHandle {
                 decided.kraft_version = None;
             }
             Decision {
-                answer_to: AnswerTo::Client,
+                recipient: Recipient::Client,
                 records: decided.outcome.records,
                 atomicity: Atomicity::Atomic,
                 kraft_version: decided.kraft_version,
@@ -279,22 +280,22 @@ impl ControllerHandle {
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 
-    /// A request of another node to the quorum. The answer may take as long as the request allows.
+    /// Handles a quorum request from another node. The response may take as long as the request allows.
     pub async fn ask_quorum(&self, request: Request) -> Result<Reply, ControllerError> {
         let (sender, receiver) = oneshot::channel();
         self.send(Message::Quorum(request, sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 
-    /// Adds one who acts on images. It has been told of everything known by now when this returns, and is told of
-    /// every image after that.
+    /// Adds a publisher. When this returns it has received the current image, and it receives every later one.
     pub async fn add_publisher(&self, publisher: Box<dyn Publisher>) -> Result<(), ControllerError> {
         let (sender, receiver) = oneshot::channel();
         self.send(Message::AddPublisher(publisher, sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 
-    /// Stops leading; comes back when another node is known to lead, at once if this one does not. The thread goes on.
+    /// Gives up leadership and returns when another leader is known, or immediately if this node is not the leader. The
+    /// thread keeps running.
     pub async fn hand_over(&self) {
         let (sender, receiver) = oneshot::channel();
         if self.send(Message::HandOver(sender)).is_ok() {
@@ -302,7 +303,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Stops leading, makes the log durable and ends the thread. Comes back when that is done.
+    /// Gives up leadership, makes the log durable and stops the thread. Returns when that is done.
     pub async fn stop(&self) {
         let (sender, receiver) = oneshot::channel();
         if self.send(Message::Stop(sender)).is_ok() {
@@ -312,7 +313,7 @@ impl ControllerHandle {
 
     async fn decide<R: Send + 'static>(
         &self,
-        answer_to: AnswerTo,
+        recipient: Recipient,
         atomicity: Atomicity,
         decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
     ) -> Result<R, ControllerError> {
@@ -320,11 +321,11 @@ impl ControllerHandle {
         let decide: Decide = Box::new(move |now, controller, _| {
             let controller = match controller {
                 Ok(controller) => controller,
-                Err(error) => return refused(sender, error),
+                Err(error) => return failed(sender, error),
             };
             let Outcome { records, response } = decide(now, controller);
             let release = release(sender, response);
-            Decision { answer_to, records, atomicity, kraft_version: None, release }
+            Decision { recipient, records, atomicity, kraft_version: None, release }
         });
         self.send(Message::Decide(decide))?;
         receiver.await.unwrap_or(Err(ControllerError::Stopping))
@@ -335,16 +336,16 @@ impl ControllerHandle {
     }
 }
 
-/// Whoever asked may have gone; then nobody misses the answer.
+/// Builds the callback that sends the response. The response is dropped if the caller is no longer waiting.
 fn release<R: Send + 'static>(sender: oneshot::Sender<Result<R, ControllerError>>, response: R) -> Release {
     Box::new(move |result| drop(sender.send(result.map(|()| response))))
 }
 
-fn refused<R: Send + 'static>(
+fn failed<R: Send + 'static>(
     sender: oneshot::Sender<Result<R, ControllerError>>,
     error: ControllerError,
 ) -> Decision {
     let release: Release = Box::new(move |_| drop(sender.send(Err(error))));
-    let (answer_to, atomicity) = (AnswerTo::Client, Atomicity::Atomic);
-    Decision { answer_to, records: Vec::new(), atomicity, kraft_version: None, release }
+    let (recipient, atomicity) = (Recipient::Client, Atomicity::Atomic);
+    Decision { recipient, records: Vec::new(), atomicity, kraft_version: None, release }
 }

@@ -1,4 +1,4 @@
-//! What the active controller keeps beside its decisions: when it acts by itself, and who waits for a commit.
+//! The active controller's periodic tasks, and the responses that wait for a commit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,15 +7,15 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
 
-use super::handle::{AnswerTo, ControllerError, Release};
+use super::handle::{ControllerError, Recipient, Release};
 use crate::config::ServerConfig;
 
-/// How often an active controller does what nobody asks for.
+/// The intervals of the active controller's periodic tasks.
 #[derive(Clone, Copy)]
 pub(super) struct Intervals {
-    /// 0: no records without effect.
+    /// 0 disables no-op records.
     no_op_ms: i64,
-    /// `None`: leaders stay where they are.
+    /// `None` disables automatic leader rebalancing.
     balance_ms: Option<i64>,
     unclean_ms: i64,
 }
@@ -31,16 +31,16 @@ impl Intervals {
     }
 }
 
-/// Answers by the log end that they wait for.
+/// Pending responses, each with the log end offset that it waits for.
 type Pending = VecDeque<(Offset, Release)>;
 
 /// A term as the active controller.
 pub(super) struct Active {
     pub epoch: LeaderEpoch,
     pub controller: Controller,
-    /// Wait until it is committed.
+    /// Responses that wait for the commit.
     to_brokers: Pending,
-    /// Wait until this node has acted on it, too.
+    /// Responses that also wait until this node has applied the change.
     to_clients: Pending,
     pub last_append: Millis,
     next_balance: Millis,
@@ -48,7 +48,7 @@ pub(super) struct Active {
 }
 
 impl Active {
-    #[allow(clippy::too_many_arguments, reason = "what a controller begins with")]
+    #[allow(clippy::too_many_arguments, reason = "the controller's initial state")]
     pub fn new(
         now: Millis,
         epoch: LeaderEpoch,
@@ -70,8 +70,8 @@ impl Active {
         }
     }
 
-    /// The records of what is to be done now: one thing at a time, as the next must see what this one changes. Asked
-    /// again until there is nothing more.
+    /// Returns the records of the next due task. Tasks run one at a time, because each must see the previous one's
+    /// changes; call this until it returns nothing.
     pub fn due(&mut self, now: Millis, intervals: &Intervals) -> Vec<MetadataRecord> {
         let records = self.controller.fence_stale_broker(now);
         if !records.is_empty() {
@@ -102,7 +102,7 @@ impl Active {
         }
     }
 
-    /// When [`Self::due`] next has something.
+    /// Returns when [`Self::due`] next has work.
     pub fn deadline(&self, intervals: &Intervals) -> Millis {
         let no_op = match intervals.no_op_ms {
             0 => Millis::MAX,
@@ -113,14 +113,14 @@ impl Active {
         no_op.min(session_end).min(balance).min(self.next_unclean)
     }
 
-    pub fn pending(&mut self, answer_to: AnswerTo) -> &mut Pending {
-        match answer_to {
-            AnswerTo::Broker => &mut self.to_brokers,
-            AnswerTo::Client => &mut self.to_clients,
+    pub fn pending(&mut self, recipient: Recipient) -> &mut Pending {
+        match recipient {
+            Recipient::Broker => &mut self.to_brokers,
+            Recipient::Client => &mut self.to_clients,
         }
     }
 
-    /// Lets go the answers to what is `committed`, and those to what is `published`.
+    /// Releases responses to brokers up to `committed`, and responses to clients up to `published`.
     pub fn release(&mut self, committed: Offset, published: Offset) {
         for (pending, reached) in [(&mut self.to_brokers, committed), (&mut self.to_clients, published)] {
             while let Some((_, release)) = pending.pop_front_if(|(end, _)| *end <= reached) {
@@ -129,7 +129,7 @@ impl Active {
         }
     }
 
-    /// The term is over: nobody knows yet whether what waits will be committed.
+    /// Fails all pending responses at the end of the term. Their records may or may not be committed later.
     pub fn abandon(self, error: ControllerError) {
         for (_, release) in self.to_brokers.into_iter().chain(self.to_clients) {
             release(Err(error));

@@ -1,4 +1,4 @@
-//! Every controller tells the active one of itself: incarnation, endpoints, features (KIP-919).
+//! Registers this controller's incarnation, endpoints and features with the active controller (KIP-919).
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use super::client::ControllerClient;
 use crate::config::ServerConfig;
 use crate::metadata::MetadataHandle;
 
-/// Pause after a registration that was refused.
+/// The backoff after a rejected registration.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// Pause before this node takes its id back from another process: the first, doubled each time, and the longest.
+/// The initial and maximum backoff before this node reclaims its id from another process. It doubles each time.
 const CONTESTED_BACKOFF: Duration = Duration::from_secs(2);
 const CONTESTED_BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// What a controller says of itself; `endpoints` are its advertised controller listeners.
+/// Builds the registration request. `endpoints` are the advertised controller listeners.
 pub fn request(
     config: &ServerConfig,
     endpoints: &[Endpoint],
@@ -44,8 +44,8 @@ pub fn request(
     }
 }
 
-/// Registers the controller as soon as the cluster's metadata.version knows of it, and again whenever the metadata has
-/// another incarnation. Ends with the node.
+/// Registers the controller as soon as the cluster's metadata.version supports it, and again whenever the metadata
+/// shows another incarnation. Runs until the node stops.
 pub async fn keep(
     client: ControllerClient,
     mut metadata: MetadataHandle,
@@ -55,7 +55,7 @@ pub async fn keep(
     let mut was_known = false;
     let mut pause = CONTESTED_BACKOFF;
     loop {
-        let (known, is_told) = {
+        let (known, is_supported) = {
             let image = metadata.peek();
             let known = image.cluster.controller(NodeId(request.controller_id));
             (
@@ -63,17 +63,20 @@ pub async fn keep(
                 image.metadata_version().supports_controller_registration(),
             )
         };
-        if !is_told || known == own {
+        if !is_supported || known == own {
             was_known |= known == own;
             metadata.changed().await;
             continue;
         }
         match client.register_controller(request.clone()).await {
             Ok(response) if response.error_code == 0 => {
-                // Replaced, it was by another process of the same id, which will not stop either.
+                // Another process with the same id replaced the registration, and will keep doing so.
                 if std::mem::take(&mut was_known) && known.is_some() {
                     let id = request.controller_id;
-                    tracing::error!(id, "another process registers itself as this controller");
+                    tracing::error!(
+                        id,
+                        "another process is registering with this controller's node.id; make the ids unique"
+                    );
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(CONTESTED_BACKOFF_MAX);

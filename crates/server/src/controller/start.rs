@@ -1,4 +1,4 @@
-//! Starting the thread that owns quorum, controller and images: from settings and directories to a running node.
+//! Builds and starts the thread that owns the quorum, the controller and the metadata images.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,29 +15,29 @@ use ottla_raft::{
 };
 use tokio::sync::{mpsc, watch};
 
-use super::event_loop::{ControllerThread, Fault, RunAside};
+use super::event_loop::{ControllerThread, Fault, RunInBackground};
 use super::handle::{ControllerHandle, Message, QuorumLeader};
 use super::leadership::Intervals;
 use super::syncer::Syncer;
 use crate::config::ServerConfig;
 use crate::metadata::{MetadataHandle, MetadataLoader};
-use crate::quorum::peers::{Answered, Peers};
+use crate::quorum::peers::{OutcomeCallback, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
-use crate::quorum::wire::ask::Asker;
+use crate::quorum::wire::ask::Requester;
 use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints};
 use crate::storage::Directories;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
-/// What the thread is started with.
+/// The inputs of [`start`].
 pub struct Options<'a> {
     pub config: &'a ServerConfig,
     pub directories: &'a Directories,
-    /// Drawn anew by every process.
+    /// A random id, different for every process.
     pub incarnation: Uuid,
     pub seed: [u64; 2],
-    /// The ports of listeners that were opened on any free one, by listener name.
+    /// The bound ports of listeners configured with port 0, by listener name.
     pub opened_ports: Vec<(String, u16)>,
     pub network: Arc<RpcNetwork>,
 }
@@ -46,7 +46,7 @@ pub struct Options<'a> {
 pub struct Running {
     pub controller: ControllerHandle,
     pub metadata: MetadataHandle,
-    /// What ended the thread, other than [`ControllerHandle::stop`]. The node cannot go on then.
+    /// The fault that stopped the thread, unless [`ControllerHandle::stop`] did. The node must then stop.
     pub fault: watch::Receiver<Option<String>>,
 }
 
@@ -56,7 +56,7 @@ pub enum StartError {
     Storage(#[from] StorageError),
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    #[error("the metadata log cannot be true: {0}")]
+    #[error("the metadata log is inconsistent: {0}")]
     Replay(#[from] ReplayError),
     #[error("cannot start the controller's thread: {0}")]
     Thread(std::io::Error),
@@ -73,24 +73,24 @@ impl From<Fault> for StartError {
     }
 }
 
-/// What the thread is given of the world around it.
+/// The thread's connections to its environment.
 pub(super) struct Surroundings {
     pub now: Millis,
     pub inbox: (mpsc::UnboundedSender<Message>, mpsc::UnboundedReceiver<Message>),
     pub send_request: Box<dyn FnMut(Outgoing) + Send>,
-    pub run_aside: RunAside,
+    pub run_in_background: RunInBackground,
 }
 
-/// The thread before it runs, and the ways to it.
+/// The thread's state before it runs, and the handles to it.
 pub(super) struct Prepared {
     pub thread: ControllerThread,
     pub controller: ControllerHandle,
     pub metadata: MetadataHandle,
 }
 
-/// Opens the metadata log and starts the thread; must be called inside a runtime. Where this node is the only voter
-/// it leads when this returns, and everything that was in its log is published. Elsewhere the first image comes when
-/// a leader has told how much is committed.
+/// Opens the metadata log and starts the thread; must be called inside a runtime. If this node is the only voter, it is
+/// the leader when this returns and its whole log is published. Otherwise the first image is published once a leader
+/// has reported the high watermark.
 pub fn start(options: Options<'_>) -> Result<Running, StartError> {
     let inbox = mpsc::unbounded_channel();
     let runtime = tokio::runtime::Handle::current();
@@ -99,7 +99,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         now: clock::steady(),
         inbox,
         send_request: Box::new(move |outgoing| peers.send(outgoing)),
-        run_aside: Box::new(|work| {
+        run_in_background: Box::new(|work| {
             loops::spawn("metadata-snapshot", async move { work(clock::now()) }).map(drop)
         }),
     };
@@ -110,7 +110,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
     let (fault_sender, fault) = watch::channel(None);
     let run = async move {
         if let Err(fault) = thread.run().await {
-            tracing::error!(%fault, "the controller stops");
+            tracing::error!(%fault, "stopping the controller after a fatal error");
             fault_sender.send_replace(Some(fault.to_string()));
         }
     };
@@ -118,9 +118,9 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
     Ok(Running { controller, metadata, fault })
 }
 
-/// Everything but the thread itself.
+/// Builds everything without starting the thread.
 pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Result<Prepared, StartError> {
-    let Surroundings { now, inbox: (inbox_sender, inbox), send_request, run_aside } = surroundings;
+    let Surroundings { now, inbox: (inbox_sender, inbox), send_request, run_in_background } = surroundings;
     let config = options.config;
     let log_config = LogConfig {
         segment_bytes: config.metadata_log.segment_bytes.max(0) as u32,
@@ -136,7 +136,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     let (driver, mut recovered) =
         Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now)?;
     let from_4_3 = log_dir.path().join(crate::storage::BOOTSTRAP_CHECKPOINT);
-    // Nobody may have become active yet though there was a leader; once somebody has, these say nothing any more.
+    // An earlier leader may never have become active. Once a controller has, these records are no longer used.
     if recovered.snapshot.is_none() && from_4_3.exists() {
         let content =
             crate::quorum::snapshot::read(&**driver.disk(), &from_4_3).map_err(QuorumError::from)?;
@@ -161,7 +161,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         driver,
         loader,
         send_request,
-        run_aside,
+        run_in_background,
         active: None,
         controller_config: controller_config(options),
         seed: options.seed,
@@ -173,10 +173,10 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         self_sender: inbox_sender,
         kraft_version,
         leader,
-        namesake: None,
+        conflicting_voter: None,
         intervals: Intervals::new(config),
         is_controller: config.roles.controller,
-        unhurried: None,
+        deferred_sync: None,
         syncer: None,
         listener,
         handing_over: None,
@@ -225,18 +225,18 @@ fn peers(
     inbox: mpsc::UnboundedSender<Message>,
 ) -> Peers {
     let config = options.config;
-    let asker = Asker {
+    let requester = Requester {
         cluster_id: Str::from(options.directories.cluster_id.as_str()),
         listener: config.controller_listener_names.first().cloned().unwrap_or_default(),
         timeout_ms: config.quorum.request_timeout_ms,
     };
-    let answered: Answered = Arc::new(move |id: RequestId, result| {
-        // The thread has ended: nobody misses it.
+    let on_outcome: OutcomeCallback = Arc::new(move |id: RequestId, result| {
+        // The send fails only if the thread has already stopped.
         let _ = inbox.send(Message::Answered(id, result));
     });
     let client_id = format!("raft-client-{}", config.node_id);
     let timeout = Duration::from_millis(config.quorum.request_timeout_ms.max(1) as u64);
-    Peers::new(runtime.clone(), Arc::clone(&options.network), asker, client_id, timeout, answered)
+    Peers::new(runtime.clone(), Arc::clone(&options.network), requester, client_id, timeout, on_outcome)
 }
 
 fn controller_config(options: &Options<'_>) -> ControllerConfig {

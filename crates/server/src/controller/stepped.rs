@@ -1,5 +1,5 @@
-//! The controller's thread without a thread: whoever drives it says when it runs and what time it is. It is the loop
-//! that ships, so that a simulator of many nodes in one thread shows what the nodes themselves do.
+//! The controller's event loop without a thread: the caller decides when it runs and supplies the time. It is the
+//! production loop, so a single-threaded simulation of many nodes exercises the real code.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,14 +8,14 @@ use ottla_model::Millis;
 use ottla_raft::{Failure, Outgoing, Raft, RequestId};
 use tokio::sync::mpsc;
 
-use super::event_loop::{Aside, ControllerThread, Fault};
+use super::event_loop::{BackgroundJob, ControllerThread, Fault};
 use super::handle::{ControllerHandle, Message};
 use super::start::{Options, Prepared, StartError, Surroundings, prepare};
 use super::syncer::Syncer;
 use crate::metadata::MetadataHandle;
 use crate::quorum::wire::Reply;
 
-/// A node's quorum and controller. Nothing happens but in [`Self::pass`].
+/// A node's quorum and controller. It makes progress only in [`Self::pass`].
 pub struct Stepped {
     thread: ControllerThread,
     /// Its requests are handled by the next pass.
@@ -23,54 +23,54 @@ pub struct Stepped {
     pub metadata: MetadataHandle,
     inbox: mpsc::UnboundedSender<Message>,
     requests: Arc<Mutex<Vec<Outgoing>>>,
-    aside: Arc<Mutex<Vec<Aside>>>,
+    background: Arc<Mutex<Vec<BackgroundJob>>>,
     syncs: mpsc::UnboundedReceiver<SyncJob>,
 }
 
 impl Stepped {
-    /// Opens what is on the disk and takes part from now on.
+    /// Opens the node's storage and joins the quorum.
     pub fn open(options: &Options<'_>, now: Millis) -> Result<Self, StartError> {
         let inbox = mpsc::unbounded_channel();
         let sender = inbox.0.clone();
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let aside = Arc::new(Mutex::new(Vec::new()));
-        let (sent, put_aside) = (Arc::clone(&requests), Arc::clone(&aside));
+        let background = Arc::new(Mutex::new(Vec::new()));
+        let (sent, queued) = (Arc::clone(&requests), Arc::clone(&background));
         let surroundings = Surroundings {
             now,
             inbox,
             send_request: Box::new(move |outgoing| push(&sent, outgoing)),
-            run_aside: Box::new(move |work| {
-                push(&put_aside, work);
+            run_in_background: Box::new(move |work| {
+                push(&queued, work);
                 Ok(())
             }),
         };
         let Prepared { mut thread, controller, metadata } = prepare(options, surroundings)?;
         let (syncer, syncs) = Syncer::by_hand();
         thread.syncer = Some(syncer).filter(|_| options.config.roles.controller);
-        Ok(Self { thread, controller, metadata, inbox: sender, requests, aside, syncs })
+        Ok(Self { thread, controller, metadata, inbox: sender, requests, background, syncs })
     }
 
-    /// Handles what was asked and answered since the last pass, and what the time calls for. An error is final.
+    /// Handles the requests and responses received since the last pass, and the timers. An error is fatal.
     pub fn pass(&mut self, now: Millis) -> Result<(), Fault> {
         let first = self.thread.inbox.try_recv().ok();
         self.thread.pass(now, first)?;
-        for work in take(&self.aside) {
+        for work in take(&self.background) {
             work(now);
         }
         Ok(())
     }
 
-    /// When a pass is due though nothing arrived.
+    /// Returns when the next pass is due if no message arrives.
     pub fn deadline(&self) -> Millis {
         self.thread.next_deadline()
     }
 
-    /// Requests to other nodes since the last call; each is to be answered by one [`Self::answered`].
+    /// Takes the requests to other nodes since the last call. Each needs exactly one call of [`Self::answered`].
     pub fn take_requests(&self) -> Vec<Outgoing> {
         take(&self.requests)
     }
 
-    /// A sync that was ordered and is to be done, now or later, with [`Self::sync`].
+    /// Takes a requested sync, which the caller runs with [`Self::sync`], now or later.
     pub fn take_sync(&mut self) -> Option<SyncJob> {
         self.syncs.try_recv().ok()
     }
@@ -92,7 +92,7 @@ impl Stepped {
         self.thread.driver.view()
     }
 
-    /// Whether this node decides.
+    /// Returns whether this node is the active controller.
     pub fn is_active(&self) -> bool {
         self.thread.active.is_some()
     }
@@ -133,7 +133,7 @@ mod tests {
     const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
     const START: Millis = Millis(1_795_364_503_039);
 
-    /// The only controller of a cluster that has begun.
+    /// Starts the only controller of a new cluster.
     fn alone(disk: &SimDisk, more: &str) -> Stepped {
         let text = format!(
             "node.id=1\nprocess.roles=controller\nlisteners=CONTROLLER://node1:9093\n\
@@ -172,7 +172,7 @@ mod tests {
         syncs
     }
 
-    fn is_answered<T>(request: &mut Pin<Box<impl Future<Output = T>>>) -> bool {
+    fn is_ready<T>(request: &mut Pin<Box<impl Future<Output = T>>>) -> bool {
         request.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
@@ -189,28 +189,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_during_a_sync_shares_the_next() {
+    fn requests_that_arrive_during_a_sync_share_the_next_sync() {
         let mut node = alone(&SimDisk::new(), "");
         let controller = node.controller.clone();
         let set = |hours| Box::pin(controller.incremental_alter_configs(keep_for(hours)));
         let mut first = set(1);
-        assert!(!is_answered(&mut first));
+        assert!(!is_ready(&mut first));
         node.pass(START).unwrap();
         let job = node.take_sync().unwrap();
         let mut others: Vec<_> = (2..6).map(set).collect();
         for other in &mut others {
-            assert!(!is_answered(other));
+            assert!(!is_ready(other));
             node.pass(START).unwrap();
             assert!(node.take_sync().is_none(), "one at a time");
         }
         node.sync(job);
         node.pass(START).unwrap();
-        assert!(is_answered(&mut first));
-        assert!(!others.iter_mut().any(is_answered));
+        assert!(is_ready(&mut first));
+        assert!(!others.iter_mut().any(is_ready));
         let job = node.take_sync().unwrap();
         node.sync(job);
         node.pass(START).unwrap();
-        assert!(others.iter_mut().all(is_answered));
+        assert!(others.iter_mut().all(is_ready));
         assert!(node.take_sync().is_none());
     }
 
@@ -220,12 +220,13 @@ mod tests {
         fn publish(&mut self, _: &MetadataChanges, _: &Arc<MetadataImage>) {}
     }
 
-    /// While it makes a thousand logs, say: other brokers whose heartbeats waited for that would be fenced.
+    /// Applying a change can be slow, such as creating a thousand logs. Brokers would be fenced if their heartbeats
+    /// waited for it.
     #[tokio::test]
-    async fn brokers_do_not_wait_until_the_controllers_node_has_acted_on_what_is_committed() {
+    async fn broker_requests_complete_at_the_commit_without_waiting_for_publishers() {
         let mut node = alone(&SimDisk::new(), "");
         let controller = node.controller.clone();
-        // In a runtime of one thread nobody acts on anything before the test waits.
+        // In a single-threaded runtime, no publisher runs until the test awaits.
         let mut added = Box::pin(controller.add_publisher(Box::new(Idle)));
         let mut changed = Box::pin(controller.incremental_alter_configs(keep_for(1)));
         let feature = |feature: &SupportedFeature| Feature {
@@ -241,38 +242,38 @@ mod tests {
             log_dirs: vec![Uuid::from_u128(8 << 64)],
             ..Default::default()
         }));
-        assert!(!is_answered(&mut added) && !is_answered(&mut changed) && !is_answered(&mut registered));
+        assert!(!is_ready(&mut added) && !is_ready(&mut changed) && !is_ready(&mut registered));
         node.pass(START).unwrap();
         let job = node.take_sync().unwrap();
         node.sync(job);
         node.pass(START).unwrap();
-        assert!(!is_answered(&mut changed));
+        assert!(!is_ready(&mut changed));
         let broker_epoch = registered.await.unwrap().broker_epoch;
         let request =
             BrokerHeartbeatRequest { broker_id: 2, broker_epoch, want_fence: true, ..Default::default() };
         let mut alive = Box::pin(controller.heartbeat(request));
-        assert!(!is_answered(&mut alive));
+        assert!(!is_ready(&mut alive));
         node.pass(START).unwrap();
-        assert!(is_answered(&mut alive) && !is_answered(&mut changed));
+        assert!(is_ready(&mut alive) && !is_ready(&mut changed));
 
         added.await.unwrap();
         node.pass(START).unwrap();
-        assert!(is_answered(&mut changed));
+        assert!(is_ready(&mut changed));
     }
 
-    /// Followers see by it that the leader lives; the disk is not hurried for that.
+    /// No-op records show followers that the leader is alive, and do not justify an immediate sync.
     #[test]
-    fn a_log_at_rest_moves_on_and_is_synced_now_and_then() {
+    fn idle_log_gets_no_op_records_with_deferred_syncs() {
         let mut node = alone(&SimDisk::new(), "metadata.max.idle.interval.ms=500\n");
         let before = node.raft().end().offset;
         let syncs = live(&mut node, START + 20_000);
         assert_eq!((node.raft().end().offset.0 - before.0, syncs), (39, 3));
     }
 
-    /// A replica whose log is not synced may not fetch, and what it has not fetched is not committed by it.
+    /// A replica must sync its log before it fetches, and it does not acknowledge records that it has not fetched.
     #[test]
     fn a_controller_that_was_replaced_follows_its_successor_at_once() {
-        // Before the next record is due, and when it would be appended without effect.
+        // Test both before the next no-op record is due and when it would be appended.
         for now in [START + 900, START + 1_000] {
             let mut node = alone(&SimDisk::new(), "metadata.max.idle.interval.ms=500\n");
             live(&mut node, START + 600);
@@ -280,10 +281,10 @@ mod tests {
             let (epoch, leader) = (LeaderEpoch(7), NodeId(2));
             let begin = BeginQuorumEpoch { epoch, leader, voter: None, endpoints: vec![endpoint] };
             let controller = node.controller.clone();
-            let mut told = Box::pin(controller.ask_quorum(Request::BeginQuorumEpoch(begin)));
-            assert!(!is_answered(&mut told));
+            let mut begin_epoch = Box::pin(controller.ask_quorum(Request::BeginQuorumEpoch(begin)));
+            assert!(!is_ready(&mut begin_epoch));
             node.pass(now).unwrap();
-            let job = node.take_sync().expect("the last one waits no longer");
+            let job = node.take_sync().expect("the deferred sync is started");
             node.sync(job);
             node.pass(now).unwrap();
             assert!(matches!(node.take_requests()[..], [Outgoing { request: Request::Fetch(_), .. }]));
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_are_made_by_time_and_go_by_age() {
+    fn snapshots_are_written_on_a_timer_and_deleted_by_age() {
         let disk = SimDisk::new();
         let mut node =
             alone(&disk, "metadata.log.max.snapshot.interval.ms=20000\nmetadata.max.retention.ms=100000\n");

@@ -1,4 +1,4 @@
-//! The thread that syncs the metadata log, so that a slow disk keeps nobody from being answered.
+//! The thread that syncs the metadata log, so that a slow disk does not delay responses.
 
 use ottla_commit_log::SyncJob;
 use tokio::sync::mpsc;
@@ -8,7 +8,7 @@ use ottla_runtime::loops::{self, Loop};
 
 /// Hands jobs to the thread, which ends when this is dropped.
 pub(super) struct Syncer {
-    /// No job is under way.
+    /// No sync is in progress.
     pub is_idle: bool,
     jobs: mpsc::UnboundedSender<SyncJob>,
     thread: Option<Loop>,
@@ -21,14 +21,14 @@ impl Syncer {
         let thread = loops::spawn("metadata-sync", async move {
             while let Some(job) = to_do.recv().await {
                 loops::await_sync_time().await;
-                // Whoever asked may have ended; it syncs again before it closes the log.
+                // The controller thread may have stopped; it syncs again before it closes the log.
                 let _ = inbox.send(Message::Synced(job.run()));
             }
         })?;
         Ok(Self { is_idle: true, jobs, thread: Some(thread) })
     }
 
-    /// Without a thread: the jobs come out of the receiver, and whoever runs them says [`Message::Synced`].
+    /// Creates a syncer without a thread. The caller runs the jobs from the receiver and sends [`Message::Synced`].
     pub fn by_hand() -> (Self, mpsc::UnboundedReceiver<SyncJob>) {
         let (jobs, to_do) = mpsc::unbounded_channel();
         (Self { is_idle: true, jobs, thread: None }, to_do)
@@ -36,11 +36,11 @@ impl Syncer {
 
     pub fn start(&mut self, job: SyncJob) {
         self.is_idle = false;
-        // Without a thread nobody may be there to take it.
+        // Without a thread, the receiver may have been dropped.
         let _ = self.jobs.send(job);
     }
 
-    /// Ends the thread, with the job under way done.
+    /// Stops the thread after the job in progress.
     pub async fn end(self) {
         let Self { jobs, thread, .. } = self;
         drop(jobs);

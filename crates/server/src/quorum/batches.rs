@@ -12,20 +12,20 @@ use ottla_raft::{ControlRecord, Endpoint, ReplicaKey, VersionRange, Voter, Voter
 use ottla_record::control::ControlType;
 use ottla_record::{Batch, BatchBuilder, BatchError, Compression, HEADER_BYTES};
 
-/// The version of every control record there is.
+/// The version of all control records.
 const CONTROL_VERSION: i16 = 0;
 
 /// The largest batch that may be written, and the most metadata records in one.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 const BATCH_RECORDS_MAX: usize = 10_000;
 
-/// What a metadata record takes in a batch beside its value: lengths, deltas and counts.
+/// The overhead of a metadata record in a batch: lengths, deltas and counts.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 20;
 
 /// A batch of the metadata log that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BatchDataError {
-    #[error("batch: {0}")]
+    #[error("invalid batch: {0}")]
     Batch(#[from] BatchError),
     #[error("record at offset {offset}: {error}")]
     Record { offset: Offset, error: DecodeError },
@@ -35,7 +35,7 @@ pub enum BatchDataError {
     NoKey(Offset),
 }
 
-/// What a snapshot's control batches say beyond what the quorum writes into its log.
+/// A control record: one of the quorum's log, or one that only snapshots contain.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControlData {
     Quorum(ControlRecord),
@@ -47,7 +47,7 @@ pub enum ControlData {
     Unknown,
 }
 
-/// A batch, read.
+/// A decoded batch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BatchData {
     Control(Vec<(Offset, ControlData)>),

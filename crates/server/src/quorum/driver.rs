@@ -1,7 +1,7 @@
-//! Performs the step machine's actions on its files. Synchronous; owned by the quorum's thread, or by a simulator.
+//! Performs the Raft state machine's actions on its files. Synchronous; owned by the quorum thread or a simulator.
 //!
-//! Whoever owns it hands in what happens (time, requests of other nodes, answers of theirs, records to append), calls
-//! [`Driver::flush`] when it likes, and takes out what is to be sent and what is committed. Must not know sockets.
+//! The owner passes in events (time, requests and responses from other nodes, records to append), decides when to call
+//! [`Driver::flush`], and takes out outgoing messages and committed records. Must not know sockets.
 
 mod replica;
 
@@ -43,7 +43,7 @@ pub struct DriverOptions {
     pub log: Log,
 }
 
-/// What ends the quorum on this node. None is retried: the node stops.
+/// A fatal quorum error. None is retried: the node stops.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
     #[error("{}: {source}", path.display())]
@@ -54,15 +54,15 @@ pub enum QuorumError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("append to the metadata log: {0}")]
+    #[error("cannot append to the metadata log: {0}")]
     Append(#[from] AppendError),
-    #[error("read the metadata log: {0}")]
+    #[error("cannot read the metadata log: {0}")]
     Read(#[from] ReadError),
-    #[error("metadata log, {0}")]
+    #[error("cannot decode the metadata log: {0}")]
     Batch(#[from] BatchDataError),
-    #[error("encode: {0}")]
+    #[error("cannot encode a batch for the metadata log: {0}")]
     Encode(#[from] EncodeError),
-    #[error("the metadata log starts at {start}, but no snapshot reaches that far")]
+    #[error("the metadata log starts at offset {start}, but no snapshot covers the records before it")]
     SnapshotMissing { start: Offset },
     #[error(transparent)]
     Fault(#[from] Fault),
@@ -84,7 +84,7 @@ pub struct Committed {
     pub size_bytes: usize,
 }
 
-/// What the node knew when it stopped: the newest snapshot. The log behind it is delivered when it is committed.
+/// The state recovered at start: the newest snapshot. The log after it is delivered once it is committed.
 #[derive(Debug, Default)]
 pub struct Recovered {
     pub snapshot: Option<(SnapshotId, Millis)>,
@@ -93,7 +93,7 @@ pub struct Recovered {
     pub bootstrap: Vec<MetadataRecord>,
 }
 
-/// A snapshot that was fetched from the leader. It takes the place of everything delivered before.
+/// A snapshot fetched from the leader. It replaces everything delivered before.
 #[derive(Debug)]
 pub struct Installed {
     pub id: SnapshotId,
@@ -101,7 +101,7 @@ pub struct Installed {
     pub records: Vec<MetadataRecord>,
 }
 
-/// What has become committed, in order.
+/// Newly committed data, in order.
 #[derive(Debug, Default)]
 pub struct Delivery {
     pub snapshot: Option<Installed>,
@@ -123,7 +123,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Reads `quorum-state`, the newest snapshot and the log behind it. Nothing has been written when this returns.
+    /// Reads `quorum-state`, the newest snapshot and the log after it. Writes nothing.
     pub fn open(options: DriverOptions, now: Millis) -> Result<(Self, Recovered), QuorumError> {
         let DriverOptions { config, configured_voters, disk, mut log } = options;
         let directory = log.path().to_path_buf();
@@ -197,7 +197,7 @@ impl Driver {
         self.raft.deadline()
     }
 
-    /// Time has passed.
+    /// Advances the timers.
     pub fn tick(&mut self, now: Millis) -> Result<(), QuorumError> {
         if now < self.raft.deadline() {
             return Ok(());
@@ -205,23 +205,23 @@ impl Driver {
         self.step(now, Event::Tick)
     }
 
-    /// Another node or a tool asks; the answer comes out of [`Self::take_answers`], now or later.
+    /// Handles a request from another node or a tool. [`Self::take_answers`] returns the response, now or later.
     pub fn request(&mut self, now: Millis, token: Token, request: Request) -> Result<(), QuorumError> {
         self.step(now, Event::Request { token, request })
     }
 
-    /// Answers that are ready.
+    /// Takes the responses that are ready.
     pub fn take_answers(&mut self) -> Vec<(Token, Reply)> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Requests to send; each is to be answered by one [`Self::answered`].
+    /// Takes the requests to send. Each needs exactly one call of [`Self::answered`].
     pub fn take_requests(&mut self) -> Vec<Outgoing> {
         std::mem::take(&mut self.requests)
     }
 
-    /// Appends the records as one batch and returns the offset of the first. They are committed once a
-    /// [`Self::flush`] says so.
+    /// Appends the records as one batch and returns the offset of the first. They can be committed after a
+    /// [`Self::flush`].
     pub fn append(
         &mut self,
         now: Millis,
@@ -247,7 +247,7 @@ impl Driver {
         self.step(now, Event::SetKRaftVersion(version))
     }
 
-    /// Syncs what was appended, here and now. Ask [`Self::deliver`] what that committed.
+    /// Syncs the appended records on the calling thread. [`Self::deliver`] returns what that committed.
     pub fn flush(&mut self, now: Millis) -> Result<(), QuorumError> {
         match self.sync_job() {
             Some(job) => self.synced(now, job.run()),
@@ -255,8 +255,8 @@ impl Driver {
         }
     }
 
-    /// What is to be synced, to be run on any thread; its outcome comes back by [`Self::synced`]. One at a time is
-    /// enough: the next takes all that was appended meanwhile.
+    /// Returns a sync job that can run on any thread; pass its outcome to [`Self::synced`]. One job at a time is
+    /// enough, because the next one covers everything appended meanwhile.
     pub fn sync_job(&mut self) -> Option<SyncJob> {
         self.log.sync_job(SyncKind::Commit)
     }
@@ -266,7 +266,7 @@ impl Driver {
         self.step(now, Event::Flushed { end: self.log.synced_offset() })
     }
 
-    /// What has become committed since the last call; `None` while that is not known in this epoch.
+    /// Returns the data committed since the last call, or `None` while the high watermark of this epoch is unknown.
     pub fn deliver(&mut self) -> Option<Delivery> {
         let high_watermark = self.raft.high_watermark()?;
         let ready = self.undelivered.partition_point(|batch| batch.end <= high_watermark);
@@ -283,7 +283,7 @@ impl Driver {
         self.step(now, Event::Resign)
     }
 
-    /// The node is about to stop: a leader hands over. [`Raft::may_stop`] says when that is done.
+    /// Starts a graceful shutdown, in which a leader hands over. [`Raft::may_stop`] reports when it is complete.
     pub fn shutdown(&mut self, now: Millis) -> Result<(), QuorumError> {
         self.step(now, Event::Shutdown)
     }
@@ -331,7 +331,7 @@ impl Driver {
         self.step_with(now, event, Vec::new())
     }
 
-    /// `arrived` are the batches of the answer that the event is.
+    /// `arrived` holds the batches of the response in `event`.
     fn step_with(
         &mut self,
         now: Millis,
@@ -399,7 +399,7 @@ impl Driver {
         let batch = Batch::parse(&batch).map_err(BatchDataError::from)?;
         let (base, epoch) = (batch.header.base_offset, append.epoch);
         let end = batch.header.last_offset() + 1;
-        assert_eq!(base, append.base, "the log ends where the step machine says");
+        assert_eq!(base, append.base, "the log end offset must match the state machine's");
         self.log.stage_verbatim(batch, now)?;
         self.log.write_staged()?;
         self.undelivered.push_back(Committed { base, end, epoch, timestamp: now, records, size_bytes });
@@ -407,8 +407,8 @@ impl Driver {
     }
 }
 
-/// Removes the snapshots that end below the log's start, as all do that are older than a fetched one: nobody can go on
-/// from them. Lists the others, oldest first.
+/// Deletes the snapshots that end below the log start offset, because no replica can resume from them. That includes
+/// all snapshots older than a fetched one. Returns the others, oldest first.
 fn prune_snapshots(disk: &dyn Disk, log: &Log) -> Result<Vec<LogPosition>, SnapshotError> {
     let mut kept = Vec::new();
     for id in snapshot::list(disk, log.path())? {
@@ -427,7 +427,7 @@ fn observe_snapshot(history: &mut VoterHistory, id: SnapshotId, records: &[Contr
     }
 }
 
-/// Everything from `start` on, as if not yet committed.
+/// Reads the log from `start` and treats all of it as uncommitted.
 fn read_log(
     log: &Log,
     start: Offset,
@@ -451,7 +451,7 @@ fn read_log(
             control.iter().for_each(|(offset, record)| history.observe(*offset, record));
             read.push_back(committed);
         }
-        assert!(at > before, "a read from below the log end returns a batch");
+        assert!(at > before, "a read below the log end offset must return a batch");
     }
     Ok(read)
 }

@@ -1,7 +1,6 @@
-//! Requests of this node's quorum to others: a task and a connection for each destination, one request at a time.
+//! Sends this node's quorum requests: one task and one connection per destination, one request at a time.
 //!
-//! Knows sockets and nothing of elections: what becomes of each request is handed back, and when to try again is the
-//! step machine's decision.
+//! Knows sockets but not elections. It reports each request's outcome, and the state machine decides when to retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +12,11 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use super::wire::Reply;
-use super::wire::ask::{AskError, Asker};
+use super::wire::ask::{RequestError, Requester};
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 
-/// Takes what became of a request.
-pub type Answered = Arc<dyn Fn(RequestId, Result<Reply, Failure>) + Send + Sync>;
+/// The callback that receives a request's outcome.
+pub type OutcomeCallback = Arc<dyn Fn(RequestId, Result<Reply, Failure>) + Send + Sync>;
 
 /// The connections to the quorum's other nodes.
 pub struct Peers {
@@ -26,13 +25,13 @@ pub struct Peers {
     tasks: BTreeMap<Destination, mpsc::UnboundedSender<(RequestId, Request)>>,
 }
 
-/// What all tasks share.
+/// The state that all tasks share.
 struct Link {
     network: Arc<RpcNetwork>,
-    asker: Asker,
+    requester: Requester,
     client_id: String,
     request_timeout: Duration,
-    answered: Answered,
+    on_outcome: OutcomeCallback,
 }
 
 impl Peers {
@@ -40,12 +39,12 @@ impl Peers {
     pub fn new(
         runtime: Handle,
         network: Arc<RpcNetwork>,
-        asker: Asker,
+        requester: Requester,
         client_id: String,
         request_timeout: Duration,
-        answered: Answered,
+        on_outcome: OutcomeCallback,
     ) -> Self {
-        let link = Arc::new(Link { network, asker, client_id, request_timeout, answered });
+        let link = Arc::new(Link { network, requester, client_id, request_timeout, on_outcome });
         Self { runtime, link, tasks: BTreeMap::new() }
     }
 
@@ -59,13 +58,13 @@ impl Peers {
             sender
         });
         if task.send((id, request)).is_err() {
-            (self.link.answered)(id, Err(Failure::Unreachable));
+            (self.link.on_outcome)(id, Err(Failure::Unreachable));
         }
     }
 }
 
 impl Link {
-    /// Ends with [`Peers`].
+    /// Runs until [`Peers`] is dropped.
     async fn run(
         self: Arc<Self>,
         to: Destination,
@@ -73,28 +72,28 @@ impl Link {
     ) {
         let address = NodeAddress { host: to.host.clone(), port: to.port };
         let mut connection = None;
-        // Said once for as long as it lasts: requests are repeated many times a second.
+        // Log each failure only once while it lasts, because requests are retried many times a second.
         let mut unreachable = false;
-        let mut refused = ErrorCode::None;
+        let mut last_rejection = ErrorCode::None;
         while let Some((id, request)) = requests.recv().await {
-            let result = self.ask(&address, &mut connection, &request).await;
+            let result = self.request(&address, &mut connection, &request).await;
             match &result {
                 Ok(reply) => {
                     if unreachable {
-                        tracing::info!(%address, "the quorum's node is reachable again");
+                        tracing::info!(%address, "quorum node is reachable again");
                     }
                     unreachable = false;
                     let error = reply.response.error;
                     let is_lasting =
                         matches!(error, ErrorCode::InconsistentClusterId | ErrorCode::InvalidVoterKey);
-                    if is_lasting && error != refused {
-                        tracing::error!(%address, node = ?to.node, %error, "the quorum's node refuses this one");
+                    if is_lasting && error != last_rejection {
+                        tracing::error!(%address, node = ?to.node, %error, "quorum node rejects this node's requests");
                     }
-                    refused = if is_lasting { error } else { ErrorCode::None };
+                    last_rejection = if is_lasting { error } else { ErrorCode::None };
                 }
                 Err(error) => {
                     if !unreachable && error.failure() == Failure::Unreachable {
-                        tracing::warn!(%address, node = ?to.node, %error, "cannot reach a node of the quorum");
+                        tracing::warn!(%address, node = ?to.node, %error, "cannot reach quorum node");
                         unreachable = true;
                     }
                     if !error.leaves_connection() {
@@ -102,44 +101,44 @@ impl Link {
                     }
                 }
             }
-            (self.answered)(id, result.map_err(|error| error.failure()));
+            (self.on_outcome)(id, result.map_err(|error| error.failure()));
         }
     }
 
-    /// A connection that was kept may be broken, as the other node has been restarted since: then the request goes out
-    /// again on a new one at once. The quorum's requests may come twice.
-    async fn ask(
+    /// Sends a request. A reused connection may be broken because the peer has restarted; the request is then resent on
+    /// a new connection immediately. Quorum requests tolerate duplicates.
+    async fn request(
         &self,
         address: &NodeAddress,
         connection: &mut Option<NodeClient>,
         request: &Request,
-    ) -> Result<Reply, AskError> {
+    ) -> Result<Reply, RequestError> {
         if matches!(request, Request::ApiVersions) {
-            // Answered by who is there now, and not by what he said when the connection was made.
+            // Reconnect, to get the API versions of the current process instead of those cached with the connection.
             *connection = None;
         }
         let was_kept = connection.is_some();
-        match self.ask_once(address, connection, request).await {
-            Err(AskError::Rpc(RpcError::Io(_))) if was_kept => {
+        match self.send_once(address, connection, request).await {
+            Err(RequestError::Rpc(RpcError::Io(_))) if was_kept => {
                 *connection = None;
-                self.ask_once(address, connection, request).await
+                self.send_once(address, connection, request).await
             }
             result => result,
         }
     }
 
-    async fn ask_once(
+    async fn send_once(
         &self,
         address: &NodeAddress,
         connection: &mut Option<NodeClient>,
         request: &Request,
-    ) -> Result<Reply, AskError> {
+    ) -> Result<Reply, RequestError> {
         let client = match connection {
             Some(client) => client,
             None => connection.insert(
                 NodeClient::connect(&self.network, address, &self.client_id, self.request_timeout).await?,
             ),
         };
-        self.asker.ask(client, request).await
+        self.requester.ask(client, request).await
     }
 }

@@ -22,10 +22,10 @@ const DELETED_SUFFIX: &str = ".checkpoint.deleted";
 /// A data batch of a snapshot is closed when it has reached this size.
 const BATCH_BYTES_TARGET: usize = 1 << 20;
 
-/// Batches larger than this are not believed.
+/// A batch larger than this is treated as corrupt.
 const BATCH_BYTES_MAX: usize = batches::BATCH_BYTES_MAX + 1024;
 
-/// Up to where a snapshot reaches: everything below `end`, whose last record is of `epoch`.
+/// Identifies a snapshot: it covers all offsets below `end`, and its last record has `epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
     pub end: Offset,
@@ -33,14 +33,15 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// What formatting writes: the bootstrap records and the first voters. Never served to other nodes.
+    /// The snapshot that formatting writes, with the bootstrap records and the first voters. Never served to other
+    /// nodes.
     pub const BOOTSTRAP: Self = Self { end: Offset::ZERO, epoch: LeaderEpoch(0) };
 
     pub fn file_name(self) -> String {
         format!("{:020}-{:010}{SUFFIX}", self.end.0, self.epoch.0)
     }
 
-    /// Its name while it is not yet whole.
+    /// Returns the file name of the snapshot while it is incomplete.
     pub fn part_file_name(self) -> String {
         format!("{:020}-{:010}{PART_SUFFIX}", self.end.0, self.epoch.0)
     }
@@ -66,7 +67,7 @@ pub enum SnapshotError {
     Encode(#[from] EncodeError),
 }
 
-/// What a snapshot holds.
+/// The content of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SnapshotContent {
     pub last_contained_log_timestamp: Millis,
@@ -83,7 +84,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<SnapshotContent, SnapshotErr
     let (mut started, mut ended) = (false, false);
     while let Some(data) = reader.next()? {
         if ended {
-            return Err(reader.corrupt("something follows the footer"));
+            return Err(reader.corrupt("unexpected data after the footer"));
         }
         match data {
             BatchData::Control(records) => {
@@ -144,7 +145,7 @@ impl Reader<'_> {
             .and_then(|length| length.try_into().ok())
             .map(|length| i64::from(i32::from_be_bytes(length)) + ottla_record::LOG_OVERHEAD_BYTES as i64)
             .filter(|&size| size > 0 && size as usize <= BATCH_BYTES_MAX && size as u64 <= left)
-            .ok_or_else(|| self.corrupt("it is cut off, or a batch claims an impossible size"))?;
+            .ok_or_else(|| self.corrupt("the file is truncated, or a batch has an invalid size"))?;
         let bytes = self.bytes(size as usize)?;
         let read = |bytes: &Bytes| -> Result<BatchData, BatchDataError> {
             let batch = Batch::parse(bytes)?;
@@ -168,7 +169,7 @@ impl Reader<'_> {
     }
 }
 
-/// What a snapshot begins with.
+/// The values in a snapshot's leading control batch.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotHead<'a> {
     pub id: SnapshotId,
@@ -177,8 +178,8 @@ pub struct SnapshotHead<'a> {
     pub voters: Option<&'a VoterSet>,
 }
 
-/// Writes a snapshot; when this returns it is on disk under its name. `records` are encoded metadata records. Nothing
-/// is left of one that fails: the disk may be full.
+/// Writes a snapshot, which is durable under its final name when this returns. `records` are encoded metadata records.
+/// On failure the partial file is deleted, because the disk may be full.
 pub fn write(
     disk: &dyn Disk,
     directory: &Path,
@@ -267,7 +268,7 @@ pub fn list(disk: &dyn Disk, directory: &Path) -> Result<Vec<SnapshotId>, Snapsh
     Ok(ids)
 }
 
-/// Removes what an earlier run left half written or half removed.
+/// Deletes the partially written or partially deleted snapshots of an earlier run.
 pub fn remove_leftovers(disk: &dyn Disk, directory: &Path) -> Result<(), SnapshotError> {
     let entries = disk.list(directory).during("list", || directory.into())?;
     for entry in entries {

@@ -1,4 +1,4 @@
-//! When snapshots are made and when old ones go.
+//! Decides when snapshots are written and when old ones are deleted.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use ottla_raft::VoterSet;
 use super::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
 use super::{Driver, QuorumError};
 
-/// How often old snapshots are looked for.
+/// The interval between checks for old snapshots.
 const CLEAN_INTERVAL_MS: i64 = 60_000;
 
 /// `metadata.log.max.…` and `metadata.max.retention.…`
@@ -24,7 +24,7 @@ pub struct SnapshotLimits {
     pub retention_ms: i64,
 }
 
-/// Decides; the writing itself is a [`SnapshotJob`] and runs elsewhere.
+/// The snapshot schedule. The writing is a [`SnapshotJob`], which runs on another thread.
 pub struct Snapshots {
     limits: SnapshotLimits,
     last: Option<SnapshotId>,
@@ -119,13 +119,13 @@ impl Snapshots {
         self.bytes_since = 0;
     }
 
-    /// When [`Self::clean`] next has something to do.
+    /// Returns when [`Self::clean`] next has work.
     pub fn next_clean(&self) -> Millis {
         self.next_clean
     }
 
-    /// Removes the oldest snapshots, and the log up to the next, while there is too much or it is too old. Says whether
-    /// it did.
+    /// Deletes the oldest snapshots, and the log up to the next one, while the size or age limit is exceeded. Returns
+    /// whether it deleted anything.
     pub fn clean(&mut self, now: Millis, driver: &mut Driver) -> Result<bool, QuorumError> {
         if now < self.next_clean {
             return Ok(false);
@@ -140,7 +140,7 @@ impl Snapshots {
             for entry in disk.list(&directory).during("list", || directory.clone())? {
                 size += SnapshotId::parse(&entry.name).map_or(0, |_| entry.len);
             }
-            // One that cannot be read is of no use to anybody: there is a newer one.
+            // An unreadable snapshot can be deleted, because a newer one exists.
             let too_old = match snapshot::read_timestamp(&*disk, &directory.join(oldest.file_name())) {
                 Ok(timestamp) => self.limits.retention_ms >= 0 && now - timestamp > self.limits.retention_ms,
                 Err(error) => {
@@ -152,7 +152,7 @@ impl Snapshots {
             if !too_much && !too_old {
                 break;
             }
-            // The log may only begin where a snapshot reaches, so the start is raised before the older one goes.
+            // A snapshot must cover the log start offset, so advance that offset before deleting the older snapshot.
             driver.log_mut().increment_log_start(next.end);
             driver.log_mut().apply_retention(now)?;
             snapshot::remove(&*disk, &directory, oldest)?;

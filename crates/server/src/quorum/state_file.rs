@@ -11,11 +11,11 @@ pub const FILE: &str = "quorum-state";
 /// A `quorum-state` that cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum StateFileError {
-    #[error("not the JSON expected: {0}")]
+    #[error("invalid JSON: {0}")]
     Json(#[from] serde_json::Error),
     #[error("data_version {0} is unknown")]
     Version(i64),
-    #[error("{0} is no directory id")]
+    #[error("{0} is not a valid directory id")]
     DirectoryId(String),
 }
 
@@ -94,7 +94,7 @@ pub fn format(state: &QuorumState, kraft_version: i16, voters: impl Iterator<Ite
         let voted_directory_id = state.voted.map_or(Uuid::ZERO, |key| key.directory).to_string();
         serde_json::to_string(&V1 { leader_id, leader_epoch, voted_id, voted_directory_id, data_version: 1 })
     };
-    text.expect("integers and strings are JSON")
+    text.expect("integers and strings always serialize")
 }
 
 #[cfg(test)]
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_refused() {
+    fn malformed_files_are_rejected() {
         for text in ["", "{}", r#"{"data_version":2}"#, r#"{"data_version":1,"leaderId":1}"#] {
             assert!(parse(text).is_err(), "{text}");
         }

@@ -1,7 +1,8 @@
 //! The quorum's messages in Kafka's requests and responses.
 //!
-//! `serve` reads what others ask and writes the answers, `ask` the other way round. Checks what the step machine leaves
-//! to it: the cluster, and that exactly the one partition of the metadata topic is meant. Must not know who leads.
+//! `serve` decodes incoming requests and encodes their responses; `ask` does the reverse. This module checks what the
+//! state machine does not: the cluster id, and that a request names only the metadata partition. Must not know the
+//! leader.
 
 pub mod ask;
 pub mod serve;
@@ -14,7 +15,7 @@ use ottla_raft::Response;
 /// The id of the metadata topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::ONE;
 
-/// An answer with what it carries past the step machine: batches of a Fetch, bytes of a FetchSnapshot.
+/// A response with the payload that bypasses the state machine: the batches of a Fetch or the bytes of a FetchSnapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reply {
     pub response: Response,

@@ -16,7 +16,7 @@ use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
 
-/// What to format with.
+/// The options of `ottla format`.
 #[derive(Clone, Debug, Default)]
 pub struct FormatOptions {
     pub cluster_id: String,
@@ -27,7 +27,7 @@ pub struct FormatOptions {
     pub features: Vec<(String, i16)>,
     /// Credentials for the first start.
     pub scram: Vec<UserScramCredentialRecord>,
-    /// Leave formatted directories as they are instead of refusing.
+    /// Skip formatted directories instead of failing.
     pub ignore_formatted: bool,
 }
 
@@ -71,17 +71,17 @@ impl std::str::FromStr for InitialController {
             })
         };
         parse().ok_or_else(|| {
-            FormatError::Usage(format!("{text} is not a controller (id@host:port:directory-id)"))
+            FormatError::Usage(format!("{text} is not a controller: expected id@host:port:directory-id"))
         })
     }
 }
 
-/// What was done.
+/// The result of formatting.
 #[derive(Debug)]
 pub struct Formatted {
     /// Empty if all were formatted already.
     pub directories: Vec<FormattedDirectory>,
-    /// Data directories that cannot be read, and why: left alone, a broker starts without them.
+    /// Unreadable data directories with their errors. They are skipped, and a broker starts without them.
     pub ignored: Vec<(PathBuf, OpenDirError)>,
     pub metadata_version: MetadataVersion,
 }
@@ -113,7 +113,7 @@ pub enum FormatError {
     Encode(#[from] EncodeError),
 }
 
-/// Formats the node's directories. `new_id` draws directory ids. When this returns all of it is on disk.
+/// Formats the node's directories, with directory ids from `new_id`. Everything is durable when this returns.
 pub fn format(
     disk: &dyn Disk,
     config: &ServerConfig,
@@ -145,7 +145,7 @@ pub fn format(
             Err(error) => formatted.ignored.push((path, error)),
         }
     }
-    // The metadata directory comes last: with it the node is complete.
+    // Format the metadata directory last, because it marks the node as completely formatted.
     for path in todo.into_iter().rev() {
         let holds_metadata = path == config.metadata_log_dir;
         let own = match &options.quorum {
@@ -178,7 +178,7 @@ pub fn format(
     Ok(formatted)
 }
 
-/// A directory that is formatted must be this node's, or it would be taken for one that needs nothing.
+/// Checks that a formatted directory belongs to this node, so that a foreign one is not silently skipped.
 fn check_owner(
     found: &MetaProperties,
     config: &ServerConfig,
@@ -189,7 +189,7 @@ fn check_owner(
     match found.cluster_id == *cluster_id && found.node_id == node_id {
         true => Ok(()),
         false => Err(FormatError::Usage(format!(
-            "{} is of node {} of cluster {}, not of node {node_id} of cluster {cluster_id}.",
+            "{} belongs to node {} of cluster {}, not to node {node_id} of cluster {cluster_id}.",
             path.join(META_PROPERTIES).display(),
             found.node_id,
             found.cluster_id,
@@ -338,7 +338,9 @@ fn voters(config: &ServerConfig, options: &FormatOptions, id: Uuid) -> Result<Op
         Quorum::Standalone => {
             let endpoints = crate::quorum::controller_endpoints(config, &[]);
             if endpoints.is_empty() {
-                return Err(FormatError::Usage("this node opens no controller listener".into()));
+                return Err(FormatError::Usage(
+                    "--standalone needs a controller listener, but this node has none".into(),
+                ));
             }
             let key = ReplicaKey::new(config.node_id, id);
             Ok(Some(VoterSet::from_iter([Voter { key, endpoints, kraft_version }])))

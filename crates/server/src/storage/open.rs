@@ -1,4 +1,4 @@
-//! Opening formatted directories: locks, identity, and what does not fit together.
+//! Opens formatted directories: locks them and checks that their identities are consistent.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,11 @@ use crate::config::ServerConfig;
 #[derive(Clone, Debug)]
 pub struct Directories {
     pub cluster_id: String,
-    /// The one the metadata log lies in; often one of `data` too.
+    /// The directory of the metadata log; often also in `data`.
     pub metadata: Directory,
-    /// Those of `log.dirs` that can be used, in its order.
+    /// The usable directories of `log.dirs`, in its order.
     pub data: Vec<Directory>,
-    /// The others of `log.dirs`: nobody knows their ids.
+    /// The unusable directories of `log.dirs`. Their ids are unknown.
     pub offline: Vec<PathBuf>,
 }
 
@@ -43,12 +43,12 @@ pub enum OpenError {
     Storage(#[from] StorageError),
     #[error("{} belongs to node {found}, but node.id is {expected}", path.display())]
     OtherNode { path: PathBuf, found: NodeId, expected: NodeId },
-    #[error("{} belongs to cluster {found}, but {} to cluster {expected}", path.display(), first.display())]
+    #[error("{} belongs to cluster {found}, but {} belongs to cluster {expected}", path.display(), first.display())]
     OtherCluster { path: PathBuf, found: String, first: PathBuf, expected: String },
     #[error("{} and {} have the same directory.id {id}: one is a copy of the other", path.display(), other.display())]
     SameId { path: PathBuf, other: PathBuf, id: Uuid },
     #[error(
-        "the metadata log is in {}, but is expected in {}: set metadata.log.dir, or the order of log.dirs, as it was",
+        "the metadata log is in {}, but is expected in {}: restore the previous metadata.log.dir or order of log.dirs",
         found.display(), expected.display()
     )]
     MetadataElsewhere { found: PathBuf, expected: PathBuf },
@@ -66,9 +66,9 @@ pub fn is_formatted(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
 /// Locks the node's directories and checks that they are its own. Directories formatted before directories had ids
 /// get one from `new_id`.
 ///
-/// A directory that the disk or its `meta.properties` fails is logged and left offline, as in Kafka. The metadata log's
-/// must be usable, and one of `log.dirs` on a broker. One that is there and is not this node's, or not formatted, or in
-/// use by another process, is a mistake that nothing is started with.
+/// A directory with a disk error or an unreadable `meta.properties` is logged and left offline, as in Kafka. The
+/// metadata log directory must be usable, and on a broker so must one of `log.dirs`. A directory that belongs to
+/// another node, is not formatted or is locked by another process is an error.
 pub fn open(
     context: &LogContext,
     config: &ServerConfig,
@@ -82,7 +82,7 @@ pub fn open(
             Ok(Some(found)) => found,
             Ok(None) => return Err(OpenError::NotFormatted(path)),
             Err(error) if is_fault(&error) && path != config.metadata_log_dir => {
-                error!(dir = %path.display(), %error, "the log directory is offline: it cannot be used");
+                error!(dir = %path.display(), %error, "the log directory is offline: cannot open it");
                 offline.push(path);
                 continue;
             }
@@ -114,7 +114,7 @@ pub fn open(
     let by_path = |path: &PathBuf| opened.iter().find(|directory| directory.log_dir.path() == path).cloned();
     let metadata = by_path(&config.metadata_log_dir)
         .ok_or_else(|| OpenError::NotFormatted(config.metadata_log_dir.clone()))?;
-    // With an empty one this node would know of no partition, and forget whom it voted for.
+    // Starting with an empty metadata log would lose this node's partitions and its vote.
     let others = opened.iter().map(|dir| dir.log_dir.path()).filter(|path| *path != config.metadata_log_dir);
     if let Some(found) =
         others.map(|path| path.join(METADATA_PARTITION)).find(|path| context.files.disk().list(path).is_ok())
@@ -129,18 +129,18 @@ pub fn open(
     Ok(Directories { cluster_id, metadata, data, offline })
 }
 
-/// `None` if the directory was never formatted: it is not touched.
+/// Locks a directory. Returns `None`, without touching it, if it is not formatted.
 fn lock(context: &LogContext, path: &Path) -> Result<Option<(LogDir, MetaProperties)>, OpenDirError> {
     let Some(properties) = read_meta_properties(context.files.disk(), path)? else { return Ok(None) };
     Ok(Some((LogDir::open(context.clone(), path)?, properties)))
 }
 
-/// Whether the directory has failed, and is not merely taken.
+/// Returns whether the directory has failed, as opposed to being locked by another process.
 fn is_fault(error: &OpenDirError) -> bool {
     !matches!(error, OpenDirError::Locked(_))
 }
 
-/// What `ottla info` (and `kafka-storage info`) prints, and whether the directories are fine.
+/// Returns the output of `ottla info` (and `kafka-storage info`), and whether it found no problems.
 pub fn info(disk: &dyn Disk, config: &ServerConfig) -> (String, bool) {
     use std::fmt::Write;
     let (mut found, mut problems, mut metadata) = (Vec::new(), Vec::new(), None::<MetaProperties>);

@@ -128,9 +128,9 @@ async fn a_node_that_kafka_stopped_is_carried_on() {
     assert_eq!(image.scram, before.scram);
     assert_eq!(image.acls, before.acls);
     assert_eq!(image.producer_ids, before.producer_ids);
-    // No broker is there to hold the topic's replica.
-    let refused = running.controller.create_topics(create("more", 1)).await.unwrap();
-    assert_eq!(refused.topics[0].error_code, 38);
+    // No broker is available for the topic's replica.
+    let rejected = running.controller.create_topics(create("more", 1)).await.unwrap();
+    assert_eq!(rejected.topics[0].error_code, 38);
     running.controller.stop().await;
     let epochs =
         std::fs::read_to_string(temp.path().join(PARTITION).join("leader-epoch-checkpoint")).unwrap();
@@ -153,13 +153,13 @@ async fn a_static_voter_whose_quorum_became_dynamic_is_carried_on() {
     let running = start(&config, &directories, 900);
     let info = running.controller.describe_quorum().await.unwrap();
     assert_eq!((info.epoch.0, info.kraft_version), (3, 1));
-    // The controller moved to another port: the voters were written anew.
+    // The controller moved to another port, so a new voters record was written.
     assert_eq!(info.voters.iter().next().unwrap().endpoints[0].port, 9093);
     running.controller.stop().await;
 }
 
 #[test]
-fn foreign_and_unformatted_directories_are_refused_by_name() {
+fn foreign_and_unformatted_directories_are_rejected_by_name() {
     let open_error = |config: &ServerConfig| {
         use ottla_commit_log::{FileCache, LogContext, TailBudget};
         let context = LogContext {

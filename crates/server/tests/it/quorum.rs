@@ -1,4 +1,4 @@
-//! Format, lead, decide, stop and come back, on real files in a temporary directory.
+//! Formatting, election, controller requests and restarts, on real files in a temporary directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ async fn a_node_formats_leads_decides_and_comes_back() {
     let response = running.controller.create_topics(create("orders", 3)).await.unwrap();
     let created = &response.topics[0];
     assert_eq!((created.error_code, created.num_partitions, created.replication_factor), (0, 3, 1));
-    // What was answered is visible.
+    // The change is visible once the response has arrived.
     let image = running.metadata.image();
     let topic = image.topics.by_name("orders").unwrap();
     assert_eq!(topic.id, created.topic_id);
@@ -170,7 +170,7 @@ async fn a_killed_node_registers_at_once_and_snapshots_carry_the_metadata() {
     while snapshots().len() < 2 {
         running.metadata.changed().await;
     }
-    // What a kill would leave at this moment, while the node goes on.
+    // Copy the files as a kill would leave them now, while the node keeps running.
     let killed = tempfile::tempdir().unwrap();
     let parts = ["", "__cluster_metadata-0"];
     for part in parts {
@@ -197,9 +197,9 @@ async fn a_killed_node_registers_at_once_and_snapshots_carry_the_metadata() {
     running.controller.stop().await;
 }
 
-/// Records that belong together are one batch, and the log takes none above 8 MiB: the controller refuses, and goes on.
+/// Atomic records form one batch, which is limited to 8 MiB. The controller rejects a larger request and keeps running.
 #[tokio::test]
-async fn a_request_for_more_than_a_batch_holds_is_refused() {
+async fn atomic_request_larger_than_one_batch_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let config = config(temp.path(), "metadata.log.segment.bytes=8388608\n");
     format(&config, Quorum::Standalone);
@@ -215,15 +215,15 @@ async fn a_request_for_more_than_a_batch_holds_is_refused() {
         let resource = AlterConfigsResource { resource_type: 4, configs, ..AlterConfigsResource::default() };
         IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }
     };
-    let refused = running.controller.incremental_alter_configs(set(300)).await;
-    assert_eq!(refused.unwrap_err(), ControllerError::TooManyRecords);
+    let rejected = running.controller.incremental_alter_configs(set(300)).await;
+    assert_eq!(rejected.unwrap_err(), ControllerError::TooManyRecords);
     let taken = running.controller.incremental_alter_configs(set(250)).await.unwrap();
     assert_eq!(taken.responses[0].error_code, 0);
     running.controller.stop().await;
 }
 
 #[tokio::test]
-async fn a_static_quorum_becomes_dynamic_and_does_without_its_setting() {
+async fn static_quorum_becomes_dynamic_and_restarts_without_the_voters_config() {
     let temp = tempfile::tempdir().unwrap();
     let mut with_voters = config(temp.path(), "");
     let voter = ottla_server::config::QuorumVoter { id: NodeId(1), host: "localhost".into(), port: 9093 };
@@ -239,7 +239,10 @@ async fn a_static_quorum_becomes_dynamic_and_does_without_its_setting() {
     assert_eq!(running.controller.kraft_version(), 1);
     let info = running.controller.describe_quorum().await.unwrap();
     assert_eq!(info.voters.iter().next().unwrap().key.directory, id(501));
-    assert!(info.replicas.observers.is_empty(), "the voter was there before, without its directory");
+    assert!(
+        info.replicas.observers.is_empty(),
+        "the voter must not also be listed as an observer without a directory id"
+    );
     running.controller.stop().await;
     drop((running, directories));
 

@@ -1,5 +1,5 @@
-//! The quorum's driver on a disk that loses what was not synced: whatever a crash leaves, the next start finds
-//! everything that was committed, in order, and leads in an epoch that nobody has led before.
+//! The quorum driver on a disk that loses unsynced data. After any crash, the next start must find all committed
+//! records in order, and lead in an epoch that had no earlier leader.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -106,7 +106,8 @@ impl Node {
     fn snapshot_and_clean(&mut self) -> Result<(), Failed> {
         let end = self.driver.raft().high_watermark().unwrap();
         let epoch = self.driver.raft().epoch();
-        let job = self.snapshots.due(self.now, &self.driver, end, epoch, self.now).expect("it is time");
+        let job =
+            self.snapshots.due(self.now, &self.driver, end, epoch, self.now).expect("a snapshot is due");
         let values = encode(&self.known);
         let written = job.run(self.now, values.into_iter())?;
         self.snapshots.written(Some(written));

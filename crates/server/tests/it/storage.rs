@@ -88,8 +88,8 @@ fn a_standalone_node_is_the_only_voter() {
 
     let again =
         FormatOptions { cluster_id: CLUSTER.into(), quorum: Quorum::Standalone, ..FormatOptions::default() };
-    let refused = storage::format(&RealDisk, &config, &again, ottla_model::Millis(0), || unreachable!());
-    assert!(matches!(refused, Err(FormatError::AlreadyFormatted(_))), "{refused:?}");
+    let rejected = storage::format(&RealDisk, &config, &again, ottla_model::Millis(0), || unreachable!());
+    assert!(matches!(rejected, Err(FormatError::AlreadyFormatted(_))), "{rejected:?}");
     let ignored = FormatOptions { ignore_formatted: true, ..again };
     let formatted =
         storage::format(&RealDisk, &config, &ignored, ottla_model::Millis(0), || unreachable!()).unwrap();
@@ -98,9 +98,10 @@ fn a_standalone_node_is_the_only_voter() {
     assert!(fine && text.contains("cluster.id=DFF4aVFKT9OXlxhwrJUsDg"), "{text}");
 
     let of_another = FormatOptions { cluster_id: "AAAAAAAAAAAAAAAAAAAAAw".into(), ..ignored };
-    let refused = storage::format(&RealDisk, &config, &of_another, ottla_model::Millis(0), || unreachable!());
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("of cluster DFF4aVFKT9OXlxhwrJUsDg, not"), "{refused}");
+    let rejected =
+        storage::format(&RealDisk, &config, &of_another, ottla_model::Millis(0), || unreachable!());
+    let rejected = rejected.unwrap_err().to_string();
+    assert!(rejected.contains("of cluster DFF4aVFKT9OXlxhwrJUsDg, not"), "{rejected}");
 }
 
 /// Apache Kafka would not run with what was written otherwise.
@@ -118,8 +119,8 @@ fn a_feature_needs_the_metadata_version_that_it_is_written_with() {
         let config = config(&temp.path().join(release), "");
         storage::format(&RealDisk, &config, &options, ottla_model::Millis(0), || ottla_model::Uuid::ONE)
     };
-    let refused = format("3.9").unwrap_err().to_string();
-    assert!(refused.contains("depends on metadata.version level 23"), "{refused}");
+    let rejected = format("3.9").unwrap_err().to_string();
+    assert!(rejected.contains("depends on metadata.version level 23"), "{rejected}");
     format("4.0").unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! The log and its snapshots between nodes: what a leader serves, and what a follower takes.
+//! Replication of the log and its snapshots: the leader's reads and the follower's writes.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use crate::quorum::batches::{self, BatchData, BatchDataError, ControlData};
 use crate::quorum::snapshot::{self, SnapshotContent, SnapshotId};
 use crate::quorum::wire::Reply;
 
-/// A batch from elsewhere, read as far as anybody needs it.
+/// A batch from the leader, decoded as far as needed.
 pub(super) struct FollowerBatch {
     batch: Batch,
     pub committed: Committed,
@@ -62,7 +62,7 @@ impl FollowerBatch {
     }
 }
 
-/// A snapshot on its way from the leader: written under another name until it is whole.
+/// A snapshot being fetched from the leader. It has a temporary name until it is complete.
 pub(super) struct Download {
     id: SnapshotId,
     path: PathBuf,
@@ -76,8 +76,8 @@ fn id_of(position: LogPosition) -> SnapshotId {
 }
 
 impl Driver {
-    /// What became of a request. What cannot be read of an answer is as good as no answer: it is said and asked for
-    /// again.
+    /// Handles the outcome of a request. An unreadable response is logged and treated as no response, so the request is
+    /// retried.
     pub fn answered(
         &mut self,
         now: Millis,
@@ -105,7 +105,7 @@ impl Driver {
                         *batches = arrived.iter().map(FollowerBatch::fetched).collect();
                     }
                 }
-                // The step machine forgets the pieces and asks the leader where to begin.
+                // The state machine discards the chunks and fetches from the leader again to learn where to start.
                 ResponseBody::FetchSnapshot(piece) if !self.receive_piece(piece, &bytes)? => {
                     response.error = ErrorCode::SnapshotNotFound;
                 }
@@ -115,8 +115,8 @@ impl Driver {
         self.step_with(now, Event::Answered { id, result: Ok(response) }, arrived)
     }
 
-    /// Writes a piece of a snapshot. `false`: it does not continue what is there, or with it the snapshot is whole and
-    /// corrupt.
+    /// Writes a chunk of a snapshot. Returns `false` if it does not follow the previous chunk, or completes a corrupt
+    /// snapshot.
     fn receive_piece(&mut self, piece: &FetchedSnapshot, bytes: &Bytes) -> Result<bool, QuorumError> {
         let id = id_of(piece.snapshot);
         let Ok(position) = u64::try_from(piece.position) else { return Ok(false) };
@@ -141,7 +141,7 @@ impl Driver {
             match snapshot::read(&*self.disk, path) {
                 Ok(content) => download.content = Some(content),
                 Err(error) => {
-                    tracing::error!(%error, "the snapshot that the leader sent is not usable");
+                    tracing::error!(%error, "the metadata snapshot fetched from the leader is invalid");
                     self.give_up_download();
                     return Ok(false);
                 }
@@ -150,14 +150,14 @@ impl Driver {
         Ok(true)
     }
 
-    /// Removes what has arrived of a snapshot that is not wanted any more.
+    /// Deletes the partial file of a snapshot that is no longer needed.
     fn give_up_download(&mut self) {
         if let Some(Download { path, .. }) = self.download.take() {
             let _ = self.disk.remove_file(&path);
         }
     }
 
-    /// The last piece is there: gives the snapshot its name and begins the log anew behind it.
+    /// Renames the completely fetched snapshot and restarts the log at its end offset.
     pub(super) fn install(
         &mut self,
         now: Millis,
@@ -167,7 +167,7 @@ impl Driver {
             return Ok(None);
         }
         let Some(Download { id, path, file, content: Some(content) }) = self.download.take() else {
-            unreachable!("the step machine completes only what has arrived")
+            unreachable!("the state machine completes a snapshot only after its last chunk")
         };
         file.sync().during("sync", || path.clone())?;
         let named = self.directory.join(id.file_name());
@@ -176,15 +176,15 @@ impl Driver {
         self.log.truncate_fully_and_start_at(id.end, now)?;
         prune_snapshots(&*self.disk, &self.log)?;
         self.undelivered.clear();
-        tracing::info!(snapshot = id.file_name(), "took over a snapshot of the metadata");
+        tracing::info!(snapshot = id.file_name(), "installed a metadata snapshot from the leader");
         self.installed =
             Some(Installed { id, timestamp: content.last_contained_log_timestamp, records: content.records });
         Ok(Some(Event::SnapshotInstalled { snapshot: piece.snapshot, control: content.quorum }))
     }
 
-    /// Gives up what the leader does not have.
+    /// Truncates the records that the leader does not have.
     pub(super) fn truncate(&mut self, now: Millis, offset: Offset) -> Result<(), QuorumError> {
-        tracing::info!(%offset, end = %self.log.log_end_offset(), "the metadata log is truncated to its leader's");
+        tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the metadata log to match the leader");
         self.log.truncate_to(offset, now)?;
         while self.undelivered.back().is_some_and(|batch| batch.end > offset) {
             self.undelivered.pop_back();
@@ -206,7 +206,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Adds to an answer what it is to carry of the log or of a snapshot.
+    /// Adds the requested log or snapshot bytes to a response.
     pub(super) fn fill(&self, mut response: Response) -> Result<Reply, QuorumError> {
         let mut records = Records::EMPTY;
         if response.error.is_ok() {
@@ -256,7 +256,8 @@ impl Driver {
     }
 }
 
-/// Whole batches with good checksums; the last may be cut off by the limit on bytes and is left for the next time.
+/// Reads complete batches and verifies their checksums. A last batch cut short by the byte limit is left for the next
+/// fetch.
 fn read_batches(bytes: Bytes) -> Result<Vec<FollowerBatch>, BatchDataError> {
     let mut read = Vec::new();
     for batch in Batches::new(bytes) {
@@ -282,7 +283,7 @@ mod tests {
     use crate::quorum::{DriverOptions, KRAFT_VERSIONS};
 
     #[test]
-    fn a_corrupt_batch_refuses_what_came_and_one_cut_off_waits() {
+    fn corrupt_batch_fails_the_fetch_and_partial_batch_is_left_for_the_next() {
         let batch = |offset| {
             let mut builder = BatchBuilder::new(Compression::NONE);
             let value = MetadataRecord::NoOp(NoOpRecord {}).encode(0).unwrap();
@@ -293,11 +294,12 @@ mod tests {
         let two = [&batch(0)[..], &batch(1)].concat();
         assert_eq!(read_batches(two.clone().into()).unwrap().len(), 2);
         assert_eq!(read_batches(two[..two.len() - 1].to_vec().into()).unwrap().len(), 1);
-        // Anywhere behind what the checksum does not cover: base offset, length, epoch, magic and the checksum itself.
+        // Any position after the fields that the checksum does not cover: base offset, length, epoch, magic and
+        // checksum.
         for position in batch(0).len() + 21..two.len() {
             let mut wrong = two.clone();
             wrong[position] ^= 1;
-            assert!(read_batches(wrong.into()).is_err(), "a wrong byte at {position} is taken");
+            assert!(read_batches(wrong.into()).is_err(), "a wrong byte at {position} was accepted");
         }
     }
 
@@ -314,9 +316,10 @@ mod tests {
         Driver::open(options, Millis(1)).unwrap().0
     }
 
-    /// Nobody can go on from one that ends below the log's start, and a leader would take it for the oldest it has.
+    /// No replica can resume from a snapshot that ends below the log start offset, yet a leader would treat it as its
+    /// oldest.
     #[test]
-    fn a_fetched_snapshot_takes_the_place_of_all_before() {
+    fn fetched_snapshot_replaces_all_older_ones() {
         let disk = SimDisk::new();
         let directory = Path::new("/data/__cluster_metadata-0");
         let [old, new] = [5, 9].map(|end| SnapshotId { end: Offset(end), epoch: LeaderEpoch(1) });
@@ -338,7 +341,7 @@ mod tests {
         driver.install(Millis(2), piece).unwrap();
         assert_eq!(list(), [new]);
         drop(driver);
-        // As a crash leaves it before the log begins anew.
+        // The state after a crash just before the log is restarted.
         write(old);
         open(&disk);
         assert_eq!(list(), [new]);

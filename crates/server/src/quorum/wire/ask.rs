@@ -1,4 +1,4 @@
-//! What this node asks of the quorum's other nodes, and what they answer.
+//! Encodes this node's requests to other quorum nodes and decodes their responses.
 
 use std::sync::Arc;
 
@@ -32,27 +32,27 @@ use ottla_raft::{
 use super::{METADATA_TOPIC_ID, Reply};
 use ottla_rpc::{NodeClient, RpcError};
 
-/// What every request of this node says or needs.
+/// The values that all requests of this node share.
 #[derive(Clone, Debug)]
-pub struct Asker {
+pub struct Requester {
     pub cluster_id: Str,
-    /// The listener under whose name endpoints in answers stand: `controller.listener.names[0]`.
+    /// The listener name of the endpoints in responses: `controller.listener.names[0]`.
     pub listener: String,
-    /// What AddRaftVoter gives the leader to commit the change.
+    /// The time that AddRaftVoter allows the leader to commit the change.
     pub timeout_ms: i32,
 }
 
-/// Why an answer was not understood, or never came.
+/// The reason why a response was missing or invalid.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum RequestError {
     #[error(transparent)]
     Rpc(#[from] RpcError),
-    #[error("the answer does not speak of the metadata partition")]
+    #[error("the response does not contain the metadata partition")]
     Shape,
 }
 
-impl AskError {
-    /// What the step machine is told.
+impl RequestError {
+    /// Returns the failure to report to the state machine.
     pub fn failure(&self) -> Failure {
         match self {
             Self::Rpc(RpcError::UnsupportedVersion(_) | RpcError::Encode(_)) => Failure::UnsupportedVersion,
@@ -66,7 +66,7 @@ impl AskError {
     }
 }
 
-/// Error and leadership of an answer: the partition's, or the top-level error when it has no partition.
+/// The error and leader of a response: the partition's, or the top-level error if it has no partition.
 struct Head {
     error: ErrorCode,
     leadership: Leadership,
@@ -82,7 +82,7 @@ fn node_of(id: i32) -> Option<NodeId> {
 
 const UNKNOWN_LEADER: (i32, i32) = (-1, -1);
 
-impl Asker {
+impl Requester {
     fn head(&self, error_code: i16, (leader, epoch): (i32, i32), endpoint: Option<(&str, u16)>) -> Head {
         let endpoint = endpoint.filter(|_| leader >= 0).map(|(host, port)| Endpoint {
             listener: self.listener.clone(),
@@ -99,8 +99,8 @@ impl Asker {
         }
     }
 
-    /// Sends a request and reads its answer.
-    pub async fn ask(&self, client: &mut NodeClient, request: &Request) -> Result<Reply, AskError> {
+    /// Sends a request and decodes its response.
+    pub async fn ask(&self, client: &mut NodeClient, request: &Request) -> Result<Reply, RequestError> {
         match request {
             Request::Vote(vote) => {
                 let version = client.version_of(ApiKey::Vote);
@@ -179,7 +179,7 @@ impl Asker {
                 let known = (leader.leader_id, leader.leader_epoch);
                 Ok(reply(self.head(response.error_code, known, endpoint), ResponseBody::UpdateVoter))
             }
-            // Asked when the connection was made.
+            // The versions were requested when the connection was opened.
             Request::ApiVersions => {
                 let mut features = client.peer().supported_features.iter();
                 let kraft_version = features
@@ -191,7 +191,7 @@ impl Asker {
     }
 
     fn vote(&self, vote: &Vote) -> VoteRequest {
-        let voter = vote.voter.unwrap_or(NOBODY);
+        let voter = vote.voter.unwrap_or(NO_VOTER);
         let partition = VoteRequestPartitionData {
             partition_index: 0,
             replica_epoch: vote.epoch.0,
@@ -207,7 +207,7 @@ impl Asker {
         VoteRequest { cluster_id, voter_id: voter.id.0, topics: vec![topic] }
     }
 
-    fn voted(&self, response: VoteResponse) -> Result<Reply, AskError> {
+    fn voted(&self, response: VoteResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -219,7 +219,7 @@ impl Asker {
     }
 
     fn begin_quorum_epoch(&self, begin: &BeginQuorumEpoch) -> BeginQuorumEpochRequest {
-        let voter = begin.voter.unwrap_or(NOBODY);
+        let voter = begin.voter.unwrap_or(NO_VOTER);
         let partition = BeginQuorumEpochRequestPartitionData {
             partition_index: 0,
             voter_directory_id: voter.directory,
@@ -243,7 +243,7 @@ impl Asker {
         }
     }
 
-    fn begun_quorum_epoch(&self, response: BeginQuorumEpochResponse) -> Result<Reply, AskError> {
+    fn begun_quorum_epoch(&self, response: BeginQuorumEpochResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -269,7 +269,7 @@ impl Asker {
         EndQuorumEpochRequest { cluster_id, topics: vec![topic], leader_endpoints: Vec::new() }
     }
 
-    fn ended_quorum_epoch(&self, response: EndQuorumEpochResponse) -> Result<Reply, AskError> {
+    fn ended_quorum_epoch(&self, response: EndQuorumEpochResponse) -> Result<Reply, RequestError> {
         let data = response.topics.first().and_then(|topic| topic.partitions.first());
         let head = self.partition_head(
             response.error_code,
@@ -310,7 +310,7 @@ impl Asker {
         }
     }
 
-    fn fetched(&self, response: FetchResponse) -> Result<Reply, AskError> {
+    fn fetched(&self, response: FetchResponse) -> Result<Reply, RequestError> {
         let data =
             response.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let endpoint = response.node_endpoints.first();
@@ -332,7 +332,7 @@ impl Asker {
         } else if snapshot.epoch >= 0 && snapshot.end_offset >= 0 {
             Content::Snapshot(position(snapshot.epoch, snapshot.end_offset))
         } else {
-            // The driver looks into the records.
+            // The driver decodes the records.
             Content::Batches(Vec::new())
         };
         let fetched = Fetched {
@@ -365,10 +365,10 @@ impl Asker {
         }
     }
 
-    fn fetched_snapshot(&self, response: FetchSnapshotResponse) -> Result<Reply, AskError> {
+    fn fetched_snapshot(&self, response: FetchSnapshotResponse) -> Result<Reply, RequestError> {
         let data = response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let endpoint = response.node_endpoints.first().map(|e| (&*e.host, e.port));
-        // Apache Kafka 4.4.0 fails to encode any error of the partition and says this instead.
+        // Apache Kafka 4.4.0 fails to encode any partition error and returns this error instead.
         let error_code = match error_of(response.error_code) {
             ErrorCode::UnknownServerError => ErrorCode::SnapshotNotFound.code(),
             error => error.code(),
@@ -396,16 +396,16 @@ impl Asker {
         error_code: i16,
         partition: Option<(i16, i32, i32)>,
         endpoint: Option<(&str, u16)>,
-    ) -> Result<Head, AskError> {
+    ) -> Result<Head, RequestError> {
         match partition {
             _ if error_code != 0 => Ok(self.head(error_code, UNKNOWN_LEADER, None)),
             Some((code, leader, epoch)) => Ok(self.head(code, (leader, epoch), endpoint)),
-            None => Err(AskError::Shape),
+            None => Err(RequestError::Shape),
         }
     }
 }
 
-const NOBODY: ReplicaKey = ReplicaKey { id: NodeId::NONE, directory: Uuid::ZERO };
+const NO_VOTER: ReplicaKey = ReplicaKey { id: NodeId::NONE, directory: Uuid::ZERO };
 
 fn reply(head: Head, body: ResponseBody) -> Reply {
     Reply::from(Response { error: head.error, message: None, leadership: head.leadership, body })
@@ -425,7 +425,7 @@ mod tests {
     use super::*;
     use crate::quorum::wire::serve::QuorumRequest;
 
-    /// Between nodes of Apache Kafka 4.4.0, and answers of theirs to a client; see testdata/golden.
+    /// Exchanges captured between Apache Kafka 4.4.0 nodes, and between them and a client; see testdata/golden.
     const FRAMES: &str = include_str!("../../../../../testdata/golden/frames/frames.jsonl");
 
     fn bytes(frame: &Value) -> Bytes {
@@ -433,11 +433,11 @@ mod tests {
         (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
     }
 
-    /// Every captured exchange of `R` about the metadata partition: what a node asked is understood and asked again in
-    /// the same bytes, and what was answered is read and answered again. Returns how many there were.
+    /// Checks that the request and response of every captured exchange of `R` about the metadata partition decode and
+    /// re-encode to the same bytes. Returns the number of exchanges.
     fn exchanges<R: QuorumRequest>(
-        write: impl Fn(&Asker, Request) -> Option<R>,
-        read: impl Fn(&Asker, R::Response) -> Result<Reply, AskError>,
+        write: impl Fn(&Requester, Request) -> Option<R>,
+        read: impl Fn(&Requester, R::Response) -> Result<Reply, RequestError>,
     ) -> usize {
         let mut count = 0;
         for frame in FRAMES.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()) {
@@ -447,46 +447,46 @@ mod tests {
             }
             let mut d = Decoder::new(bytes(&frame["request"]));
             RequestHeader::decode_frame(&mut d).unwrap();
-            let asked = R::decode(&mut d, version).unwrap();
-            let Some(request) = asked.read() else { continue };
-            let cluster_id = asked.cluster_id().unwrap_or_default().into();
-            let asker = Asker { cluster_id, listener: "CONTROLLER".into(), timeout_ms: 2000 };
-            // The schema-driven client leaves out what nodes always say.
+            let captured = R::decode(&mut d, version).unwrap();
+            let Some(request) = captured.read() else { continue };
+            let cluster_id = captured.cluster_id().unwrap_or_default().into();
+            let requester = Requester { cluster_id, listener: "CONTROLLER".into(), timeout_ms: 2000 };
+            // The schema-driven client omits fields that nodes always set.
             if frame["from"].as_str().unwrap().starts_with("broker/controller") {
-                let again = write(&asker, request).expect("a request of its own kind");
-                assert_eq!(again.encode_to_bytes(version), asked.encode_to_bytes(version), "{:?}", R::KEY);
+                let again = write(&requester, request).expect("a request of its own kind");
+                assert_eq!(again.encode_to_bytes(version), captured.encode_to_bytes(version), "{:?}", R::KEY);
             }
             let mut d = Decoder::new(bytes(&frame["response"]));
             ResponseHeader::decode(&mut d, R::KEY.response_header_version(version)).unwrap();
-            let answered = R::Response::decode(&mut d, version).unwrap();
-            let again = R::answer(read(&asker, answered.clone()).unwrap(), "CONTROLLER", version);
-            assert_eq!(again.encode_to_bytes(version), answered.encode_to_bytes(version), "{:?}", R::KEY);
+            let response = R::Response::decode(&mut d, version).unwrap();
+            let again = R::answer(read(&requester, response.clone()).unwrap(), "CONTROLLER", version);
+            assert_eq!(again.encode_to_bytes(version), response.encode_to_bytes(version), "{:?}", R::KEY);
             count += 1;
         }
         count
     }
 
     #[test]
-    fn kafkas_exchanges_are_ours() {
-        let vote = |asker: &Asker, request| match request {
-            Request::Vote(vote) => Some(asker.vote(&vote)),
+    fn captured_kafka_exchanges_round_trip() {
+        let vote = |requester: &Requester, request| match request {
+            Request::Vote(vote) => Some(requester.vote(&vote)),
             _ => None,
         };
-        assert_eq!(exchanges::<VoteRequest>(vote, Asker::voted), 4);
-        let begin = |asker: &Asker, request| match request {
-            Request::BeginQuorumEpoch(begin) => Some(asker.begin_quorum_epoch(&begin)),
+        assert_eq!(exchanges::<VoteRequest>(vote, Requester::voted), 4);
+        let begin = |requester: &Requester, request| match request {
+            Request::BeginQuorumEpoch(begin) => Some(requester.begin_quorum_epoch(&begin)),
             _ => None,
         };
-        assert_eq!(exchanges::<BeginQuorumEpochRequest>(begin, Asker::begun_quorum_epoch), 4);
-        let end = |asker: &Asker, request| match request {
-            Request::EndQuorumEpoch(end) => Some(asker.end_quorum_epoch(&end)),
+        assert_eq!(exchanges::<BeginQuorumEpochRequest>(begin, Requester::begun_quorum_epoch), 4);
+        let end = |requester: &Requester, request| match request {
+            Request::EndQuorumEpoch(end) => Some(requester.end_quorum_epoch(&end)),
             _ => None,
         };
-        assert_eq!(exchanges::<EndQuorumEpochRequest>(end, Asker::ended_quorum_epoch), 4);
-        let fetch_snapshot = |asker: &Asker, request| match request {
-            Request::FetchSnapshot(fetch) => Some(asker.fetch_snapshot(&fetch)),
+        assert_eq!(exchanges::<EndQuorumEpochRequest>(end, Requester::ended_quorum_epoch), 4);
+        let fetch_snapshot = |requester: &Requester, request| match request {
+            Request::FetchSnapshot(fetch) => Some(requester.fetch_snapshot(&fetch)),
             _ => None,
         };
-        assert_eq!(exchanges::<FetchSnapshotRequest>(fetch_snapshot, Asker::fetched_snapshot), 1);
+        assert_eq!(exchanges::<FetchSnapshotRequest>(fetch_snapshot, Requester::fetched_snapshot), 1);
     }
 }

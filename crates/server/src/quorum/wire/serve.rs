@@ -1,4 +1,4 @@
-//! What other nodes and tools ask of the quorum, and the answers to them.
+//! Decodes quorum requests from other nodes and tools, and encodes their responses.
 
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_protocol::api::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
@@ -34,17 +34,17 @@ use ottla_raft::{
 use super::{METADATA_TOPIC_ID, Reply, is_metadata_topic};
 use ottla_commit_log::METADATA_TOPIC;
 
-/// A request that the quorum answers.
+/// A request that the quorum handles.
 pub trait QuorumRequest: Request {
     fn cluster_id(&self) -> Option<&str>;
 
     /// `None`: it does not name exactly the one partition of the metadata topic.
     fn read(&self) -> Option<ottla_raft::Request>;
 
-    /// The answer to a request that never reached the quorum.
+    /// Builds the error response for a request that never reached the quorum.
     fn refused(error: ErrorCode) -> Self::Response;
 
-    /// The quorum's answer to a request of `version` that came in on `listener`.
+    /// Builds the response to a request of `version` that arrived on `listener`.
     fn answer(reply: Reply, listener: &str, version: i16) -> Self::Response;
 }
 
@@ -60,7 +60,7 @@ fn replica(id: i32, directory: Uuid) -> ReplicaKey {
     ReplicaKey::new(NodeId(id), directory)
 }
 
-/// Whom a request is meant for; versions that cannot say leave it at -1.
+/// The voter that a request is addressed to; -1 in versions without that field.
 fn voter(id: i32, directory: Uuid) -> Option<ReplicaKey> {
     (id >= 0).then(|| replica(id, directory))
 }
@@ -95,8 +95,8 @@ macro_rules! node_endpoints {
     };
 }
 
-/// What is the same in all of them but for the names of the types.
-macro_rules! cluster_id_and_refusal {
+/// Implements the methods that differ only in their types.
+macro_rules! cluster_id_and_error_response {
     ($response:ident) => {
         fn cluster_id(&self) -> Option<&str> {
             self.cluster_id.as_deref()
@@ -122,7 +122,7 @@ macro_rules! endpoints {
 }
 
 impl QuorumRequest for VoteRequest {
-    cluster_id_and_refusal!(VoteResponse);
+    cluster_id_and_error_response!(VoteResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let topic = only(&self.topics).filter(|topic| is_metadata_topic(&topic.topic_name))?;
@@ -159,7 +159,7 @@ impl QuorumRequest for VoteRequest {
 }
 
 impl QuorumRequest for BeginQuorumEpochRequest {
-    cluster_id_and_refusal!(BeginQuorumEpochResponse);
+    cluster_id_and_error_response!(BeginQuorumEpochResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let topic = only(&self.topics).filter(|topic| is_metadata_topic(&topic.topic_name))?;
@@ -191,7 +191,7 @@ impl QuorumRequest for BeginQuorumEpochRequest {
 }
 
 impl QuorumRequest for EndQuorumEpochRequest {
-    cluster_id_and_refusal!(EndQuorumEpochResponse);
+    cluster_id_and_error_response!(EndQuorumEpochResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let topic = only(&self.topics).filter(|topic| is_metadata_topic(&topic.topic_name))?;
@@ -229,7 +229,7 @@ impl QuorumRequest for EndQuorumEpochRequest {
 
 /// Of the metadata partition alone, by its topic's id, so from version 13 on.
 impl QuorumRequest for FetchRequest {
-    cluster_id_and_refusal!(FetchResponse);
+    cluster_id_and_error_response!(FetchResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let topic = only(&self.topics).filter(|topic| topic.topic_id == METADATA_TOPIC_ID)?;
@@ -290,7 +290,7 @@ impl QuorumRequest for FetchRequest {
 }
 
 impl QuorumRequest for FetchSnapshotRequest {
-    cluster_id_and_refusal!(FetchSnapshotResponse);
+    cluster_id_and_error_response!(FetchSnapshotResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let topic = only(&self.topics).filter(|topic| is_metadata_topic(&topic.name))?;
@@ -341,7 +341,7 @@ impl QuorumRequest for FetchSnapshotRequest {
 }
 
 impl QuorumRequest for AddRaftVoterRequest {
-    cluster_id_and_refusal!(AddRaftVoterResponse);
+    cluster_id_and_error_response!(AddRaftVoterResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         Some(ottla_raft::Request::AddVoter(AddVoter {
@@ -361,7 +361,7 @@ impl QuorumRequest for AddRaftVoterRequest {
 }
 
 impl QuorumRequest for RemoveRaftVoterRequest {
-    cluster_id_and_refusal!(RemoveRaftVoterResponse);
+    cluster_id_and_error_response!(RemoveRaftVoterResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         Some(ottla_raft::Request::RemoveVoter(replica(self.voter_id, self.voter_directory_id)))
@@ -377,7 +377,7 @@ impl QuorumRequest for RemoveRaftVoterRequest {
 }
 
 impl QuorumRequest for UpdateRaftVoterRequest {
-    cluster_id_and_refusal!(UpdateRaftVoterResponse);
+    cluster_id_and_error_response!(UpdateRaftVoterResponse);
 
     fn read(&self) -> Option<ottla_raft::Request> {
         let range = &self.k_raft_version_feature;
