@@ -3,14 +3,19 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+
 /// Id of a topic, a log directory, a cluster or a client instance. The zero id means "none" on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Uuid(pub [u8; 16]);
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// The last character carries four unused bits. Like Java's decoder, parsing ignores them.
+const BASE64: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 const TEXT_LEN: usize = 22;
 
-/// Ids below this one (most significant half zero) are reserved by Kafka for directory states.
+/// Kafka reserves the ids below this value for directory states.
 const RESERVED_BELOW: u128 = 100;
 
 impl Uuid {
@@ -24,8 +29,10 @@ impl Uuid {
         Self(value.to_be_bytes())
     }
 
-    /// Makes a version 4 id of 16 random bytes, or `None` for those that Kafka never uses: reserved ids, and
-    /// ids whose text starts with `-` (it would look like a flag on a command line). Draw again then.
+    /// Creates a version 4 id from 16 random bytes.
+    ///
+    /// Returns `None` for ids that Kafka never uses: reserved ids, and ids whose text starts with `-` and would look
+    /// like a command-line option. In that case, call it again with new random bytes.
     pub fn from_random(mut bytes: [u8; 16]) -> Option<Self> {
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -44,13 +51,8 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bits = u128::from_be_bytes(self.0);
         let mut text = [0u8; TEXT_LEN];
-        for (i, symbol) in text.iter_mut().enumerate() {
-            // 21 symbols of 6 bits, and the last 2 bits followed by 4 zero bits.
-            let six = if i < 21 { bits >> (122 - 6 * i) } else { bits << 4 } & 0x3f;
-            *symbol = ALPHABET[six as usize];
-        }
+        BASE64.encode_slice(self.0, &mut text).map_err(|_| fmt::Error)?;
         f.pad(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
@@ -83,12 +85,9 @@ impl FromStr for Uuid {
         if text.len() != TEXT_LEN {
             return Err(ParseUuidError);
         }
-        let mut bits = 0u128;
-        for (i, symbol) in text.iter().enumerate() {
-            let six = ALPHABET.iter().position(|known| known == symbol).ok_or(ParseUuidError)? as u128;
-            bits = if i < 21 { bits << 6 | six } else { bits << 2 | six >> 4 };
-        }
-        Ok(Self::from_u128(bits))
+        let mut bytes = [0; 16];
+        BASE64.decode_slice(text, &mut bytes).map_err(|_| ParseUuidError)?;
+        Ok(Self(bytes))
     }
 }
 
@@ -97,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_forms_are_kafkas() {
+    fn text_form_matches_kafka() {
         for (id, text) in [
             (Uuid::ZERO, "AAAAAAAAAAAAAAAAAAAAAA"),
             (Uuid::ONE, "AAAAAAAAAAAAAAAAAAAAAQ"),
@@ -109,6 +108,21 @@ mod tests {
         }
         assert_eq!("".parse::<Uuid>(), Err(ParseUuidError));
         assert_eq!("AAAAAAAAAAAAAAAAAAAA+Q".parse::<Uuid>(), Err(ParseUuidError));
+    }
+
+    #[test]
+    fn parsing_accepts_full_padding_and_ignores_unused_bits() {
+        for text in ["AAAAAAAAAAAAAAAAAAAAAQ==", "AAAAAAAAAAAAAAAAAAAAAR", "AAAAAAAAAAAAAAAAAAAAAf=="] {
+            assert_eq!(text.parse(), Ok(Uuid::ONE), "{text}");
+        }
+    }
+
+    #[test]
+    fn parsing_rejects_misplaced_padding_and_other_lengths() {
+        for tail in ["AQ=", "AQ===", "AQ====", "A=", "==", "====", "A", "AQA", "A/", "A ", "é"] {
+            let text = format!("AAAAAAAAAAAAAAAAAAAA{tail}");
+            assert_eq!(text.parse::<Uuid>(), Err(ParseUuidError), "{text}");
+        }
     }
 
     #[test]

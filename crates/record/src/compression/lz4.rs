@@ -1,19 +1,20 @@
-//! The LZ4 frame format, as much of it as Kafka speaks: independent blocks, one frame.
+//! The subset of the LZ4 frame format that Kafka uses: one frame of independent blocks.
 //!
 //! ```text
 //! 04 22 4d 18 | FLG | BD | [i64 content size] | HC | ( u32 size | block | [u32 checksum] )* | 0u32 | [u32 checksum]
 //! ```
-//! Little-endian. Size bit 31: the block is stored uncompressed; without bytes it is the end mark all the same. HC is a
-//! byte of the xxHash32 of FLG..HC. The content checksum is not looked at, nor is what follows the end mark: Apache
-//! Kafka does neither.
+//! Numbers are little-endian. Bit 31 of the size marks a block that is stored uncompressed; a size of zero is the end
+//! mark even with that bit. HC is a byte of the xxHash32 of FLG..HC. Like Apache Kafka, this module ignores the content
+//! checksum and anything after the end mark.
 //!
-//! Blocks are read and written by the C library that Java's clients and brokers have as well: what is written is theirs
-//! to the byte, at every level.
+//! Blocks are read and written by the same C library that Java clients and brokers use, so the output is identical to
+//! theirs at every level.
 
 use std::io::Read;
 use std::ops::Range;
 
 use lz4::block::{CompressionMode, compress_to_buffer, decompress_to_buffer};
+use twox_hash::XxHash32;
 
 use super::{BlockReader, Blocks, Failure, Output};
 
@@ -55,14 +56,14 @@ struct Block<'a> {
 impl Block<'_> {
     /// How many bytes of `room` hold what was compressed.
     fn decompress(&self, room: &mut [u8]) -> Result<usize, Failure> {
-        decompress_to_buffer(self.bytes, Some(room.len() as i32), room).map_err(|_| "damaged block".into())
+        decompress_to_buffer(self.bytes, Some(room.len() as i32), room).map_err(|_| "corrupt block".into())
     }
 }
 
 impl<'a> Frame<'a> {
     fn parse(input: &'a [u8], header_checksum: HeaderChecksum) -> Result<Self, Failure> {
-        let rest = input.strip_prefix(&MAGIC).ok_or("no LZ4 frame")?;
-        let [flags, descriptor] = *rest.first_chunk::<2>().ok_or("cut off in the frame header")?;
+        let rest = input.strip_prefix(&MAGIC).ok_or("missing LZ4 frame magic")?;
+        let [flags, descriptor] = *rest.first_chunk::<2>().ok_or("truncated frame header")?;
         if flags & 0xc0 != FLAG_VERSION {
             return Err("unknown frame version".into());
         }
@@ -77,8 +78,8 @@ impl<'a> Frame<'a> {
             return Err("unknown block size".into());
         }
         let header = if flags & FLAG_CONTENT_SIZE != 0 { 10 } else { 2 };
-        let (hashed, rest) = rest.split_at_checked(header).ok_or("cut off in the frame header")?;
-        let (checksum, rest) = rest.split_first().ok_or("cut off in the frame header")?;
+        let (hashed, rest) = rest.split_at_checked(header).ok_or("truncated frame header")?;
+        let (checksum, rest) = rest.split_first().ok_or("truncated frame header")?;
         if header_checksum == HeaderChecksum::Verify && (xxhash32(hashed) >> 8) as u8 != *checksum {
             return Err("frame header checksum mismatch".into());
         }
@@ -90,7 +91,7 @@ impl<'a> Frame<'a> {
     }
 
     fn next(&mut self) -> Result<Option<Block<'a>>, Failure> {
-        let (size, rest) = self.rest.split_first_chunk::<4>().ok_or("cut off in front of a block")?;
+        let (size, rest) = self.rest.split_first_chunk::<4>().ok_or("truncated block size")?;
         let size = u32::from_le_bytes(*size);
         let stored = size & STORED != 0;
         let size = (size & !STORED) as usize;
@@ -100,13 +101,13 @@ impl<'a> Frame<'a> {
         if size > self.block_bytes_max {
             return Err("block larger than the frame's maximum".into());
         }
-        let (bytes, mut rest) = rest.split_at_checked(size).ok_or("cut off in a block")?;
+        let (bytes, mut rest) = rest.split_at_checked(size).ok_or("truncated block")?;
         if self.block_checksums {
-            let (checksum, behind) = rest.split_first_chunk::<4>().ok_or("cut off in a block checksum")?;
+            let (checksum, after) = rest.split_first_chunk::<4>().ok_or("truncated block checksum")?;
             if xxhash32(bytes) != u32::from_le_bytes(*checksum) {
                 return Err("block checksum mismatch".into());
             }
-            rest = behind;
+            rest = after;
         }
         self.rest = rest;
         Ok(Some(Block { bytes, stored }))
@@ -137,7 +138,7 @@ fn decode(mut frame: Frame<'_>, output: &mut Output<'_>) -> Result<(), Failure> 
         let room = output.room(bound);
         match block.decompress(room) {
             Ok(written) => output.advance(written),
-            // It may be whole and too large for the room: the library does not tell.
+            // The block may be valid but too large for the room. The library reports both cases as the same error.
             Err(_) if room.len() < bound && block.decompress(&mut vec![0; bound]).is_ok() => {
                 return Err(Failure::TooLarge);
             }
@@ -161,7 +162,7 @@ impl Blocks for Frame<'_> {
     }
 }
 
-/// A frame whose header is refused at the first read.
+/// A frame that reports an invalid header at the first read.
 struct Lazy<'a>(Result<Frame<'a>, Option<Failure>>);
 
 impl Blocks for Lazy<'_> {
@@ -218,40 +219,7 @@ fn put(out: &mut Vec<u8>, at: usize, bytes: &[u8]) -> usize {
 
 /// xxHash32 with seed 0.
 fn xxhash32(bytes: &[u8]) -> u32 {
-    const P1: u32 = 0x9e37_79b1;
-    const P2: u32 = 0x85eb_ca77;
-    const P3: u32 = 0xc2b2_ae3d;
-    const P4: u32 = 0x27d4_eb2f;
-    const P5: u32 = 0x1656_67b1;
-    let word = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().unwrap_or_default());
-    let mut rest = bytes;
-    let mut hash = if bytes.len() >= 16 {
-        let mut lanes = [P1.wrapping_add(P2), P2, 0, 0u32.wrapping_sub(P1)];
-        while let Some((stripe, behind)) = rest.split_at_checked(16) {
-            for (lane, input) in lanes.iter_mut().zip(stripe.chunks_exact(4)) {
-                *lane = lane.wrapping_add(word(input).wrapping_mul(P2)).rotate_left(13).wrapping_mul(P1);
-            }
-            rest = behind;
-        }
-        let [a, b, c, d] = lanes;
-        a.rotate_left(1)
-            .wrapping_add(b.rotate_left(7))
-            .wrapping_add(c.rotate_left(12))
-            .wrapping_add(d.rotate_left(18))
-    } else {
-        P5
-    };
-    hash = hash.wrapping_add(bytes.len() as u32);
-    while let Some((input, behind)) = rest.split_at_checked(4) {
-        hash = hash.wrapping_add(word(input).wrapping_mul(P3)).rotate_left(17).wrapping_mul(P4);
-        rest = behind;
-    }
-    for byte in rest {
-        hash = hash.wrapping_add(u32::from(*byte).wrapping_mul(P5)).rotate_left(11).wrapping_mul(P1);
-    }
-    hash = (hash ^ (hash >> 15)).wrapping_mul(P2);
-    hash = (hash ^ (hash >> 13)).wrapping_mul(P3);
-    hash ^ (hash >> 16)
+    XxHash32::oneshot(0, bytes)
 }
 
 #[cfg(test)]
@@ -262,7 +230,7 @@ mod tests {
     #[test]
     fn an_empty_block_ends_the_frame() {
         let mut frame = Vec::new();
-        compress(b"behind the end", DEFAULT_LEVEL, &mut frame, 0..0);
+        compress(b"after the end mark", DEFAULT_LEVEL, &mut frame, 0..0);
         frame.splice(7..7, STORED.to_le_bytes());
         assert_eq!(super::super::decompress(Codec::Lz4, &frame, 100), Ok(Vec::new()));
     }
