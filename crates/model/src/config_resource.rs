@@ -1,6 +1,6 @@
-//! What has configs.
+//! The types of resources that have configs.
 
-/// The kinds of resources with configs, by Kafka's numbers.
+/// A type of resource that has configs. The discriminant is Kafka's resource type id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ConfigResourceType {

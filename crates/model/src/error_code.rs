@@ -1,10 +1,10 @@
-//! Kafka's error codes as of 4.4, with what clients do about them.
+//! Kafka's error codes as of 4.4, and whether clients retry after each.
 
 use std::fmt;
 
 macro_rules! error_codes {
     ($($code:literal $name:ident $text:literal $retriable:literal,)*) => {
-        /// An error code as it travels on the wire. `retriable` is what Kafka's own clients assume.
+        /// A Kafka error code. The discriminant is its value on the wire.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -12,24 +12,24 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code, ascending.
+            /// All error codes, in ascending order.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$name,)*];
 
-            /// The code's name in Kafka's documentation, such as `NOT_LEADER_OR_FOLLOWER`.
+            /// Returns the code's name in Kafka's documentation, such as `NOT_LEADER_OR_FOLLOWER`.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(ErrorCode::$name => $text,)*
                 }
             }
 
-            /// Whether clients try the same request again after this answer.
+            /// Returns whether Kafka's own clients retry a request that fails with this code.
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(ErrorCode::$name => $retriable,)*
                 }
             }
 
-            /// The code with this number; codes newer than this table are `None`.
+            /// Returns the code with this number, or `None` if it is newer than this table.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($code => Some(ErrorCode::$name),)*
@@ -191,7 +191,7 @@ impl ErrorCode {
     }
 }
 
-#[expect(clippy::derivable_impls, reason = "the variants come out of a table")]
+#[expect(clippy::derivable_impls, reason = "the variants are generated from a table")]
 impl Default for ErrorCode {
     fn default() -> Self {
         ErrorCode::None

@@ -1,4 +1,4 @@
-//! Newtypes for ids and epochs. The inner integer is what travels on the wire and lies on disk.
+//! Newtypes for ids and epochs. The inner integer is the value used on the wire and on disk.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ macro_rules! id {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The wire's "absent" value, -1.
+            /// The value that means "absent" on the wire, -1.
             pub const NONE: Self = Self(-1);
 
-            /// Whether this is a real value and not the wire's "absent" (any negative number).
+            /// Returns whether this is a real value. Any negative number means "absent".
             pub const fn is_some(self) -> bool {
                 self.0 >= 0
             }
@@ -43,11 +43,11 @@ id!(
     NodeId(i32)
 );
 id!(
-    /// Generation of a partition's leadership; raised by the controller at every leader change.
+    /// The generation of a partition's leadership. The controller increments it at every leader change.
     LeaderEpoch(i32)
 );
 id!(
-    /// Version of a partition's registration; raised by the controller at every change of it.
+    /// The version of a partition's registration. The controller increments it at every change.
     PartitionEpoch(i32)
 );
 id!(

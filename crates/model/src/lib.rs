@@ -1,7 +1,7 @@
-//! Plain values that every other crate speaks in: ids, epochs, offsets, time, and Kafka's error codes.
+//! Value types shared by all other crates: ids, epochs, offsets, time and Kafka's error codes.
 //!
-//! Owns no behaviour beyond conversions and text forms, and choices that a seed makes. Must not know any other crate,
-//! and has no I/O, clock or randomness of its own.
+//! This crate contains only conversions, text formats and a seeded random number generator. It depends on no other
+//! Ottla crate and has no I/O, clock or source of entropy.
 
 mod config_resource;
 mod error_code;

@@ -9,7 +9,7 @@ pub struct Offset(pub i64);
 
 impl Offset {
     pub const ZERO: Self = Self(0);
-    /// The wire's "no offset", -1.
+    /// The value that means "no offset" on the wire, -1.
     pub const NONE: Self = Self(-1);
     pub const MAX: Self = Self(i64::MAX);
 }
@@ -52,7 +52,8 @@ impl fmt::Display for Offset {
     }
 }
 
-/// Milliseconds since the Unix epoch; also what step machines are told as "now". -1 means "no timestamp".
+/// Milliseconds since the Unix epoch; -1 means "no timestamp". State machines receive the current time
+/// in this type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Millis(pub i64);
 

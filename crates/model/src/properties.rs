@@ -1,18 +1,18 @@
-//! Java's properties syntax, in which every configuration and `meta.properties` is written: comments, continuation
-//! lines, escapes, and `=`, `:` or blanks between name and value.
+//! A parser for Java's properties syntax, used by configuration files and `meta.properties`. It supports comments,
+//! continuation lines, escapes, and `=`, `:` or whitespace between name and value.
 
 use std::fmt;
 
-/// One setting as written.
+/// A name and value from a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
-    /// Where it begins, counted from 1.
+    /// The line on which the property starts, counted from 1.
     pub line: usize,
     pub name: String,
     pub value: String,
 }
 
-/// A `\u` without 4 hex digits: the only syntax error that there is.
+/// A `\u` that is not followed by 4 hex digits. This is the only possible syntax error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PropertiesError {
     pub line: usize,
@@ -26,7 +26,7 @@ impl fmt::Display for PropertiesError {
 
 impl std::error::Error for PropertiesError {}
 
-/// All settings of a text in their order, those of the same name too: the last one counts.
+/// Returns all properties in file order, including duplicates. Of duplicate names, the last one takes effect.
 pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let property = |(line, logical): (usize, String)| {
         let (name, value) = split(&logical);
@@ -37,12 +37,13 @@ pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     logical_lines(text).into_iter().map(property).collect()
 }
 
-/// The text of a properties file: UTF-8, or else ISO 8859-1, as old files are.
+/// Decodes a properties file as UTF-8, falling back to ISO 8859-1, which older files use.
 pub fn decode(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().map(|&b| char::from(b)).collect())
 }
 
-/// Lines without comments and blanks in front, continuation lines joined; with the number of the first.
+/// Returns the logical lines, each with its first line number. Drops comments and leading whitespace, and joins
+/// continuation lines.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let blank = |c: char| matches!(c, ' ' | '\t' | '\x0c');
     let text = text.replace("\r\n", "\n").replace('\r', "\n");

@@ -1,4 +1,4 @@
-//! Randomness as a value (splitmix64): the same seed makes the same choices. Not for secrets.
+//! A seeded random number generator (splitmix64). The same seed yields the same sequence. Not suitable for secrets.
 
 #[derive(Clone, Debug)]
 pub struct Random(u64);
@@ -13,13 +13,13 @@ impl Random {
         mix(self.0)
     }
 
-    /// In `0..bound`; 0 if there is nothing to choose.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.number() % bound.max(1)
     }
 }
 
-/// Numbers that are close to each other become ones that are not.
+/// Mixes the bits of `z`, so that similar inputs give unrelated outputs.
 pub fn mix(mut z: u64) -> u64 {
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -50,7 +50,7 @@ const KINDS: [&str; 7] =
 impl Struct {
     pub fn parse(input: &DeriveInput) -> Result<Self> {
         let Data::Struct(data) = &input.data else {
-            return Err(Error::new(input.ident.span(), "a message is a struct"));
+            return Err(Error::new(input.ident.span(), "a message must be a struct"));
         };
         let mut name = input.ident.to_string();
         let mut kind = None;

@@ -1,6 +1,6 @@
-//! The two figures that bound the codec's share of a request, beside kafka-protocol in the same run:
-//! a Produce request decoded in at most 0.25 µs, and the Metadata response of 10,000 partitions encoded in at most
-//! 1.2 ms, neither slower than there. Fails beyond that. `cargo bench -p ottla-protocol`
+//! Measures the codec's share of a request, compared with kafka-protocol in the same run. Fails unless a Produce
+//! request decodes in at most 0.25 µs, a Metadata response of 10,000 partitions encodes in at most 1.2 ms, and neither
+//! is slower than kafka-protocol. Run it with `cargo bench -p ottla-protocol`.
 
 use std::hint::black_box;
 use std::time::Instant;

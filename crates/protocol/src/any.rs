@@ -7,7 +7,7 @@ use std::fmt;
 use crate::schema::MessageSchema;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Message, Tree};
 
-/// A decoded message of some type; made by [`MessageSchema::decode`].
+/// A decoded message of any type, returned by [`MessageSchema::decode`].
 pub struct AnyMessage(Box<dyn Erased>);
 
 trait Erased: Any + fmt::Debug + Send + Sync {
@@ -31,7 +31,7 @@ impl<M: Message> Erased for M {
 }
 
 impl AnyMessage {
-    /// Decodes an `M` and forgets its type; what the derive puts into the schema.
+    /// Decodes an `M` and erases its type. The derive macro stores this function in the schema.
     pub fn decode<M: Message>(d: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
         Ok(Self(Box::new(M::decode(d, version)?)))
     }
@@ -44,12 +44,12 @@ impl AnyMessage {
         self.0.encode(e, version)
     }
 
-    /// The message as plain data, without the fields that `version` lacks.
+    /// Returns the message as plain data, without the fields that `version` lacks.
     pub fn tree(&self, version: i16) -> Tree {
         self.0.tree(version)
     }
 
-    /// The message, if it is an `M`.
+    /// Returns the message if it is an `M`.
     pub fn downcast_ref<M: Message>(&self) -> Option<&M> {
         let erased: &dyn Any = &*self.0;
         erased.downcast_ref()

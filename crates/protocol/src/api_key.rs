@@ -10,12 +10,12 @@ pub enum Listener {
     Controller,
 }
 
-/// How a broker treats requests of a key, beside handling them.
+/// A property of an API key that affects how a broker routes and authorizes its requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Trait {
     /// A broker forwards it to the active controller inside an Envelope.
     Forwarded,
-    /// Sent between nodes: needs ClusterAction on the cluster, and no request quota counts it.
+    /// Sent between nodes. Requires ClusterAction on the cluster and is exempt from request quotas.
     ClusterAction,
 }
 
@@ -30,11 +30,11 @@ struct Row {
     response: &'static MessageSchema,
 }
 
-/// Makes the enum of the table's rows: `Name = key: module::{Request, Response}, [listeners], [traits];`.
+/// Generates the enum from the table's rows: `Name = key: module::{Request, Response}, [listeners], [traits];`.
 macro_rules! api_keys {
     ($($name:ident = $key:literal: $module:ident::{$request:ident, $response:ident},
         [$($listener:ident),*], [$($trait:ident),*];)*) => {
-        /// What a request asks for.
+        /// The type of a request.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -160,7 +160,7 @@ api_keys! {
 }
 
 impl ApiKey {
-    /// The key with this number.
+    /// Returns the key with this number.
     pub fn from_i16(key: i16) -> Option<Self> {
         Self::ALL.get(usize::try_from(key).ok()?).copied()
     }
@@ -173,12 +173,12 @@ impl ApiKey {
         self.row().name
     }
 
-    /// All versions this code can speak, an unstable one included; empty for removed keys.
+    /// Returns all versions that the codec supports, including an unstable one. Empty for removed keys.
     pub fn versions(self) -> Versions {
         self.row().request.versions
     }
 
-    /// The versions a node offers, without an unstable one; may be empty.
+    /// Returns the versions that a node advertises, which exclude an unstable one. May be empty.
     pub fn stable_versions(self) -> Versions {
         let Versions { min, max } = self.versions();
         Versions::new(min, max - i16::from(self.row().request.latest_version_unstable))
@@ -192,12 +192,12 @@ impl ApiKey {
         self.row().listeners
     }
 
-    /// Whether a broker sends it on to the active controller.
+    /// Returns whether a broker forwards the request to the active controller.
     pub fn is_forwarded(self) -> bool {
         self.row().traits.contains(&Forwarded)
     }
 
-    /// Whether only nodes of the cluster may send it; no request quota counts it.
+    /// Returns whether only nodes of the cluster may send the request. Such requests are exempt from request quotas.
     pub fn is_cluster_action(self) -> bool {
         self.row().traits.contains(&ClusterAction)
     }
@@ -214,13 +214,13 @@ impl ApiKey {
         self.row().response
     }
 
-    /// Version of the header in front of a request of this version, even of one that is not supported.
+    /// Returns the request header version for this request version, even if that version is not supported.
     pub fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// Version of the header in front of a response. That of ApiVersions is always 0, so that a client can read it
-    /// before it knows what the node speaks.
+    /// Returns the response header version. For ApiVersions it is always 0, so that a client can read the response
+    /// before it knows which versions the node supports.
     pub fn response_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) && self != Self::ApiVersions { 1 } else { 0 }
     }

@@ -1,4 +1,4 @@
-//! Reading: a position in a frame. Nothing here panics, copies or allocates more than the frame justifies.
+//! Decoding. The decoder never panics, copies no payload, and allocates memory only in proportion to the frame size.
 
 use std::fmt;
 
@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use crate::wire::{Wire, WireNullable};
 
-/// Space reserved for an array before its elements have shown that they exist.
+/// The most memory reserved for an array before its elements have been decoded.
 const RESERVED_BYTES_MAX: usize = 64 * 1024;
 
-/// What the elements of all arrays may take in memory: this much, and so many times the frame. An empty string is one
-/// byte there and 32 here.
+/// The memory limit for the elements of all arrays is this minimum plus a multiple of the frame size. An empty string
+/// takes one byte on the wire and 32 in memory.
 const ELEMENTS_BYTES_MIN: usize = 64 << 20;
 const ELEMENTS_BYTES_PER_BYTE: usize = 8;
 
@@ -20,7 +20,7 @@ pub struct Decoder {
     frame: Bytes,
     position: usize,
     flexible: bool,
-    /// What further elements of arrays may take in memory.
+    /// The remaining memory allowance for array elements.
     elements_bytes_left: usize,
 }
 
@@ -38,12 +38,13 @@ impl Decoder {
         self.frame.len() - self.position
     }
 
-    /// What has not been read, as a slice of the frame.
+    /// Returns the unread bytes as a slice of the frame.
     pub fn rest(&self) -> Bytes {
         self.frame.slice(self.position..)
     }
 
-    /// An error if anything is left: for records on disk, where Kafka is strict. Requests may have more.
+    /// Fails if unread bytes remain. Use it for records on disk, where Kafka is strict; requests may have trailing
+    /// bytes.
     pub fn finish(&self) -> Result<(), DecodeError> {
         if self.remaining() == 0 { Ok(()) } else { Err(self.error(DecodeErrorKind::TrailingBytes)) }
     }
@@ -83,7 +84,7 @@ impl Decoder {
         self.array().map(f64::from_be_bytes)
     }
 
-    /// An unsigned LEB128 number of at most five bytes.
+    /// Reads an unsigned LEB128 number of at most five bytes.
     #[inline]
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let [first] = self.array::<1>()?;
@@ -105,13 +106,13 @@ impl Decoder {
         Err(self.error(DecodeErrorKind::BadVarint))
     }
 
-    /// A record type or version as an unsigned varint.
+    /// Reads a record type or version encoded as an unsigned varint.
     pub fn uvarint_i16(&mut self) -> Result<i16, DecodeError> {
         let value = self.uvarint()?;
         i16::try_from(value).map_err(|_| self.error(DecodeErrorKind::BadVarint))
     }
 
-    /// The next `N` bytes.
+    /// Reads the next `N` bytes.
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         match self.frame.get(self.position..).and_then(<[u8]>::first_chunk) {
@@ -123,7 +124,7 @@ impl Decoder {
         }
     }
 
-    /// The next `len` bytes as a slice of the frame.
+    /// Reads the next `len` bytes as a slice of the frame.
     #[inline]
     pub fn slice(&mut self, len: usize) -> Result<Bytes, DecodeError> {
         if len > self.remaining() {
@@ -134,20 +135,21 @@ impl Decoder {
         Ok(self.frame.slice(start..self.position))
     }
 
-    /// The length in front of a string; `None` is null.
+    /// Reads the length prefix of a string. `None` means null.
     #[inline]
     pub(crate) fn string_len(&mut self) -> Result<Option<usize>, DecodeError> {
         if !self.flexible {
             return self.i16().map(|len| Self::signed_len(len.into()));
         }
-        // The compact form could hold more, but Kafka refuses what the old form cannot: records need it.
+        // The compact form could hold more, but Kafka rejects lengths that the old form cannot hold. Records rely on
+        // that.
         match self.compact_len()? {
             Some(len) if len > i16::MAX as usize => Err(self.error(DecodeErrorKind::BadLength)),
             len => Ok(len),
         }
     }
 
-    /// The length in front of bytes, records and arrays; `None` is null.
+    /// Reads the length prefix of bytes, records or an array. `None` means null.
     #[inline]
     pub(crate) fn len(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.flexible { self.compact_len() } else { self.i32().map(Self::signed_len) }
@@ -168,7 +170,7 @@ impl Decoder {
         usize::try_from(len).ok()
     }
 
-    /// `count` elements. Every element takes a byte at least, so a count beyond the rest of the frame is a lie.
+    /// Reads `count` elements. Every element takes at least one byte, so a count above the remaining bytes is invalid.
     pub(crate) fn elements<T: Wire>(&mut self, count: usize, version: i16) -> Result<Vec<T>, DecodeError> {
         if count > self.remaining() {
             return Err(self.error(DecodeErrorKind::Truncated));
@@ -222,18 +224,18 @@ impl Decoder {
         self.flexible
     }
 
-    /// Chooses between the compact form of lengths with tagged fields and the old form; returns what it was.
+    /// Selects the flexible encoding (compact lengths, tagged fields) or the old one. Returns the previous selection.
     pub fn set_flexible(&mut self, flexible: bool) -> bool {
         std::mem::replace(&mut self.flexible, flexible)
     }
 
-    /// Number of tagged fields that follow; zero in versions that are not flexible.
+    /// Reads the number of tagged fields that follow. Returns zero in versions that are not flexible.
     #[inline]
     pub fn tags(&mut self) -> Result<u32, DecodeError> {
         if self.flexible { self.uvarint() } else { Ok(0) }
     }
 
-    /// The next tag, and the position where its data ends.
+    /// Reads the next tag. Returns it with the position where its data ends.
     pub fn begin_tag(&mut self) -> Result<(u32, usize), DecodeError> {
         let tag = self.uvarint()?;
         let size = self.uvarint()? as usize;
@@ -251,7 +253,7 @@ impl Decoder {
         if self.position == end { Ok(()) } else { Err(self.error(DecodeErrorKind::BadTagSize)) }
     }
 
-    /// Skips the tagged fields of a struct that knows none.
+    /// Skips the tagged fields of a struct that defines none.
     #[inline]
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         match self.tags()? {
@@ -269,14 +271,14 @@ impl Decoder {
         Ok(())
     }
 
-    /// An error at this position.
+    /// Creates an error at the current position.
     #[cold]
     pub fn error(&self, kind: DecodeErrorKind) -> DecodeError {
         DecodeError(Box::new(Located { kind, position: self.position, path: Vec::new() }))
     }
 }
 
-/// Bytes that are not the message they should be: what is wrong, at which byte, in which field.
+/// An error in decoding a message, with its cause, byte position and field.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DecodeError(Box<Located>);
 
@@ -294,15 +296,15 @@ pub enum DecodeErrorKind {
     Truncated,
     #[error("a length is negative or too large")]
     BadLength,
-    #[error("its arrays take too much memory")]
+    #[error("the decoded arrays exceed the memory limit")]
     TooManyElements,
     #[error("a variable-length number is too long")]
     BadVarint,
-    #[error("a value is null that must not be")]
+    #[error("a non-nullable value is null")]
     UnexpectedNull,
-    #[error("a tagged field has another size than announced")]
+    #[error("a tagged field does not match its declared size")]
     BadTagSize,
-    #[error("there are bytes after the end")]
+    #[error("unexpected bytes follow the end of the message")]
     TrailingBytes,
     #[error("API key or record type {0} is unknown")]
     UnknownKey(i16),
@@ -317,12 +319,12 @@ impl DecodeError {
         self.0.kind
     }
 
-    /// The byte of the frame at which decoding stopped.
+    /// Returns the byte position in the frame at which decoding stopped.
     pub fn position(&self) -> usize {
         self.0.position
     }
 
-    /// Kafka's names of the fields that led there, such as `TopicData.PartitionData.Records`.
+    /// Returns the path to the field in Kafka's names, such as `TopicData.PartitionData.Records`.
     pub fn path(&self) -> String {
         self.0.path.iter().rev().copied().collect::<Vec<_>>().join(".")
     }

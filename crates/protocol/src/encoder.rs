@@ -1,4 +1,4 @@
-//! Writing: a list of segments, of which the small ones share one buffer and the large ones are never copied.
+//! Encoding. The output is a list of segments: small values share one buffer, and large payloads are never copied.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,17 +8,17 @@ use bytes::Bytes;
 use crate::wire::{Wire, WireNullable};
 use crate::{Records, Versions};
 
-/// Payloads up to this size are copied into the buffer: cheaper than a segment of their own.
+/// Payloads up to this size are copied into the buffer, which is cheaper than a separate segment.
 const COPIED_BYTES_MAX: usize = 512;
 
-/// Bytes of the length in front of a frame.
+/// The size of a frame's length prefix.
 const FRAME_LENGTH_BYTES: usize = 4;
 
 /// A piece of an encoded message, in sending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Segment {
     Bytes(Bytes),
-    /// `len` bytes that the caller of the encoder knows by `id`, such as a range of a file.
+    /// `len` bytes that the caller identifies by `id` and sends itself, such as a range of a file.
     External {
         len: u32,
         id: u32,
@@ -71,7 +71,7 @@ impl Encoder {
         Self::over(Vec::with_capacity(capacity))
     }
 
-    /// Writes behind what `buffer` has already.
+    /// Creates an encoder that appends to the existing contents of `buffer`.
     pub fn over(buffer: Vec<u8>) -> Self {
         Self { buffer, pieces: Vec::new(), run_start: 0, outside: 0, flexible: false, copying: false }
     }
@@ -83,7 +83,7 @@ impl Encoder {
         encoder
     }
 
-    /// Total bytes so far, those outside the buffer included.
+    /// Returns the number of bytes encoded so far, including those outside the buffer.
     pub fn len(&self) -> usize {
         self.buffer.len() + self.outside
     }
@@ -106,7 +106,7 @@ impl Encoder {
         self.pieces.into_iter().map(segment).collect()
     }
 
-    /// The segments of a frame begun by [`Encoder::frame`], with its length in front.
+    /// Returns the segments of a frame started by [`Encoder::frame`], including its length prefix.
     pub fn finish_frame(mut self) -> Result<Vec<Segment>, EncodeError> {
         let len = i32::try_from(self.len().saturating_sub(FRAME_LENGTH_BYTES))
             .map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
@@ -116,7 +116,7 @@ impl Encoder {
         Ok(self.finish())
     }
 
-    /// The message in one piece; external records are an error.
+    /// Returns the message as one buffer. Fails if it contains external records.
     pub fn finish_bytes(mut self) -> Result<Bytes, EncodeError> {
         self.end_run();
         if let [Piece::Run(_)] | [] = &self.pieces[..] {
@@ -174,7 +174,7 @@ impl Encoder {
         }
     }
 
-    /// Bytes without a length in front; large ones become a segment of their own.
+    /// Writes bytes without a length prefix. A large payload becomes a separate segment.
     pub fn payload(&mut self, bytes: &Bytes) {
         if bytes.len() <= COPIED_BYTES_MAX || self.copying {
             self.raw(bytes);
@@ -218,7 +218,7 @@ impl Encoder {
         if self.flexible { self.uvarint(0) } else { self.i16(-1) }
     }
 
-    /// The length in front of bytes, records and arrays.
+    /// Writes the length prefix of bytes, records or an array.
     #[inline]
     pub(crate) fn put_len(&mut self, len: usize) -> Result<(), EncodeError> {
         let len = i32::try_from(len).map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
@@ -295,7 +295,7 @@ impl Encoder {
         })
     }
 
-    /// Writes the tag's data first, and then its size in front.
+    /// Writes a tagged field. The data is written first, and its size is then inserted before it.
     fn tag(
         &mut self,
         tag: u32,
@@ -317,12 +317,12 @@ impl Encoder {
         self.flexible
     }
 
-    /// Chooses between the compact form of lengths with tagged fields and the old form; returns what it was.
+    /// Selects the flexible encoding (compact lengths, tagged fields) or the old one. Returns the previous selection.
     pub fn set_flexible(&mut self, flexible: bool) -> bool {
         std::mem::replace(&mut self.flexible, flexible)
     }
 
-    /// The empty tag section of a struct that has no tagged fields.
+    /// Writes the empty tag section of a struct that has no tagged fields.
     #[inline]
     pub fn no_tags(&mut self) {
         if self.flexible {
@@ -352,7 +352,7 @@ fn uvarint_bytes(mut value: u32) -> ([u8; 5], usize) {
     (bytes, len)
 }
 
-/// A message that cannot be written in this version: why, and because of which field.
+/// An error in encoding a message in a given version, with its cause and field.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodeError(Box<Located>);
 
@@ -364,13 +364,13 @@ struct Located {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EncodeErrorKind {
-    #[error("a value is set that version {0} does not have")]
+    #[error("version {0} does not support a field that is set")]
     Absent(i16),
-    #[error("a value is null that must not be in version {0}")]
+    #[error("version {0} does not allow a null value")]
     UnexpectedNull(i16),
     #[error("a value is too long")]
     TooLong,
-    #[error("records outside memory cannot be copied")]
+    #[error("external records cannot be copied into a buffer")]
     External,
     #[error("record type {0} is unknown")]
     UnknownKey(i16),
@@ -392,7 +392,7 @@ impl EncodeError {
         self.0.kind
     }
 
-    /// Kafka's names of the fields that led there.
+    /// Returns the path to the field in Kafka's names.
     pub fn path(&self) -> String {
         self.0.path.iter().rev().copied().collect::<Vec<_>>().join(".")
     }
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_long_tag_is_put_in_front() {
+    fn long_tagged_field_is_prefixed_with_its_size() {
         let mut e = Encoder::new();
         e.set_flexible(true);
         e.tagged_field(300, "Long", &Bytes::from(vec![9; 1000]), 0).unwrap();
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn old_strings_have_a_limit_and_external_records_no_bytes() {
+    fn encoding_fails_for_overlong_strings_and_copied_external_records() {
         let mut e = Encoder::new();
         let long = e.string(&[b'a'; 40_000]).unwrap_err();
         assert_eq!(long.kind(), EncodeErrorKind::TooLong);

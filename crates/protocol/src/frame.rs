@@ -1,4 +1,4 @@
-//! Whole frames: length, header and body of a request or a response.
+//! Complete request and response frames: length, header and body.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use crate::{
     Segment,
 };
 
-/// A request as it is sent, its length in front.
+/// Encodes a request frame, including its length prefix.
 pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
@@ -26,7 +26,7 @@ pub fn encode_request<R: Request>(
     e.finish_frame()
 }
 
-/// A response to a request of this key and version as it is sent, its length in front.
+/// Encodes the response frame for a request of this key and version, including its length prefix.
 pub fn encode_response<M: Message>(
     key: ApiKey,
     version: i16,
@@ -39,7 +39,7 @@ pub fn encode_response<M: Message>(
     e.finish_frame()
 }
 
-/// The correlation id and the body of a response frame without its length.
+/// Decodes a response frame whose length prefix has been removed. Returns the correlation id and the body.
 pub fn decode_response<R: Request>(frame: Bytes, version: i16) -> Result<(i32, R::Response), DecodeError> {
     let mut d = Decoder::new(frame);
     let header = ResponseHeader::decode(&mut d, R::KEY.response_header_version(version))?;

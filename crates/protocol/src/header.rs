@@ -2,7 +2,7 @@
 
 use crate::{ApiKey, DecodeError, DecodeErrorKind, Decoder, Message, Str};
 
-/// In front of every request.
+/// The header of every request.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(header, versions = "1-2", flexible = "2+")]
 pub struct RequestHeader {
@@ -13,7 +13,7 @@ pub struct RequestHeader {
     pub client_id: Option<Str>,
 }
 
-/// In front of every response.
+/// The header of every response.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(header, versions = "0-1", flexible = "1+")]
 pub struct ResponseHeader {
@@ -21,9 +21,10 @@ pub struct ResponseHeader {
 }
 
 impl RequestHeader {
-    /// Decodes the header of a request frame, in the version that its key and version call for. What follows in
-    /// the decoder is the body. The version of the request itself is not checked: an ApiVersions request of an
-    /// unknown version still gets an answer.
+    /// Decodes the header of a request frame, in the header version that the request's key and version require. Leaves
+    /// the decoder at the start of the body.
+    ///
+    /// The request version is not checked, because an ApiVersions request of an unknown version still gets a response.
     pub fn decode_frame(d: &mut Decoder) -> Result<(ApiKey, Self), DecodeError> {
         let request_api_key = d.i16()?;
         let request_api_version = d.i16()?;
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_of_unknown_keys_are_errors_and_of_unknown_versions_are_not() {
+    fn header_decoding_rejects_unknown_keys_but_accepts_unknown_versions() {
         let mut d = Decoder::new(Bytes::from_static(&[0, 120, 0, 0, 0, 0, 0, 1, 0xff, 0xff]));
         let error = RequestHeader::decode_frame(&mut d).unwrap_err();
         assert_eq!(error.kind(), DecodeErrorKind::UnknownKey(120));

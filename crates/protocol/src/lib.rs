@@ -1,17 +1,17 @@
 //! Kafka's wire and record formats as Rust structs: every request, response and internal record of Apache Kafka 4.4,
 //! in all its versions.
 //!
-//! The struct is the schema: `#[derive(Message)]` makes the codec from the fields and their attributes (described
-//! in `ottla-protocol-derive`), and `cargo xtask schemas` compares all of them with the schemas inside Apache
-//! Kafka's published jars. This crate knows bytes and versions, never what a message means.
+//! The struct is the schema: `#[derive(Message)]` generates the codec from the fields and their attributes (described
+//! in `ottla-protocol-derive`), and `cargo xtask schemas` compares all structs with the schemas in Apache Kafka's
+//! published jars. This crate handles bytes and versions only; it does not interpret messages.
 //!
 //! Invariants:
-//! - decoding never panics, never allocates more than the frame justifies, and copies no payload: strings, bytes
-//!   and records are slices of the frame;
-//! - encoding a decoded message gives the same bytes, unknown tagged fields aside, which are dropped;
-//! - a version never loses a value silently unless Kafka calls the field ignorable.
+//! - decoding never panics, allocates only in proportion to the frame size, and copies no payload: strings, bytes and
+//!   records are slices of the frame;
+//! - encoding a decoded message gives the same bytes, except that unknown tagged fields are dropped;
+//! - encoding never silently drops a value that the version lacks, unless Kafka marks the field as ignorable.
 
-// The derive names this crate by its name, here too.
+// Derived code refers to this crate by name, also inside the crate.
 extern crate self as ottla_protocol;
 
 mod any;
@@ -44,7 +44,7 @@ pub use str::Str;
 pub use tree::Tree;
 pub use versions::Versions;
 
-/// The descriptions of all messages: requests, responses, headers and records.
+/// Returns the schemas of all messages: requests, responses, headers and records.
 pub fn schemas() -> impl Iterator<Item = &'static schema::MessageSchema> {
     let apis = ApiKey::ALL.iter().flat_map(|key| [key.request_schema(), key.response_schema()]);
     apis.chain([RequestHeader::SCHEMA, ResponseHeader::SCHEMA]).chain(records::schemas())

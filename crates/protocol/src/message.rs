@@ -1,4 +1,4 @@
-//! What every whole message can do.
+//! The traits that all messages implement.
 
 use std::fmt::Debug;
 
@@ -12,7 +12,7 @@ use crate::{ApiKey, DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder,
 /// A request, a response or a record, in all its versions.
 pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Sync + 'static {
     const VERSIONS: Versions;
-    /// The versions in the compact form with tagged fields.
+    /// The versions that use compact lengths and tagged fields.
     const FLEXIBLE: Versions;
     const SCHEMA: &'static MessageSchema;
 
@@ -24,7 +24,7 @@ pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Syn
         Self::read(d, version)
     }
 
-    /// Fails when a field holds a value that the version cannot carry and that is not ignorable.
+    /// Encodes the message. Fails if a field that is not ignorable holds a value that `version` cannot represent.
     fn encode(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::new(EncodeErrorKind::UnsupportedVersion(version, Self::VERSIONS)));
@@ -33,7 +33,7 @@ pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Syn
         self.write(e, version)
     }
 
-    /// Decodes a message that fills `bytes` to the last.
+    /// Decodes a message that takes up all of `bytes`. Trailing bytes are an error.
     fn decode_all(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         let mut d = Decoder::new(bytes);
         let message = Self::decode(&mut d, version)?;
@@ -41,20 +41,20 @@ pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Syn
         Ok(message)
     }
 
-    /// Encodes into one piece.
+    /// Encodes the message into one buffer.
     fn encode_to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut e = Encoder::new();
         self.encode(&mut e, version)?;
         e.finish_bytes()
     }
 
-    /// The message as plain data, without the fields that `version` lacks.
+    /// Returns the message as plain data, without the fields that `version` lacks.
     fn tree(&self, version: i16) -> Tree {
         self.to_tree(version)
     }
 }
 
-/// A message of an API key that asks for a response of the same version.
+/// A request of an API key. Its response has the same version.
 pub trait Request: Message {
     const KEY: ApiKey;
     type Response: Message;
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn null_where_the_version_knows_none_is_an_error() {
+    fn null_is_an_error_in_a_non_nullable_version() {
         let request = MetadataRequest { topics: None, ..Default::default() };
         let error = request.encode_to_bytes(0).unwrap_err();
         assert_eq!((error.kind(), error.path().as_str()), (EncodeErrorKind::UnexpectedNull(0), "Topics"));

@@ -1,5 +1,5 @@
-//! Records of internal topics and files: the metadata log, offsets and groups, transactions, share state, the
-//! quorum's own records, and what lies beside a log.
+//! Records of internal topics and files: the metadata log, offsets and groups, transactions, share state, the quorum's
+//! own records, and the auxiliary files of a log.
 
 pub mod control;
 mod coordinator;
@@ -14,7 +14,7 @@ pub mod transaction;
 use crate::Message;
 use crate::schema::MessageSchema;
 
-/// Messages that are in no enum of a topic's records.
+/// Messages that do not belong to the record enum of any topic.
 const OTHERS: &[&MessageSchema] = &[
     control::ControlRecordTypeSchema::SCHEMA,
     control::EndTxnMarker::SCHEMA,
@@ -35,7 +35,7 @@ const OTHERS: &[&MessageSchema] = &[
     storage::RemoteLogSegmentMetadataSnapshotRecord::SCHEMA,
 ];
 
-/// The descriptions of all records.
+/// Returns the schemas of all records.
 pub fn schemas() -> impl Iterator<Item = &'static MessageSchema> {
     let topics = [
         metadata::MetadataRecord::SCHEMAS,

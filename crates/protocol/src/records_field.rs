@@ -1,16 +1,16 @@
-//! [`Records`]: the value of a field of type `records`, record batches that the codec never looks into.
+//! [`Records`]: the value of a field of type `records`. The codec treats the record batches as opaque bytes.
 
 use bytes::Bytes;
 
-/// Record batches on their way through the codec, without a copy.
+/// Record batches that pass through the codec without being copied.
 ///
-/// A decoder only makes `Bytes`, a slice of the received frame. The other forms exist for answers: batches that
-/// lie in several buffers, and a range of a file that the caller sends itself.
+/// A decoder only produces `Bytes`, a slice of the received frame. The other variants exist for responses: batches
+/// stored in several buffers, and a range of a file that the caller sends itself.
 #[derive(Clone, Debug)]
 pub enum Records {
     Bytes(Bytes),
     Chunks(Vec<Bytes>),
-    /// `len` bytes that the caller knows by `id`; encoded as [`Segment::External`](crate::Segment::External).
+    /// `len` bytes that the caller identifies by `id`. Encoded as [`Segment::External`](crate::Segment::External).
     External {
         len: u32,
         id: u32,
@@ -32,7 +32,7 @@ impl Records {
         self.len() == 0
     }
 
-    /// The bytes in one piece, copied only if they are in several; `None` for external ones.
+    /// Returns the bytes as one buffer, copying only if they are in several. Returns `None` for external records.
     pub fn to_bytes(&self) -> Option<Bytes> {
         match self {
             Self::Bytes(bytes) => Some(bytes.clone()),
@@ -54,7 +54,7 @@ impl From<Bytes> for Records {
     }
 }
 
-/// The same bytes; external ones are equal by length and id.
+/// Compares the bytes. External records are compared by length and id.
 impl PartialEq for Records {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {

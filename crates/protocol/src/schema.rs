@@ -1,9 +1,9 @@
-//! The structs' own description as constants: what `xtask schemas` compares with Apache Kafka's schemas, and what
-//! printers and generators walk over.
+//! Constant descriptions of the message structs. `xtask schemas` compares them with Apache Kafka's schemas, and
+//! printers and generators traverse them.
 
 use crate::{AnyMessage, DecodeError, Decoder, Versions};
 
-/// A whole message.
+/// The schema of a message.
 #[derive(Debug)]
 pub struct MessageSchema {
     pub kind: MessageKind,
@@ -18,12 +18,12 @@ pub struct MessageSchema {
 }
 
 impl MessageSchema {
-    /// Kafka's name, such as `FetchRequest`.
+    /// Returns Kafka's name of the message, such as `FetchRequest`.
     pub const fn name(&self) -> &'static str {
         self.body.name
     }
 
-    /// Decodes a message of this type, for those who do not know it.
+    /// Decodes a message of this type, for callers that only know the type at run time.
     pub fn decode(&self, d: &mut Decoder, version: i16) -> Result<AnyMessage, DecodeError> {
         (self.decode)(d, version)
     }
@@ -44,7 +44,7 @@ pub enum MessageKind {
 pub struct StructSchema {
     /// Kafka's name.
     pub name: &'static str,
-    /// In wire order; tagged fields stand anywhere.
+    /// The fields in wire order. Tagged fields may appear at any position.
     pub fields: &'static [FieldSchema],
 }
 
@@ -84,7 +84,7 @@ pub enum Type {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DefaultValue {
-    /// Zero, false or empty, as the type has it.
+    /// Zero, false or empty, depending on the type.
     Zero,
     Null,
     Int(i64),

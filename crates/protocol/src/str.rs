@@ -8,7 +8,7 @@ use std::str::Utf8Error;
 
 use bytes::Bytes;
 
-/// Text that is cheap to clone: a counted slice of a received frame, a static, or a string of its own.
+/// A string that is cheap to clone: a reference-counted slice of a received frame, a static string or an owned one.
 ///
 /// Invariant: the bytes are UTF-8. A `Str` from a frame keeps the whole frame alive; state that outlives the
 /// request stores [`Str::detached`].
@@ -28,7 +28,7 @@ impl Str {
     }
 
     pub fn as_str(&self) -> &str {
-        // Checked when it was made; unsafe code is not worth the scan of a few bytes it would save.
+        // The bytes were validated at construction. Skipping this scan of a few bytes is not worth unsafe code.
         std::str::from_utf8(&self.0).unwrap_or_default()
     }
 
@@ -44,7 +44,7 @@ impl Str {
         self.0.is_empty()
     }
 
-    /// A copy that shares nothing with the frame it came from.
+    /// Returns a copy that does not keep the original frame alive.
     pub fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
     }
@@ -70,7 +70,7 @@ impl Borrow<str> for Str {
     }
 }
 
-/// As `str` hashes, which `Borrow<str>` asks for.
+/// Hashes like `str`, as `Borrow<str>` requires.
 impl Hash for Str {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_str().hash(state);
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_found_by_the_text_it_holds() {
+    fn str_key_can_be_looked_up_by_its_text() {
         let frame = Bytes::from_static(b"..topic");
         let topics = HashMap::from([(Str::from_utf8(frame.slice(2..)).unwrap(), 1)]);
         assert_eq!(topics.get("topic"), Some(&1));

@@ -8,7 +8,7 @@ use ottla_model::Uuid;
 use crate::Str;
 use crate::schema::StructSchema;
 
-/// A value whose type is not known. Fields that the version lacks are left out of a struct.
+/// A dynamically typed value. A struct omits the fields that its version lacks.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Tree {
     Null,
@@ -41,13 +41,13 @@ impl From<f64> for Tree {
     }
 }
 
-/// The tree of a struct whose field number `i` shows itself as `field(i)`. Called by derived code.
+/// Builds the tree of a struct, where `field(i)` returns the tree of field number `i`. Called by derived code.
 pub fn of_struct(schema: &'static StructSchema, version: i16, field: impl Fn(usize) -> Tree) -> Tree {
     let present = schema.fields.iter().enumerate().filter(|(_, field)| field.versions.contains(version));
     Tree::Struct(present.map(|(index, schema)| (schema.name, field(index))).collect())
 }
 
-/// JSON on one line; bytes are a string `hex:…`, ids in Kafka's text form.
+/// Formats the tree as JSON on one line. Bytes become a string `hex:…`, and ids use Kafka's text form.
 impl fmt::Display for Tree {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -25,7 +25,7 @@ impl Versions {
         self.min > self.max
     }
 
-    /// Those in both; every empty result is [`Versions::NONE`].
+    /// Returns the versions that are in both ranges. An empty result is always [`Versions::NONE`].
     pub fn intersect(self, other: Self) -> Self {
         let both = Self::new(self.min.max(other.min), self.max.min(other.max));
         if both.is_empty() { Self::NONE } else { both }

@@ -1,5 +1,5 @@
-//! How each type of a field lies on the wire. Implemented here for Kafka's primitive types and arrays, by the derive
-//! for structs.
+//! The wire encoding of each field type. This module implements it for Kafka's primitive types and arrays; the derive
+//! macro implements it for structs.
 
 use bytes::Bytes;
 use ottla_model::Uuid;
@@ -15,7 +15,7 @@ pub trait Wire: Sized + Inspect {
 
     fn write(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError>;
 
-    /// Zero, false, empty; a struct whose fields hold their defaults.
+    /// Returns whether the value is zero, false or empty, or a struct whose fields all have their defaults.
     fn is_default(&self) -> bool;
 }
 
@@ -25,7 +25,7 @@ pub trait WireNullable: Wire {
 
     fn write_null(e: &mut Encoder);
 
-    /// Writes the value where null would have been possible.
+    /// Writes a non-null value into a nullable field.
     fn write_some(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         self.write(e, version)
     }
@@ -40,12 +40,12 @@ pub trait WireNullable: Wire {
     }
 }
 
-/// A struct with its description.
+/// A struct that has a schema.
 pub trait WireStruct: Wire {
     const FIELDS: &'static StructSchema;
 }
 
-/// Shows a value without knowing its type.
+/// Converts a value to a dynamically typed form.
 pub trait Inspect {
     fn to_tree(&self, version: i16) -> Tree;
 }
@@ -95,7 +95,7 @@ numbers! {
     f64, Float64, f64;
 }
 
-/// A nullable struct has a byte in front: 1, or -1 for null; in a tagged field 0 for null.
+/// A nullable struct has a one-byte prefix: 1, or -1 for null. In a tagged field, null is 0.
 impl<T: WireStruct> WireNullable for T {
     fn read_nullable(d: &mut Decoder, version: i16) -> Result<Option<Self>, DecodeError> {
         if d.i8()? < 0 { Ok(None) } else { T::read(d, version).map(Some) }
@@ -165,7 +165,7 @@ impl Inspect for Uuid {
     }
 }
 
-/// Types with a length in front are read as nullable ones and then must not be null.
+/// Reads a length-prefixed type as nullable, and fails if it is null.
 fn not_null<T: WireNullable>(d: &mut Decoder, version: i16) -> Result<T, DecodeError> {
     match T::read_nullable(d, version)? {
         Some(value) => Ok(value),
@@ -199,8 +199,8 @@ impl WireNullable for Str {
                 if let Ok(text) = Self::from_utf8(bytes.clone()) {
                     return Ok(Some(text));
                 }
-                // Kafka replaces what is no UTF-8 and goes on. That takes three bytes for one, but no more than a
-                // length can say: the string may have to be written again.
+                // Kafka replaces invalid UTF-8 and continues. A replacement turns one byte into three, so the result is
+                // limited to what a length prefix can express: the string may have to be encoded again.
                 let text = String::from_utf8_lossy(&bytes).into_owned();
                 match i16::try_from(text.len()) {
                     Ok(_) => Ok(Some(text.into())),

@@ -1,4 +1,4 @@
-//! Whole batches: one, a run of them, and one that is ready to be written.
+//! Complete batches: a single batch, a sequence of batches, and a batch that is ready to be written.
 
 use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Offset};
@@ -9,7 +9,7 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, CRC_START, HEADER_BYTES};
 use crate::record::RecordIter;
 
-/// A batch and its bytes; `bytes` is as long as the header says. The checksum has not been looked at.
+/// A batch and its bytes. `bytes` has the length that the header declares. The checksum has not been verified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     pub header: BatchHeader,
@@ -17,8 +17,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// What [`Self::records`] decompresses at most, and what a leader takes: a larger batch could be neither read nor
-    /// cleaned. Apache Kafka has no such bound.
+    /// The most that [`Self::records`] decompresses and that a leader accepts. A larger batch could be neither read nor
+    /// compacted. Apache Kafka has no such limit.
     pub const MAX_DECOMPRESSED_BYTES: usize = 512 << 20;
 
     /// Takes the batch that `bytes` begins with. Errors as [`BatchHeader::parse`], and
@@ -77,8 +77,8 @@ impl Batch {
     }
 }
 
-/// The batches of a run of bytes, such as a fetch response or a segment. Stops in front of an incomplete tail, and
-/// after the first error.
+/// An iterator over the batches in a buffer, such as a fetch response or a segment. It stops before an incomplete tail,
+/// and after the first error.
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,

@@ -61,7 +61,7 @@ impl fmt::Display for Codec {
     }
 }
 
-/// A codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Compression {
     pub codec: Codec,
@@ -95,8 +95,7 @@ pub fn decompress(codec: Codec, input: &[u8], max_bytes: usize) -> Result<Vec<u8
     Ok(out)
 }
 
-/// As [`decompress`], into a buffer that is used again: it only ever grows, and the first so many bytes of it as
-/// are returned are the data.
+/// Like [`decompress`], but into a reusable buffer that only grows. Returns the length of the data at its start.
 pub fn decompress_into(
     codec: Codec,
     input: &[u8],
@@ -160,7 +159,7 @@ pub fn compress_into(compression: Compression, input: &[u8], out: &mut Vec<u8>) 
     compress(compression, input, out);
 }
 
-/// Why a codec gave up.
+/// The reason why decompression failed.
 enum Failure {
     TooLarge,
     Malformed(String),

@@ -81,7 +81,7 @@ pub struct EndTxnMarker {
 }
 
 impl EndTxnMarker {
-    /// Reads key and value of a control record; `None` if it is no marker or cut off.
+    /// Parses the key and value of a control record. Returns `None` if it is not a marker or is truncated.
     pub fn parse(key: &[u8], value: &[u8]) -> Option<Self> {
         let result = match ControlType::from_key(key)? {
             ControlType::Abort => TransactionResult::Abort,

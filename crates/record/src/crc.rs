@@ -6,7 +6,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// CRC-32C of `head ++ tail`, which lie apart.
+/// Returns the CRC-32C of `head ++ tail`, which are in separate buffers.
 pub fn crc32c_of_both(head: &[u8], tail: &[u8]) -> u32 {
     let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
     digest.update(head);
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_the_head_equals_computing_anew() {
+    fn replacing_the_head_equals_recomputing_the_checksum() {
         for tail_bytes in [0usize, 1, 7, 64, 1000, 16_384, 100_001] {
             let tail: Vec<u8> = (0..tail_bytes).map(|i| (i * 31 % 251) as u8).collect();
             let old = [b"old head, forty bytes of it, or so it is".as_slice(), &tail].concat();

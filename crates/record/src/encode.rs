@@ -1,4 +1,4 @@
-//! Writing a record behind the ones before it.
+//! Encodes a record at the end of a batch's buffer.
 
 use crate::varint;
 

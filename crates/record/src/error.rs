@@ -1,4 +1,4 @@
-//! What can be wrong with the bytes of a batch.
+//! Errors in reading a batch.
 
 use ottla_model::ErrorCode;
 use thiserror::Error;
@@ -9,7 +9,7 @@ use crate::compression::Codec;
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum BatchError {
     /// Fewer bytes than the batch claims to have, or than a header needs.
-    #[error("batch needs {needed} bytes, {available} are there")]
+    #[error("batch is truncated: it needs {needed} bytes but only {available} are available")]
     Truncated { needed: usize, available: usize },
     /// The length field is too small for any batch, or negative.
     #[error("batch length {0} is below the minimum")]
@@ -17,7 +17,7 @@ pub enum BatchError {
     /// Not format version 2 (0 and 1 are read by [`crate::legacy`]).
     #[error("Invalid magic found in record: {0}")]
     Magic(i8),
-    #[error("stored checksum {stored:#010x}, computed {computed:#010x}")]
+    #[error("checksum mismatch: stored checksum {stored:#010x}, computed {computed:#010x}")]
     Crc { stored: u32, computed: u32 },
     /// Codec bits 5, 6 or 7.
     #[error("unknown compression type id {0}")]
@@ -27,8 +27,8 @@ pub enum BatchError {
     /// Decompressing would have gone beyond the caller's cap.
     #[error("decompressed data exceeds {limit} bytes")]
     TooLarge { limit: usize },
-    /// A record's length goes on after five bytes, which Kafka calls a server error.
-    #[error("record {index}: its length does not end")]
+    /// A record's length varint is longer than five bytes. Kafka reports this as a server error.
+    #[error("record {index}: the length varint is longer than five bytes")]
     EndlessLength { index: i32 },
     /// The records do not parse or are not as many as the header says.
     #[error("record {index}: {reason}")]

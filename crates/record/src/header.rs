@@ -26,7 +26,7 @@ pub(crate) const CRC_START: usize = 21;
 /// The smallest size by which Kafka recognizes any entry: a record of format 0 without its payload.
 pub(crate) const MIN_ENTRY_BYTES: i32 = 14;
 
-/// Who set the timestamps of a batch.
+/// The source of a batch's timestamps: the producer or the broker.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum TimestampType {
     #[default]
@@ -158,7 +158,7 @@ impl Default for BatchHeader {
 impl BatchHeader {
     pub const MAGIC: i8 = 2;
 
-    /// Reads the header at the front of `bytes`, which may end right behind it.
+    /// Parses the header at the start of `bytes`. The rest of the batch need not be present.
     ///
     /// Errors: [`BatchError::Truncated`] below 61 bytes, [`BatchError::Magic`], [`BatchError::Length`] for a length
     /// field that no batch can have.
@@ -232,7 +232,7 @@ impl BatchHeader {
         Offset(self.base_offset.0.saturating_add(self.last_offset_delta as i64))
     }
 
-    /// Offset of the first record behind the batch.
+    /// Returns the offset of the first record after the batch.
     pub const fn next_offset(&self) -> Offset {
         Offset(self.last_offset().0.saturating_add(1))
     }
@@ -268,7 +268,7 @@ impl BatchHeader {
     }
 }
 
-/// The sequence number `delta` records behind `base` (-1: none), wrapping from `i32::MAX` to 0.
+/// Returns the sequence number `delta` records after `base` (-1 for none), wrapping from `i32::MAX` to 0.
 pub const fn last_sequence(base: i32, delta: i32) -> i32 {
     if base < 0 {
         return -1;
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_batch() {
+    fn parse_rejects_invalid_headers() {
         let good = BatchHeader::default().to_array();
         assert_eq!(BatchHeader::parse(&good), Ok(BatchHeader::default()));
         assert!(matches!(BatchHeader::parse(&good[..60]), Err(BatchError::Truncated { .. })));

@@ -18,7 +18,7 @@ use crate::record::{Headers, Record};
 
 /// Offset, size, checksum, magic and attributes.
 const FIXED_BYTES: usize = 18;
-/// The smallest size field: everything of an empty format-0 message behind the size.
+/// The smallest valid size field: the bytes that follow it in an empty format-0 message.
 const MIN_SIZE: i32 = 14;
 
 /// One entry of a legacy message set: a message, or a compressed wrapper of several.
@@ -64,12 +64,12 @@ impl LegacyEntry {
         let bad = |reason| BatchError::Record { index: 0, reason };
         let mut timestamp = Millis::NONE;
         if magic == 1 {
-            let raw = entry.get(at..at + 8).ok_or(bad("no room for a timestamp"))?;
+            let raw = entry.get(at..at + 8).ok_or(bad("message is too short for a timestamp"))?;
             timestamp = Millis(i64::from_be_bytes(field(raw, 0)));
             at += 8;
         }
-        let key = sized(&entry, &mut at).ok_or(bad("key reaches beyond the message"))?;
-        let value = sized(&entry, &mut at).ok_or(bad("value reaches beyond the message"))?;
+        let key = sized(&entry, &mut at).ok_or(bad("key extends past the end of the message"))?;
+        let value = sized(&entry, &mut at).ok_or(bad("value extends past the end of the message"))?;
         let parsed = Self {
             offset: Offset(i64::from_be_bytes(field(&entry, 0))),
             magic,
@@ -108,12 +108,15 @@ impl LegacyEntry {
             Bytes::from(compression::decompress(codec, &wrapped, max_decompressed_bytes)?)
         };
         let mut records = Vec::new();
-        while let Some((inner, behind)) = Self::split_first(&rest)? {
+        while let Some((inner, after)) = Self::split_first(&rest)? {
             let index = records.len() as i32;
             if inner.codec()? != Codec::None || inner.magic != self.magic {
-                return Err(BatchError::Record { index, reason: "inner message of another format" });
+                return Err(BatchError::Record {
+                    index,
+                    reason: "inner message has a different format than its wrapper",
+                });
             }
-            rest = behind;
+            rest = after;
             let mut record = inner.record();
             if self.magic == 1 && self.attributes & Self::LOG_APPEND_TIME != 0 {
                 record.timestamp = self.timestamp;
@@ -122,7 +125,7 @@ impl LegacyEntry {
         }
         if records.is_empty() || !rest.is_empty() {
             let index = records.len() as i32;
-            return Err(BatchError::Record { index, reason: "compressed message set is cut off" });
+            return Err(BatchError::Record { index, reason: "compressed message set is truncated" });
         }
         if self.magic == 1 {
             // Some old clients wrote absolute offsets here; relative to the last one both are right.
@@ -147,7 +150,10 @@ impl LegacyEntry {
         for (index, record) in (0..).zip(&records) {
             let delta = record.offset.0.checked_sub(base_offset.0);
             if delta.is_none_or(|delta| !(0..i64::from(i32::MAX)).contains(&delta)) {
-                return Err(BatchError::Record { index, reason: "its offset is too far from the first one" });
+                return Err(BatchError::Record {
+                    index,
+                    reason: "offset is too far from the first offset of the message set",
+                });
             }
             builder.append_record(record);
         }

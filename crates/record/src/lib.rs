@@ -1,11 +1,11 @@
-//! Record batches as they travel and as they lie on disk (format version 2), and what a leader does to them.
+//! Record batches on the wire and on disk (format version 2), and their validation by a leader.
 //!
-//! Owns the byte layout of batches and records, CRC-32C, the four compression codecs, control records, the
-//! validation of produced batches, and reading the two legacy formats. Must not know logs, partitions' state or
-//! sockets; has no I/O and no clock.
+//! This crate owns the byte layout of batches and records, CRC-32C, the four compression codecs, control records, the
+//! validation of produced batches, and reading the two legacy formats. It knows nothing of logs, partition state or
+//! sockets, and has no I/O and no clock.
 //!
 //! Invariants:
-//! - Bytes from outside never panic, and never make it allocate more than a stated cap.
+//! - External bytes never cause a panic or an allocation above a stated limit.
 //! - The checksum of a received batch is computed once; later header changes adjust it.
 //! - A produced batch is never copied: only its 61-byte header is rewritten, into a small array.
 

@@ -10,8 +10,8 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, TimestampType};
 use crate::varint;
 
-/// The headers of a record as they lie in its batch. They are read when somebody asks for them: a small compressed
-/// batch may hold hundreds of millions.
+/// The encoded headers of a record. They are parsed on demand, because a small compressed batch may hold hundreds of
+/// millions of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Headers<B = Bytes> {
     pub(crate) count: i32,
@@ -82,7 +82,7 @@ pub struct RecordView<'a> {
 }
 
 impl<'a> RecordView<'a> {
-    /// Reads the record at `*at` and moves `at` behind it. The error says what is wrong with it.
+    /// Reads the record at `*at` and advances `at` past it. The error describes the defect.
     #[inline(always)]
     pub fn read(data: &'a [u8], at: &mut usize) -> Result<Self, &'static str> {
         let size =
@@ -90,7 +90,7 @@ impl<'a> RecordView<'a> {
         let size = usize::try_from(size).map_err(|_| "negative record size")?;
         let start = *at;
         let end = start.checked_add(size).filter(|end| *end <= data.len());
-        let end = end.ok_or("record reaches beyond the batch")?;
+        let end = end.ok_or("record extends past the end of the batch")?;
         let body = &data[start..end];
         let record = Self::read_body(body)?;
         *at = end;
@@ -184,7 +184,7 @@ impl RecordIter {
         }
     }
 
-    /// The records as they lie there, for callers that need no `Bytes`.
+    /// Returns the encoded records, for callers that do not need a `Bytes` for each field.
     pub fn data(&self) -> &Bytes {
         &self.data
     }
@@ -192,7 +192,7 @@ impl RecordIter {
     fn read(&mut self) -> Result<Record, &'static str> {
         let view = RecordView::read(&self.data, &mut self.at)?;
         let share = |bytes: &[u8]| self.data.slice_ref(bytes);
-        // Sums that go round are what a producer may send, and what was checked when it came.
+        // A producer may send deltas whose sums wrap around, and validation checked the wrapped values.
         let timestamp = Millis(self.base_timestamp.0.wrapping_add(view.timestamp_delta));
         let record = Record {
             attributes: view.attributes,

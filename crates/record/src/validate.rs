@@ -1,9 +1,9 @@
-//! What a leader checks in a produced batch, and what it changes in it.
+//! Validation of produced batches on the leader, and the changes that the leader makes to them.
 //!
-//! Two steps, as between them stand checks that need the partition: [`request_batch`] looks at the shape of a
-//! request's `records`, [`produce_batch`] at the batch. Both check what Apache Kafka 4.4 checks and accept what it
-//! accepts (offset deltas of uncompressed batches, for one, are stored as they came). Nothing is allocated for a
-//! valid batch: records are walked in place, compressed ones in a buffer that the thread uses again.
+//! There are two steps, because checks that need the partition run between them: [`request_batch`] checks the structure
+//! of a request's `records`, and [`produce_batch`] checks the batch. Both check and accept the same as Apache Kafka 4.4
+//! (for example, offset deltas of uncompressed batches are stored as received). Nothing is allocated for a valid batch:
+//! records are scanned in place, or in a reusable per-thread buffer if they are compressed.
 
 mod recompress;
 mod stream;
@@ -24,7 +24,7 @@ use crate::header::{
 };
 use walk::Walk;
 
-/// The topic settings that a produced batch is held against.
+/// The topic configs that a produced batch is validated against.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProduceRules {
     /// `max.message.bytes`: of the batch, as sent and as stored.
@@ -61,18 +61,18 @@ impl Default for ProduceRules {
     }
 }
 
-/// A record that is to blame, by its index in the batch.
+/// An invalid record, identified by its index in the batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordError {
     pub index: i32,
     pub message: Option<String>,
 }
 
-/// Why a batch was refused, as the produce response says it.
+/// The reason why a batch was rejected, as reported in the produce response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InvalidBatch {
     pub error: ErrorCode,
-    /// What the client is told; for most errors nothing.
+    /// The error message for the client. Most errors have none.
     pub message: Option<String>,
     pub record_errors: Vec<RecordError>,
     /// For the log.
@@ -99,8 +99,8 @@ impl From<BatchError> for InvalidBatch {
     }
 }
 
-/// Looks at the head of the first batch of a partition before anything else of a request: whether it is
-/// transactional. What is wrong here fails the whole request, in all of its partitions.
+/// Returns whether the first batch of a partition is transactional. This is the first check of a request, and an error
+/// here fails all of the request's partitions.
 ///
 /// Errors: `CORRUPT_MESSAGE` for a length or magic that cannot be, `UNKNOWN_SERVER_ERROR` for a length that no
 /// buffer has.
@@ -137,7 +137,7 @@ pub fn request_batch(records: &Bytes, produce_version: i16) -> Result<Batch, Inv
     let batch = match Batch::parse(records) {
         Ok(batch) => batch,
         Err(BatchError::Truncated { .. }) => return invalid("no complete batch"),
-        Err(BatchError::Magic(0 | 1)) => return invalid("only format 2 is accepted"),
+        Err(BatchError::Magic(0 | 1)) => return invalid("only record batch format 2 is accepted"),
         Err(error) => return Err(error.into()),
     };
     if records.len() > batch.bytes.len() {
@@ -156,7 +156,10 @@ pub fn request_batch(records: &Bytes, produce_version: i16) -> Result<Batch, Inv
         }
     }
     if batch.header.codec() == Ok(Codec::Zstd) && produce_version < 7 {
-        return Err(InvalidBatch::new(ErrorCode::UnsupportedCompressionType, "zstd needs version 7"));
+        return Err(InvalidBatch::new(
+            ErrorCode::UnsupportedCompressionType,
+            "zstd requires Produce version 7 or later",
+        ));
     }
     Ok(batch)
 }
@@ -175,8 +178,8 @@ pub fn produce_batch(
     produce_batch_with(batch, rules, partition, now, |work| work())
 }
 
-/// As [`produce_batch`]. What may take seconds, as the records are far more than usual, is given to `run_long`, which
-/// has to do it once before it returns.
+/// Like [`produce_batch`], but passes work that may take seconds (unusually many records) to `run_long`, which must run
+/// it exactly once before returning.
 pub fn produce_batch_with(
     batch: Batch,
     rules: &ProduceRules,
@@ -186,7 +189,7 @@ pub fn produce_batch_with(
 ) -> Result<ValidBatch, InvalidBatch> {
     let header = &batch.header;
     check_header(&batch, rules)?;
-    // First: a codec that cannot be is most likely a damaged byte, which a producer sends again.
+    // Verify the checksum first: an invalid codec is most likely a corrupt byte, and a producer retries on corruption.
     batch.verify_crc()?;
     let codec = header.codec()?;
     let target = rules.compression.unwrap_or(Compression::of(codec));
@@ -236,11 +239,15 @@ fn check_header(batch: &Batch, rules: &ProduceRules) -> Result<(), InvalidBatch>
     if batch.bytes.len() > rules.max_message_bytes {
         return Err(InvalidBatch::new(
             ErrorCode::MessageTooLarge,
-            format!("batch of {} bytes, allowed are {}", batch.bytes.len(), rules.max_message_bytes),
+            format!(
+                "batch of {} bytes exceeds the limit of {} bytes",
+                batch.bytes.len(),
+                rules.max_message_bytes
+            ),
         ));
     }
     if header.record_count <= 0 || header.last_offset_delta.checked_add(1) != Some(header.record_count) {
-        // A broken checksum is the better explanation, and what Kafka looks at first.
+        // A checksum mismatch explains the error better, and Kafka checks it first.
         batch.verify_crc()?;
         return invalid("record count and last offset delta do not agree");
     }
@@ -328,7 +335,7 @@ impl ValidBatch {
         StampedBatch::restamp(self.0, base_offset, leader_epoch)
     }
 
-    /// Corrects maximum timestamp and timestamp type; the checksum is adjusted, not computed anew.
+    /// Corrects the maximum timestamp and the timestamp type. The checksum is adjusted, not recomputed.
     fn with_timestamps(mut batch: Batch, timestamp_type: TimestampType, max_timestamp: Millis) -> Self {
         let header = &mut batch.header;
         if header.max_timestamp != max_timestamp || header.timestamp_type() != timestamp_type {

@@ -1,6 +1,7 @@
 //! Zig-zag variable-length integers as records use them: seven bits per byte, low first.
 
-/// Reads a 32-bit value at `*at` and moves `at` behind it; `None` if it is cut off or longer than five bytes.
+/// Reads a 32-bit value at `*at` and advances `at` past it. Returns `None` if it is truncated or longer than five
+/// bytes.
 #[inline(always)]
 pub fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let first = *bytes.get(*at)?;
@@ -33,7 +34,7 @@ fn read_i32_long(bytes: &[u8], at: &mut usize) -> Option<i32> {
     None
 }
 
-/// Reads a 64-bit value at `*at` and moves `at` behind it; `None` if it is cut off or longer than ten bytes.
+/// Reads a 64-bit value at `*at` and advances `at` past it. Returns `None` if it is truncated or longer than ten bytes.
 #[inline(always)]
 pub fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let first = *bytes.get(*at)?;
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn overlong_and_cut_off_are_refused() {
+    fn overlong_and_truncated_varints_are_rejected() {
         assert_eq!(read_i32(&[0xff; 5], &mut 0), None);
         assert_eq!(read_i64(&[0xff; 10], &mut 0), None);
         assert_eq!(read_i32(&[0x80, 0x80], &mut 0), None);

@@ -1,9 +1,9 @@
 //! AddOffsetsToTxn, API key 25.
 //!
 //! Versions:
-//! - 2: may answer PRODUCER_FENCED
+//! - 2: may return PRODUCER_FENCED
 //! - 3: flexible
-//! - 4: may answer TRANSACTION_ABORTABLE
+//! - 4: may return TRANSACTION_ABORTABLE
 
 use crate::{Message, Str};
 
@@ -17,7 +17,7 @@ pub struct AddOffsetsToTxnRequest {
     pub group_id: Str,
 }
 
-/// The answer to [`AddOffsetsToTxnRequest`].
+/// The response to [`AddOffsetsToTxnRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 25, versions = "0-4", flexible = "3+")]
 pub struct AddOffsetsToTxnResponse {

@@ -2,10 +2,10 @@
 //!
 //! Versions:
 //! - 0-3: from clients; later ones are for brokers only
-//! - 2: may answer PRODUCER_FENCED
+//! - 2: may return PRODUCER_FENCED
 //! - 3: flexible
 //! - 4: many transactions at once; `VerifyOnly`
-//! - 5: may answer TRANSACTION_ABORTABLE
+//! - 5: may return TRANSACTION_ABORTABLE
 
 use crate::{Message, Str};
 
@@ -40,7 +40,7 @@ pub struct AddPartitionsToTxnTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`AddPartitionsToTxnRequest`].
+/// The response to [`AddPartitionsToTxnRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 24, versions = "0-5", flexible = "3+")]
 pub struct AddPartitionsToTxnResponse {

@@ -27,7 +27,7 @@ pub struct Listener {
     pub port: u16,
 }
 
-/// The answer to [`AddRaftVoterRequest`].
+/// The response to [`AddRaftVoterRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 80, versions = "0-1", flexible = "0+")]
 pub struct AddRaftVoterResponse {

@@ -2,7 +2,7 @@
 
 use crate::Message;
 
-/// Hands a block of producer ids to a broker.
+/// Allocates a block of producer ids to a broker.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 67, versions = "0", flexible = "0+")]
 pub struct AllocateProducerIdsRequest {
@@ -11,7 +11,7 @@ pub struct AllocateProducerIdsRequest {
     pub broker_epoch: i64,
 }
 
-/// The answer to [`AllocateProducerIdsRequest`].
+/// The response to [`AllocateProducerIdsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 67, versions = "0", flexible = "0+")]
 pub struct AllocateProducerIdsResponse {

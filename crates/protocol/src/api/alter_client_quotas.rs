@@ -34,7 +34,7 @@ pub struct OpData {
     pub remove: bool,
 }
 
-/// The answer to [`AlterClientQuotasRequest`].
+/// The response to [`AlterClientQuotasRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 49, versions = "0-1", flexible = "1+")]
 pub struct AlterClientQuotasResponse {

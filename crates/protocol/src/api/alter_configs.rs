@@ -26,7 +26,7 @@ pub struct AlterableConfig {
     pub value: Option<Str>,
 }
 
-/// The answer to [`AlterConfigsRequest`].
+/// The response to [`AlterConfigsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 33, versions = "0-2", flexible = "2+")]
 pub struct AlterConfigsResponse {

@@ -2,13 +2,13 @@
 //!
 //! Versions:
 //! - 2: topic ids instead of names
-//! - 3: `NewIsrWithEpochs`: the broker epoch beside each replica
+//! - 3: `NewIsrWithEpochs`: the broker epoch of each replica
 
 use ottla_model::Uuid;
 
 use crate::Message;
 
-/// Proposes new in-sync replicas of partitions, from their leader to the controller.
+/// Proposes new ISRs. Partition leaders send it to the controller.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 56, versions = "2-3", flexible = "0+")]
 pub struct AlterPartitionRequest {
@@ -45,7 +45,7 @@ pub struct BrokerState {
     pub broker_epoch: i64,
 }
 
-/// The answer to [`AlterPartitionRequest`].
+/// The response to [`AlterPartitionRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 56, versions = "2-3", flexible = "0+")]
 pub struct AlterPartitionResponse {

@@ -28,7 +28,7 @@ pub struct ReassignablePartition {
     pub replicas: Option<Vec<i32>>,
 }
 
-/// The answer to [`AlterPartitionReassignmentsRequest`].
+/// The response to [`AlterPartitionReassignmentsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 45, versions = "0-1", flexible = "0+")]
 pub struct AlterPartitionReassignmentsResponse {

@@ -24,7 +24,7 @@ pub struct AlterReplicaLogDirTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`AlterReplicaLogDirsRequest`].
+/// The response to [`AlterReplicaLogDirsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 34, versions = "1-2", flexible = "2+")]
 pub struct AlterReplicaLogDirsResponse {

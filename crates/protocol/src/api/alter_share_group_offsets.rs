@@ -24,7 +24,7 @@ pub struct AlterShareGroupOffsetsRequestPartition {
     pub start_offset: i64,
 }
 
-/// The answer to [`AlterShareGroupOffsetsRequest`].
+/// The response to [`AlterShareGroupOffsetsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 91, versions = "0", flexible = "0+")]
 pub struct AlterShareGroupOffsetsResponse {

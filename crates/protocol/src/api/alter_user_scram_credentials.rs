@@ -27,7 +27,7 @@ pub struct ScramCredentialUpsertion {
     pub salted_password: Bytes,
 }
 
-/// The answer to [`AlterUserScramCredentialsRequest`].
+/// The response to [`AlterUserScramCredentialsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 51, versions = "0", flexible = "0+")]
 pub struct AlterUserScramCredentialsResponse {

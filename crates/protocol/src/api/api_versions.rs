@@ -1,16 +1,16 @@
 //! ApiVersions, API key 18.
 //!
-//! The header of the response is always of version 0.
+//! The response header is always version 0.
 //!
 //! Versions:
 //! - 1: `ThrottleTimeMs`
 //! - 3: flexible; name and version of the client software
 //! - 4: features whose minimum level is 0 are listed
-//! - 5: the request may name the node it means: `ClusterId`, `NodeId`
+//! - 5: the request may name the intended node: `ClusterId`, `NodeId`
 
 use crate::{Message, Str};
 
-/// Tells which API keys, versions and features a node supports; the first request of most connections.
+/// Lists the API keys, versions and features that a node supports. It is the first request on most connections.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 18, versions = "0-5", flexible = "3+")]
 pub struct ApiVersionsRequest {
@@ -24,7 +24,7 @@ pub struct ApiVersionsRequest {
     pub node_id: i32,
 }
 
-/// The answer to [`ApiVersionsRequest`].
+/// The response to [`ApiVersionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 18, versions = "0-5", flexible = "3+")]
 pub struct ApiVersionsResponse {

@@ -34,7 +34,7 @@ pub struct AssignReplicasToDirsRequestPartitionData {
     pub partition_index: i32,
 }
 
-/// The answer to [`AssignReplicasToDirsRequest`].
+/// The response to [`AssignReplicasToDirsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 73, versions = "0", flexible = "0+")]
 pub struct AssignReplicasToDirsResponse {

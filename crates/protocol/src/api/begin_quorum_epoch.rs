@@ -7,7 +7,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Tells a KRaft voter who leads the new epoch.
+/// Notifies a KRaft voter of the leader of a new epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 53, versions = "0-1", flexible = "1+")]
 pub struct BeginQuorumEpochRequest {
@@ -43,7 +43,7 @@ pub struct LeaderEndpoint {
     pub port: u16,
 }
 
-/// The answer to [`BeginQuorumEpochRequest`].
+/// The response to [`BeginQuorumEpochRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 53, versions = "0-1", flexible = "1+")]
 pub struct BeginQuorumEpochResponse {

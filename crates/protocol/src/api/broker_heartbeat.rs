@@ -8,7 +8,7 @@ use ottla_model::Uuid;
 
 use crate::Message;
 
-/// Keeps a broker registered and asks to be unfenced or to shut down.
+/// Keeps a broker's session alive, and requests unfencing or a controlled shutdown.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 63, versions = "0-2", flexible = "0+")]
 pub struct BrokerHeartbeatRequest {
@@ -24,7 +24,7 @@ pub struct BrokerHeartbeatRequest {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
-/// The answer to [`BrokerHeartbeatRequest`].
+/// The response to [`BrokerHeartbeatRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 63, versions = "0-2", flexible = "0+")]
 pub struct BrokerHeartbeatResponse {

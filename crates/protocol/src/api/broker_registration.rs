@@ -10,7 +10,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Registers a broker, or a new start of it, with the controller.
+/// Registers a new or restarted broker with the controller.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 62, versions = "0-4", flexible = "0+")]
 pub struct BrokerRegistrationRequest {
@@ -43,7 +43,7 @@ pub struct Feature {
     pub max_supported_version: i16,
 }
 
-/// The answer to [`BrokerRegistrationRequest`].
+/// The response to [`BrokerRegistrationRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 62, versions = "0-4", flexible = "0+")]
 pub struct BrokerRegistrationResponse {

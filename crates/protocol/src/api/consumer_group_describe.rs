@@ -15,7 +15,7 @@ pub struct ConsumerGroupDescribeRequest {
     pub include_authorized_operations: bool,
 }
 
-/// The answer to [`ConsumerGroupDescribeRequest`].
+/// The response to [`ConsumerGroupDescribeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 69, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupDescribeResponse {

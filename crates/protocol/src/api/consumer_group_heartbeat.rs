@@ -1,13 +1,13 @@
 //! ConsumerGroupHeartbeat, API key 68.
 //!
 //! Versions:
-//! - 1: `SubscribedTopicRegex`; the client makes its member id
+//! - 1: `SubscribedTopicRegex`; the client generates its member id
 
 use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Joins, keeps alive, reassigns and leaves a consumer group (KIP-848).
+/// Joins or leaves a consumer group, keeps the membership alive and receives assignments (KIP-848).
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 68, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupHeartbeatRequest {
@@ -32,7 +32,7 @@ pub struct ConsumerGroupHeartbeatRequestTopicPartitions {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`ConsumerGroupHeartbeatRequest`].
+/// The response to [`ConsumerGroupHeartbeatRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 68, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupHeartbeatResponse {

@@ -30,7 +30,7 @@ pub struct Feature {
     pub max_supported_version: i16,
 }
 
-/// The answer to [`ControllerRegistrationRequest`].
+/// The response to [`ControllerRegistrationRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 70, versions = "0", flexible = "0+")]
 pub struct ControllerRegistrationResponse {

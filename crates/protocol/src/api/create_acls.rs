@@ -23,7 +23,7 @@ pub struct AclCreation {
     pub permission_type: i8,
 }
 
-/// The answer to [`CreateAclsRequest`].
+/// The response to [`CreateAclsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 30, versions = "1-3", flexible = "2+")]
 pub struct CreateAclsResponse {

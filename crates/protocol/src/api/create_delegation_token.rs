@@ -26,7 +26,7 @@ pub struct CreatableRenewers {
     pub principal_name: Str,
 }
 
-/// The answer to [`CreateDelegationTokenRequest`].
+/// The response to [`CreateDelegationTokenRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 38, versions = "1-3", flexible = "2+")]
 pub struct CreateDelegationTokenResponse {

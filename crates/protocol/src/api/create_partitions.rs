@@ -2,7 +2,7 @@
 //!
 //! Versions:
 //! - 2: flexible
-//! - 3: may answer THROTTLING_QUOTA_EXCEEDED
+//! - 3: may return THROTTLING_QUOTA_EXCEEDED
 
 use crate::{Message, Str};
 
@@ -27,7 +27,7 @@ pub struct CreatePartitionsAssignment {
     pub broker_ids: Vec<i32>,
 }
 
-/// The answer to [`CreatePartitionsRequest`].
+/// The response to [`CreatePartitionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 37, versions = "0-3", flexible = "2+")]
 pub struct CreatePartitionsResponse {

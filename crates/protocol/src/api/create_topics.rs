@@ -3,9 +3,9 @@
 //! Versions:
 //! - 2: `ThrottleTimeMs`
 //! - 4: -1 partitions or replication factor: the default of the broker
-//! - 5: flexible; the response tells the configuration
-//! - 6: may answer THROTTLING_QUOTA_EXCEEDED
-//! - 7: the response tells the topic id
+//! - 5: flexible; the response includes the configuration
+//! - 6: may return THROTTLING_QUOTA_EXCEEDED
+//! - 7: the response includes the topic id
 
 use ottla_model::Uuid;
 
@@ -43,7 +43,7 @@ pub struct CreatableTopicConfig {
     pub value: Option<Str>,
 }
 
-/// The answer to [`CreateTopicsRequest`].
+/// The response to [`CreateTopicsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 19, versions = "2-7", flexible = "5+")]
 pub struct CreateTopicsResponse {

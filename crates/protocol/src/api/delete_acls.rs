@@ -23,7 +23,7 @@ pub struct DeleteAclsFilter {
     pub permission_type: i8,
 }
 
-/// The answer to [`DeleteAclsRequest`].
+/// The response to [`DeleteAclsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 31, versions = "1-3", flexible = "2+")]
 pub struct DeleteAclsResponse {

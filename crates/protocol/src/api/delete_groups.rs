@@ -2,7 +2,7 @@
 //!
 //! Versions:
 //! - 2: flexible
-//! - 3: `ErrorMessage` of each group; may answer GROUP_DELETION_FAILED
+//! - 3: `ErrorMessage` of each group; may return GROUP_DELETION_FAILED
 
 use crate::{Message, Str};
 
@@ -13,7 +13,7 @@ pub struct DeleteGroupsRequest {
     pub groups_names: Vec<Str>,
 }
 
-/// The answer to [`DeleteGroupsRequest`].
+/// The response to [`DeleteGroupsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 42, versions = "0-3", flexible = "2+")]
 pub struct DeleteGroupsResponse {

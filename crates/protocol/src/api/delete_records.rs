@@ -25,7 +25,7 @@ pub struct DeleteRecordsPartition {
     pub offset: i64,
 }
 
-/// The answer to [`DeleteRecordsRequest`].
+/// The response to [`DeleteRecordsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 21, versions = "0-2", flexible = "2+")]
 pub struct DeleteRecordsResponse {

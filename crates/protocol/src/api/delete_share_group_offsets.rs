@@ -17,7 +17,7 @@ pub struct DeleteShareGroupOffsetsRequestTopic {
     pub topic_name: Str,
 }
 
-/// The answer to [`DeleteShareGroupOffsetsRequest`].
+/// The response to [`DeleteShareGroupOffsetsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 92, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupOffsetsResponse {

@@ -23,7 +23,7 @@ pub struct PartitionData {
     pub partition: i32,
 }
 
-/// The answer to [`DeleteShareGroupStateRequest`].
+/// The response to [`DeleteShareGroupStateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 86, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupStateResponse {

@@ -2,9 +2,9 @@
 //!
 //! Versions:
 //! - 1: `ThrottleTimeMs`
-//! - 3: may answer TOPIC_DELETION_DISABLED
+//! - 3: may return TOPIC_DELETION_DISABLED
 //! - 4: flexible
-//! - 5: `ErrorMessage`; may answer THROTTLING_QUOTA_EXCEEDED
+//! - 5: `ErrorMessage`; may return THROTTLING_QUOTA_EXCEEDED
 //! - 6: topics by id
 
 use ottla_model::Uuid;
@@ -28,7 +28,7 @@ pub struct DeleteTopicState {
     pub topic_id: Uuid,
 }
 
-/// The answer to [`DeleteTopicsRequest`].
+/// The response to [`DeleteTopicsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 20, versions = "1-6", flexible = "4+")]
 pub struct DeleteTopicsResponse {

@@ -21,7 +21,7 @@ pub struct DescribeAclsRequest {
     pub permission_type: i8,
 }
 
-/// The answer to [`DescribeAclsRequest`].
+/// The response to [`DescribeAclsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 29, versions = "1-3", flexible = "2+")]
 pub struct DescribeAclsResponse {

@@ -20,7 +20,7 @@ pub struct ComponentData {
     pub r#match: Option<Str>,
 }
 
-/// The answer to [`DescribeClientQuotasRequest`].
+/// The response to [`DescribeClientQuotasRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 48, versions = "0-1", flexible = "1+")]
 pub struct DescribeClientQuotasResponse {

@@ -17,7 +17,7 @@ pub struct DescribeClusterRequest {
     pub include_fenced_brokers: bool,
 }
 
-/// The answer to [`DescribeClusterRequest`].
+/// The response to [`DescribeClusterRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 60, versions = "0-2", flexible = "0+")]
 pub struct DescribeClusterResponse {

@@ -24,7 +24,7 @@ pub struct DescribeConfigsResource {
     pub configuration_keys: Option<Vec<Str>>,
 }
 
-/// The answer to [`DescribeConfigsRequest`].
+/// The response to [`DescribeConfigsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 32, versions = "1-4", flexible = "4+")]
 pub struct DescribeConfigsResponse {

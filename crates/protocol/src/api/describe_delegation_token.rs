@@ -21,7 +21,7 @@ pub struct DescribeDelegationTokenOwner {
     pub principal_name: Str,
 }
 
-/// The answer to [`DescribeDelegationTokenRequest`].
+/// The response to [`DescribeDelegationTokenRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 41, versions = "1-3", flexible = "2+")]
 pub struct DescribeDelegationTokenResponse {

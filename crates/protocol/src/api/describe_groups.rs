@@ -5,7 +5,7 @@
 //! - 3: authorized operations on request
 //! - 4: `GroupInstanceId`: static members
 //! - 5: flexible
-//! - 6: unknown groups answer GROUP_ID_NOT_FOUND with a message
+//! - 6: unknown groups return GROUP_ID_NOT_FOUND with a message
 
 use bytes::Bytes;
 
@@ -20,7 +20,7 @@ pub struct DescribeGroupsRequest {
     pub include_authorized_operations: bool,
 }
 
-/// The answer to [`DescribeGroupsRequest`].
+/// The response to [`DescribeGroupsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 15, versions = "0-6", flexible = "5+")]
 pub struct DescribeGroupsResponse {

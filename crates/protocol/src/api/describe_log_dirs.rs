@@ -2,7 +2,7 @@
 //!
 //! Versions:
 //! - 2: flexible
-//! - 3: `ErrorCode` of the whole
+//! - 3: top-level `ErrorCode`
 //! - 4: `TotalBytes`, `UsableBytes`
 //! - 5: `IsCordoned`
 
@@ -21,7 +21,7 @@ pub struct DescribableLogDirTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`DescribeLogDirsRequest`].
+/// The response to [`DescribeLogDirsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 35, versions = "1-5", flexible = "2+")]
 pub struct DescribeLogDirsResponse {

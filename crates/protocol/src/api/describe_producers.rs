@@ -15,7 +15,7 @@ pub struct TopicRequest {
     pub partition_indexes: Vec<i32>,
 }
 
-/// The answer to [`DescribeProducersRequest`].
+/// The response to [`DescribeProducersRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 61, versions = "0", flexible = "0+")]
 pub struct DescribeProducersResponse {

@@ -28,7 +28,7 @@ pub struct DescribeQuorumRequestPartitionData {
     pub partition_index: i32,
 }
 
-/// The answer to [`DescribeQuorumRequest`].
+/// The response to [`DescribeQuorumRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 55, versions = "0-2", flexible = "0+")]
 pub struct DescribeQuorumResponse {

@@ -26,7 +26,7 @@ pub struct DescribeShareGroupOffsetsRequestTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`DescribeShareGroupOffsetsRequest`].
+/// The response to [`DescribeShareGroupOffsetsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 90, versions = "0-1", flexible = "0+")]
 pub struct DescribeShareGroupOffsetsResponse {

@@ -26,7 +26,7 @@ pub struct DescribeTopicPartitionsRequestCursor {
     pub partition_index: i32,
 }
 
-/// The answer to [`DescribeTopicPartitionsRequest`].
+/// The response to [`DescribeTopicPartitionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 75, versions = "0", flexible = "0+")]
 pub struct DescribeTopicPartitionsResponse {

@@ -9,7 +9,7 @@ pub struct DescribeTransactionsRequest {
     pub transactional_ids: Vec<Str>,
 }
 
-/// The answer to [`DescribeTransactionsRequest`].
+/// The response to [`DescribeTransactionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 65, versions = "0", flexible = "0+")]
 pub struct DescribeTransactionsResponse {

@@ -14,7 +14,7 @@ pub struct UserName {
     pub name: Str,
 }
 
-/// The answer to [`DescribeUserScramCredentialsRequest`].
+/// The response to [`DescribeUserScramCredentialsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 50, versions = "0", flexible = "0+")]
 pub struct DescribeUserScramCredentialsResponse {

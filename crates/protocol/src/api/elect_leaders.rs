@@ -1,7 +1,7 @@
 //! ElectLeaders, API key 43.
 //!
 //! Versions:
-//! - 1: `ElectionType`; `ErrorCode` of the whole
+//! - 1: `ElectionType`; top-level `ErrorCode`
 //! - 2: flexible
 
 use crate::{Message, Str};
@@ -23,7 +23,7 @@ pub struct TopicPartitions {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`ElectLeadersRequest`].
+/// The response to [`ElectLeadersRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 43, versions = "0-2", flexible = "2+")]
 pub struct ElectLeadersResponse {

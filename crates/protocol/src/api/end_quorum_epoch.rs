@@ -7,7 +7,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Tells KRaft voters that their leader resigns.
+/// Notifies KRaft voters that their leader is resigning.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 54, versions = "0-1", flexible = "1+")]
 pub struct EndQuorumEpochRequest {
@@ -49,7 +49,7 @@ pub struct LeaderEndpoint {
     pub port: u16,
 }
 
-/// The answer to [`EndQuorumEpochRequest`].
+/// The response to [`EndQuorumEpochRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 54, versions = "0-1", flexible = "1+")]
 pub struct EndQuorumEpochResponse {

@@ -1,10 +1,10 @@
 //! EndTxn, API key 26.
 //!
 //! Versions:
-//! - 2: may answer PRODUCER_FENCED
+//! - 2: may return PRODUCER_FENCED
 //! - 3: flexible
-//! - 4: may answer TRANSACTION_ABORTABLE
-//! - 5: the response tells the next producer id and epoch (transaction.version 2)
+//! - 4: may return TRANSACTION_ABORTABLE
+//! - 5: the response includes the next producer id and epoch (transaction.version 2)
 
 use crate::{Message, Str};
 
@@ -18,7 +18,7 @@ pub struct EndTxnRequest {
     pub committed: bool,
 }
 
-/// The answer to [`EndTxnRequest`].
+/// The response to [`EndTxnRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 26, versions = "0-5", flexible = "3+")]
 pub struct EndTxnResponse {

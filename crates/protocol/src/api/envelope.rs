@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::Message;
 
-/// Carries a request of a client from a broker to the controller, with the principal.
+/// Forwards a client's request and principal from a broker to the controller.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 58, versions = "0", flexible = "0+")]
 pub struct EnvelopeRequest {
@@ -13,7 +13,7 @@ pub struct EnvelopeRequest {
     pub client_host_address: Bytes,
 }
 
-/// The answer to [`EnvelopeRequest`].
+/// The response to [`EnvelopeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 58, versions = "0", flexible = "0+")]
 pub struct EnvelopeResponse {

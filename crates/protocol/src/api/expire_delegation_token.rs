@@ -15,7 +15,7 @@ pub struct ExpireDelegationTokenRequest {
     pub expiry_time_period_ms: i64,
 }
 
-/// The answer to [`ExpireDelegationTokenRequest`].
+/// The response to [`ExpireDelegationTokenRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 40, versions = "1-2", flexible = "2+")]
 pub struct ExpireDelegationTokenResponse {

@@ -10,7 +10,7 @@
 //! - 12: flexible; `LastFetchedEpoch` and `DivergingEpoch`; `CurrentLeader`, `SnapshotId` and `ClusterId` for
 //!   KRaft
 //! - 13: topic ids instead of names
-//! - 14: may answer OFFSET_MOVED_TO_TIERED_STORAGE
+//! - 14: may return OFFSET_MOVED_TO_TIERED_STORAGE
 //! - 15: `ReplicaState` instead of `ReplicaId`
 //! - 16: `NodeEndpoints`
 //! - 17: `ReplicaDirectoryId`
@@ -89,7 +89,7 @@ pub struct ForgottenTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`FetchRequest`].
+/// The response to [`FetchRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 1, versions = "4-18", flexible = "12+")]
 pub struct FetchResponse {

@@ -45,7 +45,7 @@ pub struct FetchSnapshotRequestSnapshotId {
     pub epoch: i32,
 }
 
-/// The answer to [`FetchSnapshotRequest`].
+/// The response to [`FetchSnapshotRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 59, versions = "0-1", flexible = "0+")]
 pub struct FetchSnapshotResponse {

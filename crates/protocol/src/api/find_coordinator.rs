@@ -4,7 +4,7 @@
 //! - 1: `KeyType`, `ThrottleTimeMs`
 //! - 3: flexible
 //! - 4: many keys at once
-//! - 5: may answer TRANSACTION_ABORTABLE
+//! - 5: may return TRANSACTION_ABORTABLE
 //! - 6: coordinators of share partitions
 
 use crate::{Message, Str};
@@ -21,7 +21,7 @@ pub struct FindCoordinatorRequest {
     pub coordinator_keys: Vec<Str>,
 }
 
-/// The answer to [`FindCoordinatorRequest`].
+/// The response to [`FindCoordinatorRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 10, versions = "0-6", flexible = "3+")]
 pub struct FindCoordinatorResponse {

@@ -6,14 +6,14 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Asks which client metrics to push (KIP-714).
+/// Queries which client metrics to push (KIP-714).
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 71, versions = "0", flexible = "0+")]
 pub struct GetTelemetrySubscriptionsRequest {
     pub client_instance_id: Uuid,
 }
 
-/// The answer to [`GetTelemetrySubscriptionsRequest`].
+/// The response to [`GetTelemetrySubscriptionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 71, versions = "0", flexible = "0+")]
 pub struct GetTelemetrySubscriptionsResponse {

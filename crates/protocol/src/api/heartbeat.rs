@@ -7,7 +7,7 @@
 
 use crate::{Message, Str};
 
-/// Keeps a member of a classic group alive and tells it about rebalances.
+/// Keeps a member of a classic group alive and notifies it of rebalances.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 12, versions = "0-4", flexible = "4+")]
 pub struct HeartbeatRequest {
@@ -18,7 +18,7 @@ pub struct HeartbeatRequest {
     pub group_instance_id: Option<Str>,
 }
 
-/// The answer to [`HeartbeatRequest`].
+/// The response to [`HeartbeatRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 12, versions = "0-4", flexible = "4+")]
 pub struct HeartbeatResponse {

@@ -27,7 +27,7 @@ pub struct AlterableConfig {
     pub value: Option<Str>,
 }
 
-/// The answer to [`IncrementalAlterConfigsRequest`].
+/// The response to [`IncrementalAlterConfigsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 44, versions = "0-1", flexible = "1+")]
 pub struct IncrementalAlterConfigsResponse {

@@ -2,9 +2,9 @@
 //!
 //! Versions:
 //! - 2: flexible
-//! - 3: the producer id and epoch to go on with
-//! - 4: may answer PRODUCER_FENCED
-//! - 5: may answer TRANSACTION_ABORTABLE
+//! - 3: the current producer id and epoch, to resume with
+//! - 4: may return PRODUCER_FENCED
+//! - 5: may return TRANSACTION_ABORTABLE
 //! - 6: two-phase commit (KIP-939); unstable
 
 use crate::{Message, Str};
@@ -25,7 +25,7 @@ pub struct InitProducerIdRequest {
     pub keep_prepared_txn: bool,
 }
 
-/// The answer to [`InitProducerIdRequest`].
+/// The response to [`InitProducerIdRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 22, versions = "0-6", flexible = "2+")]
 pub struct InitProducerIdResponse {

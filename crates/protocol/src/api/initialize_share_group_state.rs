@@ -25,7 +25,7 @@ pub struct PartitionData {
     pub start_offset: i64,
 }
 
-/// The answer to [`InitializeShareGroupStateRequest`].
+/// The response to [`InitializeShareGroupStateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 83, versions = "0", flexible = "0+")]
 pub struct InitializeShareGroupStateResponse {

@@ -3,7 +3,7 @@
 //! Versions:
 //! - 1: `RebalanceTimeoutMs`
 //! - 2: `ThrottleTimeMs`
-//! - 4: a new member is sent back once with its id (MEMBER_ID_REQUIRED)
+//! - 4: a new member receives its id with MEMBER_ID_REQUIRED and must join again
 //! - 5: `GroupInstanceId`: static members
 //! - 6: flexible
 //! - 7: `ProtocolType`; `ProtocolName` may be null
@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::{Message, Str};
 
-/// Enters a classic group and waits for its next generation.
+/// Joins a classic group and waits for its next generation.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 11, versions = "0-9", flexible = "6+")]
 pub struct JoinGroupRequest {
@@ -37,7 +37,7 @@ pub struct JoinGroupRequestProtocol {
     pub metadata: Bytes,
 }
 
-/// The answer to [`JoinGroupRequest`].
+/// The response to [`JoinGroupRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 11, versions = "0-9", flexible = "6+")]
 pub struct JoinGroupResponse {

@@ -8,7 +8,7 @@
 
 use crate::{Message, Str};
 
-/// Takes members out of a classic group.
+/// Removes members from a classic group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 13, versions = "0-5", flexible = "4+")]
 pub struct LeaveGroupRequest {
@@ -27,7 +27,7 @@ pub struct MemberIdentity {
     pub reason: Option<Str>,
 }
 
-/// The answer to [`LeaveGroupRequest`].
+/// The response to [`LeaveGroupRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 13, versions = "0-5", flexible = "4+")]
 pub struct LeaveGroupResponse {

@@ -6,7 +6,7 @@
 
 use crate::{Message, Str};
 
-/// Lists the resources that have configuration; version 0 knew client metrics only.
+/// Lists the resources that have configs. Version 0 lists client metrics resources only.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 74, versions = "0-1", flexible = "0+")]
 pub struct ListConfigResourcesRequest {
@@ -14,7 +14,7 @@ pub struct ListConfigResourcesRequest {
     pub resource_types: Vec<i8>,
 }
 
-/// The answer to [`ListConfigResourcesRequest`].
+/// The response to [`ListConfigResourcesRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 74, versions = "0-1", flexible = "0+")]
 pub struct ListConfigResourcesResponse {

@@ -18,7 +18,7 @@ pub struct ListGroupsRequest {
     pub types_filter: Vec<Str>,
 }
 
-/// The answer to [`ListGroupsRequest`].
+/// The response to [`ListGroupsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 16, versions = "0-5", flexible = "3+")]
 pub struct ListGroupsResponse {

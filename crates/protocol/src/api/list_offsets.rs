@@ -4,9 +4,9 @@
 //! - 1: one offset with its timestamp
 //! - 2: `IsolationLevel`, `ThrottleTimeMs`
 //! - 4: `LeaderEpoch`
-//! - 5: may answer OFFSET_NOT_AVAILABLE
+//! - 5: may return OFFSET_NOT_AVAILABLE
 //! - 6: flexible
-//! - 7: timestamp -3: that of the largest timestamp
+//! - 7: timestamp -3: the offset of the record with the largest timestamp
 //! - 8: timestamp -4: the earliest local offset
 //! - 9: timestamp -5: the latest tiered offset
 //! - 10: `TimeoutMs`
@@ -40,7 +40,7 @@ pub struct ListOffsetsPartition {
     pub timestamp: i64,
 }
 
-/// The answer to [`ListOffsetsRequest`].
+/// The response to [`ListOffsetsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 2, versions = "1-11", flexible = "6+")]
 pub struct ListOffsetsResponse {

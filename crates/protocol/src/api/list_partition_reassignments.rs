@@ -2,7 +2,7 @@
 
 use crate::{Message, Str};
 
-/// Lists the reassignments that are under way.
+/// Lists the reassignments that are in progress.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 46, versions = "0", flexible = "0+")]
 pub struct ListPartitionReassignmentsRequest {
@@ -17,7 +17,7 @@ pub struct ListPartitionReassignmentsTopics {
     pub partition_indexes: Vec<i32>,
 }
 
-/// The answer to [`ListPartitionReassignmentsRequest`].
+/// The response to [`ListPartitionReassignmentsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 46, versions = "0", flexible = "0+")]
 pub struct ListPartitionReassignmentsResponse {

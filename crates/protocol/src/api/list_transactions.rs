@@ -18,7 +18,7 @@ pub struct ListTransactionsRequest {
     pub transactional_id_pattern: Option<Str>,
 }
 
-/// The answer to [`ListTransactionsRequest`].
+/// The response to [`ListTransactionsRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 66, versions = "0-2", flexible = "0+")]
 pub struct ListTransactionsResponse {

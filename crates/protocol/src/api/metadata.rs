@@ -12,7 +12,7 @@
 //! - 10: `TopicId`
 //! - 11: without authorized operations on the cluster
 //! - 12: topics by id
-//! - 13: `ErrorCode` of the whole
+//! - 13: top-level `ErrorCode`
 
 use ottla_model::Uuid;
 
@@ -40,7 +40,7 @@ pub struct MetadataRequestTopic {
     pub name: Option<Str>,
 }
 
-/// The answer to [`MetadataRequest`].
+/// The response to [`MetadataRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 3, versions = "0-13", flexible = "9+")]
 pub struct MetadataResponse {

@@ -7,7 +7,7 @@
 //! - 6: `LeaderEpoch`
 //! - 7: `GroupInstanceId`: static members
 //! - 8: flexible
-//! - 9: members of consumer groups (KIP-848); may answer STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND
+//! - 9: members of consumer groups (KIP-848); may return STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND
 //! - 10: topic ids instead of names
 
 use ottla_model::Uuid;
@@ -47,7 +47,7 @@ pub struct OffsetCommitRequestPartition {
     pub committed_metadata: Option<Str>,
 }
 
-/// The answer to [`OffsetCommitRequest`].
+/// The response to [`OffsetCommitRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 8, versions = "2-10", flexible = "8+")]
 pub struct OffsetCommitResponse {

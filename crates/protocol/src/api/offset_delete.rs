@@ -23,7 +23,7 @@ pub struct OffsetDeleteRequestPartition {
     pub partition_index: i32,
 }
 
-/// The answer to [`OffsetDeleteRequest`].
+/// The response to [`OffsetDeleteRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 47, versions = "0")]
 pub struct OffsetDeleteResponse {

@@ -1,7 +1,7 @@
 //! OffsetFetch, API key 9.
 //!
 //! Versions:
-//! - 2: null topics mean all; `ErrorCode` of the whole
+//! - 2: null topics mean all; top-level `ErrorCode`
 //! - 3: `ThrottleTimeMs`
 //! - 5: `LeaderEpoch`
 //! - 6: flexible
@@ -53,7 +53,7 @@ pub struct OffsetFetchRequestTopics {
     pub partition_indexes: Vec<i32>,
 }
 
-/// The answer to [`OffsetFetchRequest`].
+/// The response to [`OffsetFetchRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 9, versions = "1-10", flexible = "6+")]
 pub struct OffsetFetchResponse {

@@ -30,7 +30,7 @@ pub struct OffsetForLeaderPartition {
     pub leader_epoch: i32,
 }
 
-/// The answer to [`OffsetForLeaderEpochRequest`].
+/// The response to [`OffsetForLeaderEpochRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 23, versions = "2-4", flexible = "4+")]
 pub struct OffsetForLeaderEpochResponse {

@@ -2,13 +2,13 @@
 //!
 //! Versions:
 //! - 3: `TransactionalId`; record batches of version 2
-//! - 4: may answer KAFKA_STORAGE_ERROR
+//! - 4: may return KAFKA_STORAGE_ERROR
 //! - 5: `LogStartOffset`
 //! - 7: records may be compressed with zstd
 //! - 8: `RecordErrors`
 //! - 9: flexible
 //! - 10: `CurrentLeader`, `NodeEndpoints`
-//! - 11: may answer TRANSACTION_ABORTABLE
+//! - 11: may return TRANSACTION_ABORTABLE
 //! - 12: adds the partitions to the transaction (transaction.version 2)
 //! - 13: topic ids instead of names
 
@@ -41,7 +41,7 @@ pub struct PartitionProduceData {
     pub records: Option<Records>,
 }
 
-/// The answer to [`ProduceRequest`].
+/// The response to [`ProduceRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 0, versions = "3-13", flexible = "9+")]
 pub struct ProduceResponse {

@@ -18,7 +18,7 @@ pub struct PushTelemetryRequest {
     pub metrics: Bytes,
 }
 
-/// The answer to [`PushTelemetryRequest`].
+/// The response to [`PushTelemetryRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 72, versions = "0", flexible = "0+")]
 pub struct PushTelemetryResponse {

@@ -24,7 +24,7 @@ pub struct PartitionData {
     pub leader_epoch: i32,
 }
 
-/// The answer to [`ReadShareGroupStateRequest`].
+/// The response to [`ReadShareGroupStateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 84, versions = "0", flexible = "0+")]
 pub struct ReadShareGroupStateResponse {

@@ -27,7 +27,7 @@ pub struct PartitionData {
     pub leader_epoch: i32,
 }
 
-/// The answer to [`ReadShareGroupStateSummaryRequest`].
+/// The response to [`ReadShareGroupStateSummaryRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 87, versions = "0-1", flexible = "0+")]
 pub struct ReadShareGroupStateSummaryResponse {

@@ -13,7 +13,7 @@ pub struct RemoveRaftVoterRequest {
     pub voter_directory_id: Uuid,
 }
 
-/// The answer to [`RemoveRaftVoterRequest`].
+/// The response to [`RemoveRaftVoterRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 81, versions = "0", flexible = "0+")]
 pub struct RemoveRaftVoterResponse {

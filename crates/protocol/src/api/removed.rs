@@ -1,4 +1,4 @@
-//! API keys 4 to 7, removed in 4.0: they have numbers and names, but no versions any more.
+//! API keys 4 to 7, removed in Kafka 4.0. They keep their numbers and names but have no versions.
 
 use crate::Message;
 

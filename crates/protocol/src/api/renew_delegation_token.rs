@@ -15,7 +15,7 @@ pub struct RenewDelegationTokenRequest {
     pub renew_period_ms: i64,
 }
 
-/// The answer to [`RenewDelegationTokenRequest`].
+/// The response to [`RenewDelegationTokenRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 39, versions = "1-2", flexible = "2+")]
 pub struct RenewDelegationTokenResponse {

@@ -15,7 +15,7 @@ pub struct SaslAuthenticateRequest {
     pub auth_bytes: Bytes,
 }
 
-/// The answer to [`SaslAuthenticateRequest`].
+/// The response to [`SaslAuthenticateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 36, versions = "0-2", flexible = "2+")]
 pub struct SaslAuthenticateResponse {

@@ -1,7 +1,7 @@
 //! SaslHandshake, API key 17.
 //!
 //! Versions:
-//! - 1: the exchange goes on in SaslAuthenticate; before, in bare frames
+//! - 1: the exchange continues in SaslAuthenticate requests; in version 0, in raw frames
 
 use crate::{Message, Str};
 
@@ -12,7 +12,7 @@ pub struct SaslHandshakeRequest {
     pub mechanism: Str,
 }
 
-/// The answer to [`SaslHandshakeRequest`].
+/// The response to [`SaslHandshakeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 17, versions = "0-1")]
 pub struct SaslHandshakeResponse {

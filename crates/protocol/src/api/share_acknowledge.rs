@@ -1,7 +1,7 @@
 //! ShareAcknowledge, API key 79.
 //!
 //! Versions:
-//! - 2: acquisitions can be renewed; the response tells their timeout
+//! - 2: acquisitions can be renewed; the response includes their timeout
 
 use ottla_model::Uuid;
 
@@ -38,7 +38,7 @@ pub struct AcknowledgementBatch {
     pub acknowledge_types: Vec<i8>,
 }
 
-/// The answer to [`ShareAcknowledgeRequest`].
+/// The response to [`ShareAcknowledgeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 79, versions = "1-2", flexible = "0+")]
 pub struct ShareAcknowledgeResponse {

@@ -56,7 +56,7 @@ pub struct ForgottenTopic {
     pub partitions: Vec<i32>,
 }
 
-/// The answer to [`ShareFetchRequest`].
+/// The response to [`ShareFetchRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 78, versions = "1-2", flexible = "0+")]
 pub struct ShareFetchResponse {

@@ -14,7 +14,7 @@ pub struct ShareGroupDescribeRequest {
     pub include_authorized_operations: bool,
 }
 
-/// The answer to [`ShareGroupDescribeRequest`].
+/// The response to [`ShareGroupDescribeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 77, versions = "1", flexible = "0+")]
 pub struct ShareGroupDescribeResponse {

@@ -7,7 +7,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Joins, keeps alive, reassigns and leaves a share group (KIP-932).
+/// Joins or leaves a share group, keeps the membership alive and receives assignments (KIP-932).
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 76, versions = "1", flexible = "0+")]
 pub struct ShareGroupHeartbeatRequest {
@@ -18,7 +18,7 @@ pub struct ShareGroupHeartbeatRequest {
     pub subscribed_topic_names: Option<Vec<Str>>,
 }
 
-/// The answer to [`ShareGroupHeartbeatRequest`].
+/// The response to [`ShareGroupHeartbeatRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 76, versions = "1", flexible = "0+")]
 pub struct ShareGroupHeartbeatResponse {

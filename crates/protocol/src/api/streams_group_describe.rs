@@ -17,7 +17,7 @@ pub struct StreamsGroupDescribeRequest {
     pub include_topology_description: bool,
 }
 
-/// The answer to [`StreamsGroupDescribeRequest`].
+/// The response to [`StreamsGroupDescribeRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 89, versions = "0-1", flexible = "0+")]
 pub struct StreamsGroupDescribeResponse {

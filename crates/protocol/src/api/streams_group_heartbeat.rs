@@ -3,11 +3,11 @@
 //! Unstable in 4.1.
 //!
 //! Versions:
-//! - 1: `AcceptableRecoveryLag` has 64 bits and another place; `TopologyDescriptionRequired`
+//! - 1: `AcceptableRecoveryLag` has 64 bits and a new position; `TopologyDescriptionRequired`
 
 use crate::{Message, Str};
 
-/// Joins, keeps alive, reassigns and leaves a streams group (KIP-1071).
+/// Joins or leaves a streams group, keeps the membership alive and receives assignments (KIP-1071).
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 88, versions = "0-1", flexible = "0+")]
 pub struct StreamsGroupHeartbeatRequest {
@@ -90,7 +90,7 @@ pub struct TaskOffset {
     pub offset: i64,
 }
 
-/// The answer to [`StreamsGroupHeartbeatRequest`].
+/// The response to [`StreamsGroupHeartbeatRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 88, versions = "0-1", flexible = "0+")]
 pub struct StreamsGroupHeartbeatResponse {

@@ -1,6 +1,6 @@
 //! StreamsGroupTopologyDescriptionUpdate, API key 93.
 //!
-//! Without a plugin for topology descriptions every call answers UNSUPPORTED_VERSION in its body.
+//! Without a plugin for topology descriptions, every response has UNSUPPORTED_VERSION in its body.
 
 use crate::{Message, Str};
 
@@ -42,7 +42,7 @@ pub struct TopologyDescriptionGlobalStore {
     pub processor: TopologyDescriptionNode,
 }
 
-/// The answer to [`StreamsGroupTopologyDescriptionUpdateRequest`].
+/// The response to [`StreamsGroupTopologyDescriptionUpdateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 93, versions = "0", flexible = "0+")]
 pub struct StreamsGroupTopologyDescriptionUpdateResponse {

@@ -32,7 +32,7 @@ pub struct SyncGroupRequestAssignment {
     pub assignment: Bytes,
 }
 
-/// The answer to [`SyncGroupRequest`].
+/// The response to [`SyncGroupRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 14, versions = "0-5", flexible = "4+")]
 pub struct SyncGroupResponse {

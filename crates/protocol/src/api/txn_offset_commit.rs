@@ -3,7 +3,7 @@
 //! Versions:
 //! - 2: `LeaderEpoch`
 //! - 3: flexible; member and generation
-//! - 4: may answer TRANSACTION_ABORTABLE
+//! - 4: may return TRANSACTION_ABORTABLE
 //! - 5: adds the offsets partition to the transaction (transaction.version 2)
 //! - 6: topic ids instead of names
 
@@ -46,7 +46,7 @@ pub struct TxnOffsetCommitRequestPartition {
     pub committed_metadata: Option<Str>,
 }
 
-/// The answer to [`TxnOffsetCommitRequest`].
+/// The response to [`TxnOffsetCommitRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 28, versions = "0-6", flexible = "3+")]
 pub struct TxnOffsetCommitResponse {

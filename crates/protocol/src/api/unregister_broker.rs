@@ -9,7 +9,7 @@ pub struct UnregisterBrokerRequest {
     pub broker_id: i32,
 }
 
-/// The answer to [`UnregisterBrokerRequest`].
+/// The response to [`UnregisterBrokerRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 64, versions = "0", flexible = "0+")]
 pub struct UnregisterBrokerResponse {

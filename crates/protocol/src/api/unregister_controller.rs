@@ -11,7 +11,7 @@ pub struct UnregisterControllerRequest {
     pub controller_id: i32,
 }
 
-/// The answer to [`UnregisterControllerRequest`].
+/// The response to [`UnregisterControllerRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 94, versions = "0", flexible = "0+")]
 pub struct UnregisterControllerResponse {

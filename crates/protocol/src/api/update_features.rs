@@ -27,7 +27,7 @@ pub struct FeatureUpdateKey {
     pub upgrade_type: i8,
 }
 
-/// The answer to [`UpdateFeaturesRequest`].
+/// The response to [`UpdateFeaturesRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 57, versions = "0-2", flexible = "0+")]
 pub struct UpdateFeaturesResponse {

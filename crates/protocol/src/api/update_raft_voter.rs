@@ -29,7 +29,7 @@ pub struct KRaftVersionFeature {
     pub max_supported_version: i16,
 }
 
-/// The answer to [`UpdateRaftVoterRequest`].
+/// The response to [`UpdateRaftVoterRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 82, versions = "0", flexible = "0+")]
 pub struct UpdateRaftVoterResponse {

@@ -8,7 +8,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// Asks a KRaft voter for its vote, or whether it would give it.
+/// Requests a vote or a pre-vote from a KRaft voter.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(request, key = 52, versions = "0-2", flexible = "0+")]
 pub struct VoteRequest {
@@ -41,7 +41,7 @@ pub struct VoteRequestPartitionData {
     pub pre_vote: bool,
 }
 
-/// The answer to [`VoteRequest`].
+/// The response to [`VoteRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 52, versions = "0-2", flexible = "0+")]
 pub struct VoteResponse {

@@ -40,7 +40,7 @@ pub struct StateBatch {
     pub delivery_count: i16,
 }
 
-/// The answer to [`WriteShareGroupStateRequest`].
+/// The response to [`WriteShareGroupStateRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 85, versions = "0-1", flexible = "0+")]
 pub struct WriteShareGroupStateResponse {

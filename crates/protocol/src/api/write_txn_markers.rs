@@ -30,7 +30,7 @@ pub struct WritableTxnMarkerTopic {
     pub partition_indexes: Vec<i32>,
 }
 
-/// The answer to [`WriteTxnMarkersRequest`].
+/// The response to [`WriteTxnMarkersRequest`].
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(response, key = 27, versions = "1-2", flexible = "1+")]
 pub struct WriteTxnMarkersResponse {

@@ -4,7 +4,7 @@ use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// The part of a control record's key behind its version.
+/// The part of a control record's key after its version.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "0")]
 pub struct ControlRecordTypeSchema {
@@ -18,7 +18,7 @@ pub struct EndTxnMarker {
     pub coordinator_epoch: i32,
 }
 
-/// First record of a KRaft epoch: who leads and who voted.
+/// First record of a KRaft epoch. It names the leader and the voters that granted their votes.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "0-1", flexible = "0+")]
 pub struct LeaderChangeMessage {

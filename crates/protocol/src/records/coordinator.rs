@@ -11,7 +11,7 @@ macro_rules! coordinator_records {
         #[derive(Clone, Debug, PartialEq)]
         pub enum $keys {
             $($name($key),)*
-            /// A type of another release.
+            /// A record type that this release does not know.
             Unknown { record_type: i16 },
         }
 
@@ -24,7 +24,7 @@ macro_rules! coordinator_records {
         impl $keys {
             pub const SCHEMAS: &'static [&'static MessageSchema] = &[$($key::SCHEMA),*];
 
-            /// The type in front of the key; it selects the value's message as well.
+            /// Returns the record type that prefixes the key. It also determines the value's message type.
             pub fn record_type(&self) -> i16 {
                 match self {
                     $(Self::$name(_) => $number,)*
@@ -32,7 +32,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// The name of the record's type, such as `OffsetCommit`.
+            /// Returns the name of the record's type, such as `OffsetCommit`.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name(_) => stringify!($name),)*
@@ -40,7 +40,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// Decodes a record's key. A type that is not known is no error: readers skip such records.
+            /// Decodes a record's key. An unknown type is not an error, because readers skip such records.
             pub fn decode(key: Bytes) -> Result<Self, DecodeError> {
                 let mut d = Decoder::new(key);
                 match d.i16()? {
@@ -49,7 +49,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// Fails on a type that is not known.
+            /// Encodes the key. Fails for an unknown type.
             pub fn encode(&self) -> Result<Bytes, EncodeError> {
                 let mut e = Encoder::new();
                 e.i16(self.record_type());
@@ -73,7 +73,7 @@ macro_rules! coordinator_records {
         impl $values {
             pub const SCHEMAS: &'static [&'static MessageSchema] = &[$($value::SCHEMA),*];
 
-            /// Decodes the value of a record whose key has this type, with its version.
+            /// Decodes the value of a record whose key has this type. Also returns the value's version.
             pub fn decode(record_type: i16, value: Bytes) -> Result<(i16, Self), DecodeError> {
                 let mut d = Decoder::new(value);
                 let version = d.i16()?;
@@ -99,7 +99,7 @@ macro_rules! coordinator_records {
                 }
             }
 
-            /// The versions of the values of this type; `None` when it is not known.
+            /// Returns the value versions of this record type, or `None` if the type is unknown.
             pub fn versions(record_type: i16) -> Option<Versions> {
                 match record_type {
                     $($number => Some($value::VERSIONS),)*

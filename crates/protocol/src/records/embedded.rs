@@ -1,10 +1,10 @@
-//! Messages inside the bytes fields of others: the protocol of classic consumer groups, and forwarded principals.
+//! Messages embedded in bytes fields of other messages: the classic consumer protocol, and forwarded principals.
 
 use bytes::Bytes;
 
 use crate::{Message, Str};
 
-/// What a member of a classic consumer group subscribes to; metadata of its JoinGroup.
+/// The subscription of a member of a classic consumer group, sent as metadata in JoinGroup.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "0-3")]
 pub struct ConsumerProtocolSubscription {
@@ -25,7 +25,7 @@ pub struct ConsumerProtocolSubscriptionTopicPartition {
     pub partitions: Vec<i32>,
 }
 
-/// What a member of a classic consumer group is assigned; in its SyncGroup.
+/// The assignment of a member of a classic consumer group, sent in SyncGroup.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "0-3")]
 pub struct ConsumerProtocolAssignment {

@@ -6,13 +6,13 @@ use ottla_model::Uuid;
 use crate::schema::MessageSchema;
 use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message, Str, Tree, Versions};
 
-/// The only frame version there is.
+/// The only supported frame version.
 const FRAME_VERSION: u32 = 1;
 
 macro_rules! metadata_records {
     ($($number:literal => $name:ident($record:ident),)*) => {
-        /// Any record of the metadata log. In the value of a log record stand frame version, type and version as
-        /// unsigned varints, and then the message.
+        /// Any record of the metadata log. The value of a log record holds the frame version, record type and record
+        /// version as unsigned varints, followed by the message.
         #[derive(Clone, Debug, PartialEq)]
         pub enum MetadataRecord {
             $($name($record),)*
@@ -21,28 +21,28 @@ macro_rules! metadata_records {
         impl MetadataRecord {
             pub const SCHEMAS: &'static [&'static MessageSchema] = &[$($record::SCHEMA),*];
 
-            /// The number of the record's type.
+            /// Returns the number of the record's type.
             pub fn record_type(&self) -> i16 {
                 match self {
                     $(Self::$name(_) => $number,)*
                 }
             }
 
-            /// Kafka's name of the record's type, such as `TopicRecord`.
+            /// Returns Kafka's name of the record's type, such as `TopicRecord`.
             pub fn name(&self) -> &'static str {
                 match self {
                     $(Self::$name(_) => stringify!($record),)*
                 }
             }
 
-            /// All versions of the record's type; which one to write is for metadata.version to say.
+            /// Returns all versions of the record's type. `metadata.version` determines which one to write.
             pub fn versions(&self) -> Versions {
                 match self {
                     $(Self::$name(_) => $record::VERSIONS,)*
                 }
             }
 
-            /// Decodes a record's value, with its version. Strict: bytes behind the message are an error.
+            /// Decodes a record's value and returns it with its version. Bytes after the message are an error.
             pub fn decode(value: Bytes) -> Result<(i16, Self), DecodeError> {
                 let mut d = Decoder::new(value);
                 let frame = d.uvarint()?;
@@ -71,7 +71,7 @@ macro_rules! metadata_records {
                 e.finish_bytes()
             }
 
-            /// The record as plain data.
+            /// Returns the record as plain data.
             pub fn tree(&self, version: i16) -> Tree {
                 match self {
                     $(Self::$name(record) => record.tree(version),)*
@@ -119,7 +119,7 @@ metadata_records! {
     29 => UnregisterController(UnregisterControllerRecord),
 }
 
-/// A broker has registered; replaces what was known of it.
+/// A broker has registered. Replaces any earlier registration of that broker.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 0, versions = "0-4", flexible = "0+")]
 pub struct RegisterBrokerRecord {
@@ -209,7 +209,7 @@ pub struct ConfigRecord {
     pub value: Option<Str>,
 }
 
-/// What has changed in a partition; the partition epoch grows by one.
+/// A change to a partition. It increments the partition epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 5, versions = "0-2", flexible = "0+")]
 pub struct PartitionChangeRecord {
@@ -308,7 +308,7 @@ pub struct EntityData {
     pub entity_name: Option<Str>,
 }
 
-/// A block of producer ids was handed out.
+/// A block of producer ids was allocated.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 15, versions = "0", flexible = "0+")]
 pub struct ProducerIdsRecord {
@@ -355,12 +355,12 @@ pub struct RemoveAccessControlEntryRecord {
     pub id: Uuid,
 }
 
-/// Moves the log end on without changing anything.
+/// Advances the log end offset without changing any metadata.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 20, versions = "0", flexible = "0+")]
 pub struct NoOpRecord {}
 
-/// Left by clusters that came from ZooKeeper; without effect.
+/// Written by clusters that migrated from ZooKeeper. It has no effect.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 21, versions = "0", flexible = "0+")]
 pub struct ZkMigrationStateRecord {
@@ -429,7 +429,7 @@ pub struct ControllerFeature {
     pub max_supported_version: i16,
 }
 
-/// Eligible leader replicas of one topic, or of all, are forgotten.
+/// Clears the eligible leader replicas of one topic, or of all topics.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(metadata, key = 28, versions = "0", flexible = "0+")]
 pub struct ClearElrRecord {

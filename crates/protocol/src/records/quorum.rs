@@ -1,11 +1,10 @@
-//! What a KRaft node keeps outside its log.
+//! The state that a KRaft node stores outside its log.
 
 use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// The file `quorum-state`: a node's epoch, leader and vote. It lies on disk as JSON, not in this codec's
-/// bytes.
+/// The file `quorum-state`: a node's epoch, leader and vote. It is stored as JSON, not in this codec's format.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "0-1", flexible = "0+")]
 pub struct QuorumStateData {

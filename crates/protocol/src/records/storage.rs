@@ -1,11 +1,11 @@
-//! Files beside the log, and records of tiered storage's `__remote_log_metadata`.
+//! The auxiliary files of a log, and records of tiered storage's `__remote_log_metadata`.
 
 use bytes::Bytes;
 use ottla_model::Uuid;
 
 use crate::{Message, Str};
 
-/// A `.snapshot` file of producer state behind its version.
+/// The contents of a producer state `.snapshot` file after its version field.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(data, versions = "1")]
 pub struct ProducerSnapshot {

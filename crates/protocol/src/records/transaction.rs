@@ -22,7 +22,7 @@ pub struct TransactionLogKey {
     pub transactional_id: Str,
 }
 
-/// State of a transactional id: producer id and epoch, and the transaction that is under way.
+/// State of a transactional id: producer id and epoch, and the ongoing transaction.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 0, versions = "0-1", flexible = "1+")]
 pub struct TransactionLogValue {

@@ -18,7 +18,7 @@ fn captured_requests_decode_to_their_fields_and_encode_to_the_same_bytes() {
         let header_version = key.request_header_version(pair.version);
         let generic = RequestHeader::decode(&mut Decoder::new(pair.request.clone()), header_version);
         assert_eq!(generic.as_ref(), Ok(&header), "{at}");
-        // Kafka answers an ApiVersions request of a version it does not know.
+        // Kafka responds to an ApiVersions request even if it does not know the version.
         if !key.versions().contains(pair.version) {
             assert_eq!(key, ApiKey::ApiVersions);
             continue;

@@ -1,5 +1,5 @@
-//! Bytes that nobody should send: captured frames and random messages with bytes changed, cut off, or replaced by
-//! large lengths. Nothing panics, memory stays in proportion to the input, and what does decode encodes again.
+//! Malformed input: captured frames and random messages with bytes changed, truncated, or replaced by large lengths.
+//! Decoding must not panic, memory must stay in proportion to the input, and anything that decodes must encode again.
 
 use bytes::Bytes;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
@@ -62,7 +62,7 @@ fn large_lengths_alone_reserve_little() {
 
 /// A count may stand for many megabytes, yet nothing is there before it has been read.
 #[test]
-fn a_count_reserves_only_what_its_elements_have_shown() {
+fn array_count_reserves_memory_only_for_decoded_elements() {
     let mut bytes = vec![0xff; 8 << 20];
     bytes[..10].copy_from_slice(&[0xff, 0xff, 0, 1, 0, 0, 0, 0, 0x00, 0x10]);
     let cost = allocation_counter::measure(|| {
@@ -77,7 +77,7 @@ fn a_count_reserves_only_what_its_elements_have_shown() {
 
 /// An empty string takes a byte in the frame and 32 in memory: a frame of 100 MiB would take three GiB.
 #[test]
-fn arrays_of_nothing_are_not_made() {
+fn huge_arrays_of_empty_elements_are_rejected() {
     let request = |count: usize| {
         let mut bytes = Encoder::new();
         bytes.uvarint(count as u32 + 1);
@@ -91,9 +91,9 @@ fn arrays_of_nothing_are_not_made() {
     assert!(cost.bytes_max < 16 << 20, "{} bytes", cost.bytes_max);
 }
 
-/// What is no UTF-8 is replaced, which makes it longer: whatever was read can be written into a record.
+/// Replacing invalid UTF-8 makes a string longer. Any string that decodes must still fit into a record.
 #[test]
-fn strings_stay_as_short_as_a_length_can_say() {
+fn repaired_strings_fit_their_length_prefix() {
     let group = |len: i16| {
         let bytes = [&len.to_be_bytes(), &vec![0xff; len as usize][..], &[0; 6]].concat();
         HeartbeatRequest::decode(&mut Decoder::new(bytes.into()), 0)

@@ -143,7 +143,7 @@ fn records(file: &Path) -> Vec<(Record, Value, String)> {
     for line in expected.lines() {
         let batch: Value = serde_json::from_str(line).unwrap();
         let number = |name: &str| batch[name].as_u64().unwrap() as usize;
-        // Batches of internal topics are not compressed: the records begin behind 61 bytes of header.
+        // Batches of internal topics are not compressed, so the records start after the 61-byte header.
         let mut rest = bytes.slice(number("pos") + 61..number("pos") + number("size"));
         for expected in batch["records"].as_array().unwrap() {
             let len = varint(&mut rest).unwrap();

@@ -9,7 +9,7 @@ use super::{Failure, Output};
 
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
 
-/// Members one behind the other. What follows the first and does not begin as one does is passed over, as in Java.
+/// Concatenated gzip members. As in Java, trailing bytes that do not start like a member are ignored.
 struct Members<'a>(GzDecoder<&'a [u8]>);
 
 impl Read for Members<'_> {

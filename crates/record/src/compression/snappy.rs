@@ -36,23 +36,27 @@ impl<'a> Frame<'a> {
         }
         // Streams may be concatenated, heads included.
         while self.rest.starts_with(&MAGIC) {
-            self.rest = self.rest.get(HEAD_BYTES..).ok_or("cut off in a stream head")?;
+            self.rest = self.rest.get(HEAD_BYTES..).ok_or("truncated stream header")?;
         }
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let (length, rest) = self.rest.split_first_chunk::<4>().ok_or("cut off in a block length")?;
+        let (length, rest) = self.rest.split_first_chunk::<4>().ok_or("truncated block length")?;
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| "negative block length")?;
-        let (block, rest) = rest.split_at_checked(length).ok_or("cut off in a block")?;
+        let (block, rest) = rest.split_at_checked(length).ok_or("truncated block")?;
         self.rest = rest;
         Ok(Some(block))
     }
 }
 
-/// Snappy's densest element is three bytes for 64: a block that claims more than 22 times its size is lying.
+/// Snappy's densest element encodes 64 bytes in three, so a block that declares more than 22 times its size is invalid.
 fn decompressed_len(block: &[u8]) -> Result<usize, Failure> {
     let len = snap::raw::decompress_len(block).map_err(|error| Failure::Malformed(error.to_string()))?;
-    if len > block.len().saturating_mul(22) { Err("claims more than it can hold".into()) } else { Ok(len) }
+    if len > block.len().saturating_mul(22) {
+        Err("declared length is too large for the block".into())
+    } else {
+        Ok(len)
+    }
 }
 
 fn decode(block: &[u8], room: &mut [u8]) -> Result<usize, Failure> {
@@ -96,7 +100,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
         let start = out.len();
         out.resize(start + 4 + snap::raw::max_compress_len(chunk.len()), 0);
         let written = encoder.compress(chunk, &mut out[start + 4..]).unwrap_or(0);
-        debug_assert!(written > 0, "the room is what snappy asks for");
+        debug_assert!(written > 0, "the output buffer has snappy's maximum compressed length");
         out[start..start + 4].copy_from_slice(&(written as i32).to_be_bytes());
         out.truncate(start + 4 + written);
     }

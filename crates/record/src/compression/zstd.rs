@@ -53,7 +53,7 @@ pub(super) fn decompress(input: &[u8], output: &mut Output<'_>) -> Result<(), Fa
     })
 }
 
-/// Refuses the windows that readers of streams refuse, Java's and [`reader`].
+/// Rejects the window sizes that streaming decoders reject, both Java's and [`reader`].
 fn check_windows(mut input: &[u8]) -> Result<(), Failure> {
     while let Ok(frame_bytes) = zstd_safe::find_frame_compressed_size(input) {
         if let Some([descriptor, window, ..]) = input.strip_prefix(&MAGIC)
@@ -70,13 +70,13 @@ fn check_windows(mut input: &[u8]) -> Result<(), Failure> {
 pub(super) fn reader<'a>(input: &'a [u8]) -> Box<dyn Read + 'a> {
     match read::Decoder::with_buffer(input) {
         Ok(decoder) => Box::new(decoder),
-        Err(error) => Box::new(Refused(Some(error))),
+        Err(error) => Box::new(Rejected(Some(error))),
     }
 }
 
-struct Refused(Option<std::io::Error>);
+struct Rejected(Option<std::io::Error>);
 
-impl Read for Refused {
+impl Read for Rejected {
     fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
         self.0.take().map_or(Ok(0), Err)
     }

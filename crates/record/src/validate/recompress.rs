@@ -1,4 +1,4 @@
-//! Giving a batch the topic's codec: the same records, deltas built anew.
+//! Recompresses a batch with the topic's codec. The records stay the same, and their deltas are recomputed.
 
 use ottla_model::{ErrorCode, Millis, Offset};
 
@@ -18,10 +18,10 @@ pub(super) fn rebuild(
     rules: &ProduceRules,
     now: Millis,
 ) -> Result<ValidBatch, InvalidBatch> {
-    // Kafka's builder refuses what it would have stored as it came.
-    let refused = |reason| Err(InvalidBatch::new(ErrorCode::UnknownServerError, reason));
+    // Kafka's batch builder rejects these batches, although Kafka stores them if no recompression is needed.
+    let rejected = |reason| Err(InvalidBatch::new(ErrorCode::UnknownServerError, reason));
     if header.has_producer_id() && header.producer_epoch.0 < 0 {
-        return refused("producer id without an epoch");
+        return rejected("producer id without an epoch");
     }
     let mut builder = BatchBuilder::new(target).base_offset(Offset::ZERO).producer(
         header.producer_id,
@@ -43,7 +43,7 @@ pub(super) fn rebuild(
             TimestampType::LogAppendTime => header.max_timestamp,
         };
         if timestamp.0 < -1 {
-            return refused("negative timestamp");
+            return rejected("negative timestamp");
         }
         builder.append_with_headers(timestamp, record.key, record.value, record.headers);
     }

@@ -8,10 +8,10 @@ use crate::header::{BatchHeader, TimestampType};
 use crate::record::RecordView;
 use crate::varint;
 
-/// How many records a refusal names: a bomb has millions.
+/// The most records that an error response lists. A compression bomb can have millions of invalid records.
 const BLAMED_MAX: usize = 1000;
 
-/// Checks record after record; remembers who is to blame, as the response names them.
+/// Checks each record and collects the invalid ones, which the response lists.
 pub(super) struct Walk {
     count: i32,
     base_timestamp: i64,
@@ -36,7 +36,7 @@ pub(super) struct Walk {
     pub max_timestamp: Millis,
 }
 
-/// The fields of a record that are looked at.
+/// The fields of a record that are validated.
 pub(super) struct Fields {
     pub timestamp_delta: i64,
     pub offset_delta: i32,
@@ -114,7 +114,7 @@ impl Walk {
     pub fn slice(&mut self, data: &[u8]) -> Result<(), BatchError> {
         let mut at = 0;
         while self.index < self.count {
-            // Records without headers that are well-formed go the short way; the long one finds out what is wrong.
+            // Well-formed records without headers take the fast path. The slow path identifies any defect.
             let start = at;
             let (fields, size) = match Fields::read(data, &mut at) {
                 Some(read) => read,
@@ -206,7 +206,7 @@ impl Walk {
     /// Whether the batch may be appended, after all records.
     pub fn verdict(&self, partition: &TopicPartition) -> Result<(), InvalidBatch> {
         if !self.blamed.is_empty() {
-            return Err(self.refusal(partition));
+            return Err(self.rejection(partition));
         }
         if self.continuous && self.gap {
             return Err(InvalidBatch::new(ErrorCode::UnknownServerError, "offset deltas are not continuous"));
@@ -214,7 +214,7 @@ impl Walk {
         Ok(())
     }
 
-    fn refusal(&self, partition: &TopicPartition) -> InvalidBatch {
+    fn rejection(&self, partition: &TopicPartition) -> InvalidBatch {
         let record_errors: Vec<RecordError> = self
             .blamed
             .iter()

@@ -153,7 +153,7 @@ fn uncompressed_batches_are_built_byte_equal() {
     assert!(built > 40, "only {built}");
 }
 
-/// What Kafka's producers sent, as far as it can be told from the log: offset 0, no leader epoch.
+/// Reconstructs the batch that Kafka's producer sent, as far as the log allows: offset 0 and no leader epoch.
 fn as_sent(batch: &Batch) -> Bytes {
     let mut bytes = batch.bytes.to_vec();
     bytes[..8].fill(0);

@@ -1,4 +1,4 @@
-//! Input that means harm: bombs, lies about lengths, noise.
+//! Hostile input: compression bombs, false lengths and random bytes.
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Millis, TopicPartition};
@@ -33,7 +33,7 @@ fn produce(bytes: &Bytes, rules: &ProduceRules) -> Result<(), ErrorCode> {
     valid.map(|_| ()).map_err(|invalid| invalid.error)
 }
 
-/// One record of so many bytes of value, as it would lie in a batch.
+/// Encodes one record with a value of `value_bytes` bytes.
 fn big_record(value_bytes: usize) -> Vec<u8> {
     let mut body = vec![0, 0, 0];
     varint::write_i32(&mut body, -1);
@@ -46,8 +46,8 @@ fn big_record(value_bytes: usize) -> Vec<u8> {
     out
 }
 
-/// 40 MiB of zeros in a few kilobytes are valid, as in Kafka, and are never held as a whole; beyond the limits
-/// they are refused.
+/// As in Kafka, 40 MiB of zeros compressed to a few kilobytes are valid. They are never held in memory at once, and are
+/// rejected beyond the limits.
 #[test]
 fn bombs_are_walked_in_pieces() {
     let record = big_record(40 << 20);
@@ -60,8 +60,8 @@ fn bombs_are_walked_in_pieces() {
         let small = ProduceRules { max_decompressed_record_bytes: 1 << 20, ..rules };
         assert_eq!(produce(&bomb, &small), Err(ErrorCode::InvalidRecord), "{codec}");
         let batch = Batch::parse(&bomb).unwrap();
-        let refused = batch.records_within(1 << 20).unwrap_err();
-        assert_eq!(refused, BatchError::TooLarge { limit: 1 << 20 }, "{codec}");
+        let rejected = batch.records_within(1 << 20).unwrap_err();
+        assert_eq!(rejected, BatchError::TooLarge { limit: 1 << 20 }, "{codec}");
         // The walk in pieces finds what the walk in place finds.
         assert_eq!(produce(&around(codec, 2, &record), &rules), Err(ErrorCode::InvalidRecord), "{codec}");
         let trailing = [&record[..], &[0]].concat();
@@ -69,7 +69,7 @@ fn bombs_are_walked_in_pieces() {
     }
 }
 
-/// A few kilobytes of compressed records without keys, each of which would be told of.
+/// A few kilobytes of compressed records without keys could otherwise produce an error entry for each record.
 #[test]
 fn only_the_first_thousand_bad_records_are_named() {
     let keyless = [0x0c, 0, 0, 0, 1, 1, 0].repeat(200_000);
@@ -81,7 +81,7 @@ fn only_the_first_thousand_bad_records_are_named() {
     assert!(invalid.message.unwrap().contains("due to 200000 record errors in total"));
 }
 
-/// Readers of streams refuse them, Java's consumers among them.
+/// Streaming decoders, including Java consumers, reject larger windows.
 #[test]
 fn zstd_windows_end_at_128_mib() {
     let good = around(Codec::Zstd, 1, &big_record(100));
@@ -93,7 +93,7 @@ fn zstd_windows_end_at_128_mib() {
 }
 
 #[test]
-fn records_that_lie_about_lengths() {
+fn records_with_false_lengths_are_rejected() {
     let rules = ProduceRules::default();
     let cases: &[&[u8]] = &[
         &[],
@@ -133,7 +133,7 @@ fn records_that_lie_about_lengths() {
             assert!(matches!(batch.records().unwrap().next(), Some(Err(BatchError::Record { .. }))));
         }
     }
-    // The same in what is walked in pieces: behind a record that is too large to be there as a whole.
+    // The same on the streaming path, after a record that is too large to decompress at once.
     let big = big_record(17 << 20);
     for data in cases {
         let bytes = around(Codec::Zstd, 2, &[&big[..], data].concat());
@@ -208,7 +208,7 @@ fn noise_does_not_panic() {
 
 /// Timestamps whose sum goes round are taken, and read as they were checked.
 #[test]
-fn timestamps_that_go_round() {
+fn wrapping_timestamp_deltas_round_trip() {
     let mut builder = BatchBuilder::default().base_timestamp(Millis(i64::MIN + 5));
     builder.append(Millis(3), None, Some(b"v"));
     let bytes = builder.build();
@@ -219,7 +219,7 @@ fn timestamps_that_go_round() {
 
 /// A record with a million headers of two bytes takes no more memory than they do.
 #[test]
-fn headers_stay_as_they_lie_there() {
+fn record_headers_are_parsed_on_demand() {
     let mut body = vec![0, 0, 0, 1, 1];
     varint::write_i32(&mut body, 1 << 20);
     body.extend([0, 1].repeat(1 << 20));

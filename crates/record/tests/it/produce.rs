@@ -1,4 +1,4 @@
-//! Validation of produced batches: what Apache Kafka 4.4 accepts, refuses and changes.
+//! Validation of produced batches: what Apache Kafka 4.4 accepts, rejects and changes.
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicPartition};
@@ -90,7 +90,7 @@ fn shape_of_the_request() {
     assert!(validate::request_batch(&zstd, 7).is_ok());
 }
 
-/// What Kafka looks at before all else, and which fails the whole request.
+/// Kafka runs this check first, and an error fails the whole request.
 #[test]
 fn the_first_batch_of_a_request() {
     let good = simple(Codec::None);
@@ -115,7 +115,7 @@ fn the_first_batch_of_a_request() {
     assert_eq!(first(&magic(0xff)), corrupt("Invalid magic found in record: -1"));
 }
 
-/// Any flipped bit is caught by the checksum, by the shape, or lies where the leader writes.
+/// A flipped bit fails the checksum or the structure check, or is in a field that the leader overwrites.
 #[test]
 fn every_header_field_is_protected() {
     for codec in [Codec::None, Codec::Lz4] {
@@ -241,7 +241,7 @@ fn timestamps_must_be_in_range() {
                  [1699999999000, 1700000000010]"
             )
         );
-        // Timestamps are not looked at where the broker sets them.
+        // Timestamps are not checked when the broker sets them.
         let rules = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..rules };
         let stored = stored(produce(&bytes, &rules).unwrap());
         assert_eq!(stored.header.max_timestamp, NOW);
@@ -266,15 +266,15 @@ fn a_client_that_claims_append_time() {
     let accepted = stored(produce(&bytes, &ProduceRules::default()).unwrap());
     assert_eq!(accepted.header.timestamp_type(), TimestampType::CreateTime);
     let rules = ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..ProduceRules::default() };
-    let refused = produce(&bytes, &rules).unwrap_err();
-    assert_eq!((refused.error, refused.record_errors.len()), (ErrorCode::InvalidTimestamp, 10));
+    let rejected = produce(&bytes, &rules).unwrap_err();
+    assert_eq!((rejected.error, rejected.record_errors.len()), (ErrorCode::InvalidTimestamp, 10));
 }
 
 #[test]
 fn what_is_inside_compressed_batches() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let compression = Compression::of(codec);
-        // Offset deltas are looked at here.
+        // Offset deltas are checked in compressed batches.
         let gap = batch(compression, |builder| {
             builder.append(NOW, None, Some(b"a"));
             builder.append_record(&ottla_record::Record {
@@ -286,7 +286,7 @@ fn what_is_inside_compressed_batches() {
         let gap = resealed(&gap, |bytes| bytes[26] = 1);
         let invalid = produce(&gap, &ProduceRules::default()).unwrap_err();
         assert_eq!(invalid.error, ErrorCode::UnknownServerError, "{codec}");
-        // Where the batch is recompressed they are built anew.
+        // Recompression recomputes them.
         let other = if codec == Codec::Lz4 { Codec::Zstd } else { Codec::Lz4 };
         let rules = ProduceRules { compression: Some(Compression::of(other)), ..ProduceRules::default() };
         let rebuilt = stored(produce(&gap, &rules).unwrap());

@@ -81,7 +81,7 @@ proptest! {
         }
     }
 
-    /// Cut-off and altered streams give errors or other bytes, within the cap, in both readers alike.
+    /// Truncated and altered streams give errors or different bytes, within the limit, and both decoders agree.
     #[test]
     fn broken_streams(data in bytes(), codec in 1u8..5, at: prop::sample::Index, bit in 0u8..8, cut: bool) {
         let codec = Codec::from_id(codec).unwrap();
@@ -165,9 +165,9 @@ fn snap_block(bytes: &[u8]) -> Vec<u8> {
     block
 }
 
-/// Java reads one member behind the other, and takes whatever else follows the first for the end.
+/// Java reads concatenated members, and treats any other bytes after the first member as the end.
 #[test]
-fn gzip_members_and_what_is_behind_them() {
+fn gzip_reads_concatenated_members_and_ignores_trailing_bytes() {
     let mut stream = Vec::new();
     for part in [b"one", b"two"] {
         compression::compress(Compression::of(Codec::Gzip), part, &mut stream);

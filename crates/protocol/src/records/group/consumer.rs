@@ -21,14 +21,14 @@ pub struct ConsumerGroupMetadataValue {
     pub metadata_hash: i64,
 }
 
-/// Key of the partition counts a consumer group knew; no longer written.
+/// Key of a consumer group's partition metadata. No longer written.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 4, versions = "0")]
 pub struct ConsumerGroupPartitionMetadataKey {
     pub group_id: Str,
 }
 
-/// The partition counts a consumer group knew; no longer written.
+/// The partition counts of a consumer group's subscribed topics. No longer written.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 4, versions = "0", flexible = "0+")]
 pub struct ConsumerGroupPartitionMetadataValue {
@@ -57,7 +57,7 @@ pub struct ConsumerGroupMemberMetadataKey {
     pub member_id: Str,
 }
 
-/// A member and what it subscribes to.
+/// A member and its subscription.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 5, versions = "0", flexible = "0+")]
 pub struct ConsumerGroupMemberMetadataValue {
@@ -86,7 +86,7 @@ pub struct ClassicProtocol {
     pub metadata: Bytes,
 }
 
-/// Key of the target assignment's epoch of a consumer group.
+/// Key of a consumer group's target assignment epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 6, versions = "0")]
 pub struct ConsumerGroupTargetAssignmentMetadataKey {
@@ -102,7 +102,7 @@ pub struct ConsumerGroupTargetAssignmentMetadataValue {
     pub assignment_timestamp: i64,
 }
 
-/// Key of a member's target assignment of a consumer group.
+/// Key of a member's target assignment in a consumer group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 7, versions = "0")]
 pub struct ConsumerGroupTargetAssignmentMemberKey {
@@ -110,7 +110,7 @@ pub struct ConsumerGroupTargetAssignmentMemberKey {
     pub member_id: Str,
 }
 
-/// What a member is to be assigned.
+/// A member's target assignment.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 7, versions = "0", flexible = "0+")]
 pub struct ConsumerGroupTargetAssignmentMemberValue {
@@ -124,7 +124,7 @@ pub struct ConsumerGroupTargetAssignmentMemberValueTopicPartition {
     pub partitions: Vec<i32>,
 }
 
-/// Key of a member's current assignment of a consumer group.
+/// Key of a member's current assignment in a consumer group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 8, versions = "0")]
 pub struct ConsumerGroupCurrentMemberAssignmentKey {
@@ -132,7 +132,7 @@ pub struct ConsumerGroupCurrentMemberAssignmentKey {
     pub member_id: Str,
 }
 
-/// What a member is assigned now, and its epoch.
+/// A member's current assignment and epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 8, versions = "0", flexible = "0+")]
 pub struct ConsumerGroupCurrentMemberAssignmentValue {

@@ -12,7 +12,7 @@ pub struct ShareGroupMemberMetadataKey {
     pub member_id: Str,
 }
 
-/// A member and what it subscribes to.
+/// A member and its subscription.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 10, versions = "0", flexible = "0+")]
 pub struct ShareGroupMemberMetadataValue {
@@ -37,7 +37,7 @@ pub struct ShareGroupMetadataValue {
     pub metadata_hash: i64,
 }
 
-/// Key of the target assignment's epoch of a share group.
+/// Key of a share group's target assignment epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 12, versions = "0")]
 pub struct ShareGroupTargetAssignmentMetadataKey {
@@ -53,7 +53,7 @@ pub struct ShareGroupTargetAssignmentMetadataValue {
     pub assignment_timestamp: i64,
 }
 
-/// Key of a member's target assignment of a share group.
+/// Key of a member's target assignment in a share group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 13, versions = "0")]
 pub struct ShareGroupTargetAssignmentMemberKey {
@@ -61,7 +61,7 @@ pub struct ShareGroupTargetAssignmentMemberKey {
     pub member_id: Str,
 }
 
-/// What a member is to be assigned.
+/// A member's target assignment.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 13, versions = "0", flexible = "0+")]
 pub struct ShareGroupTargetAssignmentMemberValue {
@@ -75,7 +75,7 @@ pub struct ShareGroupTargetAssignmentMemberValueTopicPartition {
     pub partitions: Vec<i32>,
 }
 
-/// Key of a member's current assignment of a share group.
+/// Key of a member's current assignment in a share group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 14, versions = "0")]
 pub struct ShareGroupCurrentMemberAssignmentKey {
@@ -83,7 +83,7 @@ pub struct ShareGroupCurrentMemberAssignmentKey {
     pub member_id: Str,
 }
 
-/// What a member is assigned now, and its epoch.
+/// A member's current assignment and epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 14, versions = "0", flexible = "0+")]
 pub struct ShareGroupCurrentMemberAssignmentValue {
@@ -100,7 +100,7 @@ pub struct ShareGroupCurrentMemberAssignmentValueTopicPartitions {
     pub partitions: Vec<i32>,
 }
 
-/// Key of its initialized topics of a share group.
+/// Key of a share group's initialized topics.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 15, versions = "0")]
 pub struct ShareGroupStatePartitionMetadataKey {

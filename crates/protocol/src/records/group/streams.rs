@@ -39,7 +39,7 @@ pub struct StreamsGroupMemberMetadataKey {
     pub member_id: Str,
 }
 
-/// A member and what it subscribes to.
+/// A member and its subscription.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 19, versions = "0", flexible = "0+")]
 pub struct StreamsGroupMemberMetadataValue {
@@ -67,7 +67,7 @@ pub struct KeyValue {
     pub value: Str,
 }
 
-/// Key of the target assignment's epoch of a streams group.
+/// Key of a streams group's target assignment epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 20, versions = "0")]
 pub struct StreamsGroupTargetAssignmentMetadataKey {
@@ -83,7 +83,7 @@ pub struct StreamsGroupTargetAssignmentMetadataValue {
     pub assignment_timestamp: i64,
 }
 
-/// Key of a member's target assignment of a streams group.
+/// Key of a member's target assignment in a streams group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 21, versions = "0")]
 pub struct StreamsGroupTargetAssignmentMemberKey {
@@ -91,7 +91,7 @@ pub struct StreamsGroupTargetAssignmentMemberKey {
     pub member_id: Str,
 }
 
-/// What a member is to be assigned.
+/// A member's target assignment.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 21, versions = "0", flexible = "0+")]
 pub struct StreamsGroupTargetAssignmentMemberValue {
@@ -107,7 +107,7 @@ pub struct StreamsGroupTargetAssignmentMemberValueTaskIds {
     pub partitions: Vec<i32>,
 }
 
-/// Key of a member's current assignment of a streams group.
+/// Key of a member's current assignment in a streams group.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_key, key = 22, versions = "0")]
 pub struct StreamsGroupCurrentMemberAssignmentKey {
@@ -115,7 +115,7 @@ pub struct StreamsGroupCurrentMemberAssignmentKey {
     pub member_id: Str,
 }
 
-/// What a member is assigned now, and its epoch.
+/// A member's current assignment and epoch.
 #[derive(Message, Clone, Debug, PartialEq)]
 #[message(coordinator_value, key = 22, versions = "0", flexible = "0+")]
 pub struct StreamsGroupCurrentMemberAssignmentValue {
