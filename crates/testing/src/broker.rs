@@ -1,4 +1,4 @@
-//! One broker: a thread with a runtime of its own in which a whole node runs, and the handle that tests hold.
+//! A single test broker: a complete node on its own thread and runtime, and the handle that controls it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,27 +20,27 @@ use tokio::sync::{mpsc, oneshot};
 use crate::clock::TestClock;
 use crate::faults::{Armed, Fault, Faults};
 
-/// Why a broker did not start.
+/// The reason why a test broker did not start.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// A property that cannot be.
+    /// A broker property is invalid.
     #[error("{0}")]
     Config(#[from] ServerConfigError),
-    /// Its directory was not made ready.
+    /// The log directory could not be formatted.
     #[error("{0}")]
     Format(#[from] FormatError),
-    /// It would not run, on a port that is taken for instance.
+    /// The node failed to start, for example because its port is in use.
     #[error("{0}")]
     Node(#[from] node::StartError),
-    /// What the system refused, and why.
+    /// An operating system call failed. Contains the attempted action and the error.
     #[error("cannot {0}: {1}")]
     System(&'static str, std::io::Error),
-    /// It has stopped or crashed.
-    #[error("the broker's thread ended before it had started")]
+    /// The broker's thread exited or panicked during startup.
+    #[error("the broker's thread exited before startup completed")]
     Ended,
 }
 
-/// Where a broker keeps its files.
+/// The storage of a broker.
 #[derive(Debug)]
 enum Home {
     Memory(SimDisk),
@@ -48,7 +48,7 @@ enum Home {
     Temporary(TempDir),
 }
 
-/// What a broker is started with.
+/// A builder for a [`TestBroker`], created by [`TestBroker::builder`].
 #[derive(Debug)]
 pub struct TestBrokerBuilder {
     node_id: i32,
@@ -60,7 +60,10 @@ pub struct TestBrokerBuilder {
     quorum: Quorum,
 }
 
-/// A running broker. Dropping it ends it at once, as a kill would.
+/// An Ottla node that runs inside the test process as both broker and controller.
+///
+/// It listens on the loopback address and uses the default configs, except that `offsets.topic.num.partitions` is 1.
+/// Dropping it stops the node immediately, like [`Self::kill`].
 #[derive(Debug)]
 pub struct TestBroker {
     node_id: i32,
@@ -103,21 +106,24 @@ impl Default for TestBrokerBuilder {
 }
 
 impl TestBrokerBuilder {
-    /// Listens on this port of the loopback address instead of any that is free.
+    /// Sets the client port on the loopback address. By default a free port is chosen.
     pub fn port(mut self, port: u16) -> Self {
         self.port = port;
         self
     }
 
-    /// Sets a property of the broker, such as `num.partitions`.
+    /// Sets a broker config, such as `num.partitions`. It is validated when the broker starts.
     pub fn property(mut self, name: &str, value: impl ToString) -> Self {
         self.overrides.push(format!("{name}={}", value.to_string()));
         self
     }
 
-    /// Keeps its files in a temporary directory instead of in memory.
+    /// Stores the data in a temporary directory instead of in memory. The directory is deleted with the broker.
+    ///
+    /// # Panics
+    /// Panics if the directory cannot be created.
     pub fn on_disk(mut self) -> Self {
-        self.home = Home::Temporary(tempfile::tempdir().expect("create a temporary directory"));
+        self.home = Home::Temporary(tempfile::tempdir().expect("failed to create a temporary directory"));
         self
     }
 
@@ -133,21 +139,21 @@ impl TestBrokerBuilder {
         self
     }
 
-    /// Starts the broker; it can be used when this returns.
+    /// Starts the broker and waits until it is ready for clients.
     ///
     /// # Panics
-    /// If it does not start; see [`Self::try_start`].
+    /// Panics if the broker fails to start. Use [`Self::try_start`] to handle the error.
     pub async fn start(self) -> TestBroker {
-        self.try_start().await.unwrap_or_else(|error| panic!("start a test broker: {error}"))
+        self.try_start().await.unwrap_or_else(|error| panic!("failed to start the test broker: {error}"))
     }
 
-    /// As [`Self::start`], with an error for what is wrong.
+    /// Starts the broker like [`Self::start`], but returns an error instead of panicking.
     pub async fn try_start(self) -> Result<TestBroker, StartError> {
         let (broker, started) = self.begin()?;
         started.finish(broker).await
     }
 
-    /// Starts the thread; the broker is there when the second value says so.
+    /// Starts the broker's thread. The second value completes when the broker is ready.
     pub(crate) fn begin(self) -> Result<(TestBroker, Starting), StartError> {
         let mut overrides = vec![
             format!("node.id={}", self.node_id),
@@ -198,49 +204,54 @@ impl Home {
 }
 
 impl TestBroker {
-    /// A broker of its own cluster, in memory, on a free port.
+    /// Starts a single-node cluster with in-memory storage on a free port, and waits until it is ready.
+    ///
+    /// # Panics
+    /// Panics if the broker fails to start.
     pub async fn start() -> Self {
         Self::builder().start().await
     }
 
-    /// A broker with settings of its own.
+    /// Returns a builder for a broker with custom configs, port or storage.
     pub fn builder() -> TestBrokerBuilder {
         TestBrokerBuilder::default()
     }
 
-    /// Its `node.id`: 1, or its number in the cluster.
+    /// Returns the `node.id`: 1 for a single broker, and 1 to `size` in a [`TestCluster`](crate::TestCluster).
     pub fn node_id(&self) -> i32 {
         self.node_id
     }
 
-    /// Where it listens; the same after a restart.
+    /// Returns the address of the client listener. It does not change on a restart.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where its controller listens; the same after a restart.
+    /// Returns the address of the controller listener. It does not change on a restart.
     pub fn controller_address(&self) -> SocketAddr {
         self.controller_address
     }
 
-    /// What clients take for `bootstrap.servers`.
+    /// Returns the value for a client's `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         self.address.to_string()
     }
 
-    /// The broker's wall clock.
+    /// Returns the broker's wall clock.
     pub fn clock(&self) -> &TestClock {
         &self.clock
     }
 
-    /// Moves the broker's time forward: its wall clock, by which records expire, and all that waits for a time, such as
-    /// sessions of group members and connections that nobody uses (`connections.max.idle.ms`).
+    /// Advances the broker's wall clock and all its timers by `time`.
+    ///
+    /// The wall clock determines retention. The timers include group session timeouts and `connections.max.idle.ms`. If
+    /// the broker is not running, only the wall clock advances.
     pub async fn advance(&self, time: Duration) {
-        // Told so, or ended before.
+        // An error means that the broker has stopped.
         let _ = self.begin_to_advance(time).await;
     }
 
-    /// Tells the broker to move its time; the answer comes when it has.
+    /// Starts advancing the broker's time. The receiver completes when that is done.
     pub(crate) fn begin_to_advance(&self, time: Duration) -> oneshot::Receiver<()> {
         let (done, advanced) = oneshot::channel();
         match &self.running {
@@ -252,35 +263,38 @@ impl TestBroker {
         advanced
     }
 
-    /// Lets something go wrong from now on, until it has happened as often as it should.
+    /// Activates a fault. It applies to matching requests until its [`times`](crate::FaultBuilder::times) limit is
+    /// reached or [`Self::heal`] is called. If several faults match a request, the one injected first applies.
     pub fn inject(&self, fault: Fault) -> Armed {
         self.faults.arm(fault)
     }
 
-    /// Disarms all faults.
+    /// Removes all injected faults.
     pub fn heal(&self) {
         self.faults.clear();
     }
 
-    /// Whether it runs: not if it was stopped or killed, by a fault too.
+    /// Returns whether the broker is running. It is not after a stop or a kill, including a kill by a fault.
     pub fn is_running(&self) -> bool {
         self.running.as_ref().is_some_and(|running| !running.thread.is_finished())
     }
 
-    /// Ends it cleanly.
+    /// Shuts the broker down cleanly and waits until it has stopped. Its data is kept for [`Self::restart`].
     pub async fn stop(&mut self) {
         self.end(Command::Stop).await;
     }
 
-    /// Ends it as a killed process would end: connections break, nobody is told, and files stay as they are.
+    /// Stops the broker like a killed process: connections break, there is no controlled shutdown, and files stay as
+    /// they are.
     pub async fn kill(&mut self) {
         self.end(Command::Kill).await;
     }
 
-    /// Starts it again on the same port and files, after [`Self::stop`] or [`Self::kill`].
+    /// Starts the broker again with the same ports and data, and waits until it is ready. A broker that is still
+    /// running is killed first.
     ///
     /// # Panics
-    /// If it does not start.
+    /// Panics if the broker fails to start.
     pub async fn restart(&mut self) {
         self.kill().await;
         // A later setting of the same name wins.
@@ -291,7 +305,8 @@ impl TestBroker {
             let starting = self.spawn()?;
             starting.wait().await
         };
-        let started = restarted.await.unwrap_or_else(|error| panic!("restart a test broker: {error}"));
+        let started =
+            restarted.await.unwrap_or_else(|error| panic!("failed to restart the test broker: {error}"));
         self.faults.set_node(&started.node);
     }
 
@@ -307,7 +322,7 @@ impl TestBroker {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(|error| StartError::System("make a runtime", error))?;
+            .map_err(|error| StartError::System("create the broker's runtime", error))?;
         let (commands, inbox) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel();
         let (tell, started) = oneshot::channel();
@@ -324,7 +339,7 @@ impl TestBroker {
                 drop(runtime);
                 drop(end);
             })
-            .map_err(|error| StartError::System("start a thread", error))?;
+            .map_err(|error| StartError::System("start the broker's thread", error))?;
         self.running = Some(Running { commands, ended, thread });
         Ok(Starting(started))
     }
@@ -339,14 +354,14 @@ impl Drop for TestBroker {
     }
 }
 
-/// What a node tells when it has started.
+/// The addresses and the handle of a started node.
 pub(crate) struct Started {
     address: SocketAddr,
     controller_address: SocketAddr,
     node: Arc<Node>,
 }
 
-/// A broker that is about to have started.
+/// A broker that is starting.
 pub(crate) struct Starting(oneshot::Receiver<Result<Started, StartError>>);
 
 impl Starting {
@@ -362,7 +377,7 @@ impl Starting {
     }
 }
 
-/// The life of a node. What it leaves undone ends with its runtime.
+/// Runs a node until it is stopped or killed. Its remaining tasks are dropped with the runtime.
 async fn run(
     environment: Environment,
     config: ServerConfig,
@@ -384,7 +399,7 @@ async fn run(
     };
     let address_of = |name: &str| {
         let listener = node.addresses.iter().find(|(listener, _)| listener == name);
-        listener.expect("the default listeners are opened").1
+        listener.expect("a test broker must have the listeners PLAINTEXT and CONTROLLER").1
     };
     let (address, controller_address) = (address_of("PLAINTEXT"), address_of("CONTROLLER"));
     let _ = tell.send(Ok(Started { address, controller_address, node: Arc::clone(&node.node) }));

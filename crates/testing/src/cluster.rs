@@ -1,4 +1,4 @@
-//! Several brokers that are one cluster, each of them broker and controller.
+//! A cluster of test brokers, each of which is both broker and controller.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -10,26 +10,29 @@ use socket2::{Domain, Socket, Type};
 use crate::TestClock;
 use crate::broker::{TestBroker, TestBrokerBuilder};
 
-/// A small part of the time after which brokers and controllers miss each other, which is two seconds at least.
+/// The step by which time advances. It is well below the shortest timeout between nodes, which is two seconds.
 const STEP: Duration = Duration::from_millis(250);
 
-/// A cluster of brokers in memory. Dropping it ends them at once.
+/// A cluster of [`TestBroker`]s, each of which is both broker and controller. Dropping it kills them all.
 #[derive(Debug)]
 pub struct TestCluster {
-    /// In the order of their ids, which begin with 1.
+    /// The brokers, ordered by node id. Ids start at 1.
     pub brokers: Vec<TestBroker>,
 }
 
 impl TestCluster {
-    /// Three brokers.
+    /// Starts a cluster of three in-memory brokers. See [`Self::of`].
     pub async fn start() -> Self {
         Self::of(3, |_, broker| broker).await
     }
 
-    /// So many brokers, each with what `configure` adds for its id. All are there when this returns.
+    /// Starts a cluster of `size` brokers and waits until all are ready. `configure` receives each node id and can
+    /// customize that broker.
+    ///
+    /// The default replication factor, also of `__consumer_offsets`, is `size`, up to a maximum of 3.
     ///
     /// # Panics
-    /// If one of them does not start.
+    /// Panics if a broker fails to start.
     pub async fn of(size: usize, configure: impl Fn(i32, TestBrokerBuilder) -> TestBrokerBuilder) -> Self {
         let cluster_id = storage::random_id().to_string();
         let held: Vec<_> = (0..size).map(|_| HeldPort::new()).collect();
@@ -49,47 +52,55 @@ impl TestCluster {
             .map(|(id, held)| {
                 let builder = TestBroker::builder()
                     .property("controller.quorum.bootstrap.servers", bootstrap.join(","))
-                    // One stands before the others do: no votes are split.
+                    // Stagger the election timeouts to avoid split votes.
                     .property("controller.quorum.election.timeout.ms", id * 10)
                     .property("controller.quorum.election.backoff.max.ms", 10)
                     .property("offsets.topic.replication.factor", factor)
                     .property("default.replication.factor", factor)
                     .member(id, held.port, &cluster_id, Quorum::Initial(controllers.clone()));
-                configure(id, builder).begin().unwrap_or_else(|error| panic!("start broker {id}: {error}"))
+                configure(id, builder)
+                    .begin()
+                    .unwrap_or_else(|error| panic!("failed to start broker {id}: {error}"))
             })
             .collect();
         let mut brokers = Vec::with_capacity(size);
         for (broker, started) in starting {
-            brokers
-                .push(started.finish(broker).await.unwrap_or_else(|error| panic!("start a broker: {error}")));
+            brokers.push(
+                started
+                    .finish(broker)
+                    .await
+                    .unwrap_or_else(|error| panic!("failed to start a broker of the cluster: {error}")),
+            );
         }
         Self { brokers }
     }
 
-    /// What clients take for `bootstrap.servers`.
+    /// Returns the value for a client's `bootstrap.servers`, listing all brokers.
     pub fn bootstrap_servers(&self) -> String {
         let addresses: Vec<_> = self.brokers.iter().map(TestBroker::bootstrap_servers).collect();
         addresses.join(",")
     }
 
-    /// The broker with this id.
+    /// Returns the broker with this node id.
     ///
     /// # Panics
-    /// If there is none.
+    /// Panics if there is no such broker.
     pub fn broker(&mut self, node_id: i32) -> &mut TestBroker {
         let found = self.brokers.iter_mut().find(|broker| broker.node_id() == node_id);
-        found.unwrap_or_else(|| panic!("no broker {node_id}"))
+        found.unwrap_or_else(|| panic!("the cluster has no broker with node id {node_id}"))
     }
 
-    /// Moves the time of all brokers forward together, in steps between which they hear of each other: whoever runs
-    /// stays alive to the others, however long the time. An hour takes seconds; see [`TestClock::advance`] for weeks.
+    /// Advances the clocks and timers of all brokers together.
+    ///
+    /// Time advances in steps of 250 ms, between which the brokers exchange heartbeats, so running brokers are not
+    /// fenced however large `time` is. Advancing by an hour takes seconds. To skip weeks, use [`TestClock::advance`].
     pub async fn advance(&self, time: Duration) {
         let mut left = time;
         while !left.is_zero() {
             let step = left.min(STEP);
             let advancing: Vec<_> = self.brokers.iter().map(|broker| broker.begin_to_advance(step)).collect();
             for advanced in advancing {
-                // Told so, or ended before.
+                // An error means that the broker has stopped.
                 let _ = advanced.await;
             }
             left -= step;
@@ -97,7 +108,7 @@ impl TestCluster {
     }
 }
 
-/// A port that is taken but not listened on: the broker can, nobody else is given it.
+/// A reserved port: bound but not listening, so the broker can bind it and no other socket is assigned it.
 struct HeldPort {
     _socket: Socket,
     port: u16,
@@ -115,6 +126,6 @@ impl HeldPort {
                 port: address.map_or(0, |address| address.port()),
             })
         };
-        hold().expect("hold a port")
+        hold().expect("failed to reserve a port on the loopback address")
     }
 }

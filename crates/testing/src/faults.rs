@@ -1,4 +1,4 @@
-//! What goes wrong on order: faults that wait for requests of a kind, and what they do to them.
+//! Fault injection: filters that match requests, and the failures that they cause.
 
 mod plain;
 mod refusal;
@@ -18,14 +18,15 @@ use tokio::sync::mpsc;
 use crate::broker::Command;
 use refusal::Asked;
 
-/// Something that goes wrong with some requests; made by [`Fault::on`].
+/// A failure to apply to matching requests. Build one with [`Fault::on`] and activate it with
+/// [`TestBroker::inject`](crate::TestBroker::inject).
 #[derive(Debug)]
 pub struct Fault {
     filter: FaultBuilder,
     action: Action,
 }
 
-/// Which requests a fault is for.
+/// A builder that selects the requests to which a [`Fault`] applies, and then the kind of failure.
 #[derive(Clone, Debug)]
 pub struct FaultBuilder {
     key: ApiKey,
@@ -44,76 +45,83 @@ enum Action {
     Kill,
 }
 
-/// A fault that was injected.
+/// A handle to an injected fault. Dropping it does not remove the fault.
 #[derive(Clone, Debug)]
 pub struct Armed {
     hits: Arc<AtomicU32>,
 }
 
 impl Armed {
-    /// How often it has happened.
+    /// Returns how many times the fault has been applied.
     pub fn hits(&self) -> u32 {
         self.hits.load(Ordering::Relaxed)
     }
 }
 
 impl Fault {
-    /// A fault of requests of this kind: all of them, until the builder says otherwise.
+    /// Starts building a fault for requests of one API. By default it applies to all of them, without a limit.
     pub fn on(key: ApiKey) -> FaultBuilder {
         FaultBuilder { key, partition: None, client_id: None, pass: 0, times: u32::MAX }
     }
 }
 
 impl FaultBuilder {
-    /// Only requests that name this partition.
+    /// Matches only requests that include this partition.
+    ///
+    /// Incremental fetch requests do not list their partitions, so the broker ends fetch sessions while such a fault on
+    /// Fetch is active. Clients then send full requests.
     pub fn partition(mut self, topic: &str, partition: i32) -> Self {
         self.partition = Some((topic.to_owned(), partition));
         self
     }
 
-    /// Only requests of the client that calls itself so.
+    /// Matches only requests with this `client.id`.
     pub fn client_id(mut self, client_id: &str) -> Self {
         self.client_id = Some(client_id.to_owned());
         self
     }
 
-    /// Lets so many requests pass first.
+    /// Skips this many matching requests before the fault first applies. Default: 0.
     pub fn after(mut self, requests: u32) -> Self {
         self.pass = requests;
         self
     }
 
-    /// Happens so often, then never again.
+    /// Applies the fault at most this many times. Default: no limit.
     pub fn times(mut self, times: u32) -> Self {
         self.times = times;
         self
     }
 
-    /// The request is refused with this error, for all that it names, and not done.
+    /// Responds with this error code for every item in the request, without processing the request.
     ///
     /// # Panics
-    /// For requests whose answer has no place for an error; a node serves none.
+    /// Panics if the API's response has no error field. A node serves no such API.
     pub fn error(self, code: ErrorCode) -> Fault {
-        assert!(refusal::is_known(self.key), "{:?} cannot be refused with an error", self.key);
+        assert!(
+            refusal::is_known(self.key),
+            "cannot inject an error: the {:?} response has no error field",
+            self.key
+        );
         self.fault(Action::Error(code))
     }
 
-    /// The request is done later. What the connection sends behind it waits too.
+    /// Delays processing of the request. Later requests on the same connection wait too.
     pub fn delay(self, delay: Duration) -> Fault {
         self.fault(Action::Delay(delay))
     }
 
-    /// The connection is closed, and the request not done.
+    /// Closes the connection without processing the request.
     pub fn drop_connection(self) -> Fault {
         self.fault(Action::Close)
     }
 
-    /// The request is done, and the connection closed before the answer leaves.
+    /// Processes the request, then closes the connection without sending the response.
     pub fn lose_answer(self) -> Fault {
         self.fault(Action::LoseAnswer)
     }
 
-    /// The broker is killed when the request comes.
+    /// Kills the broker when the request arrives, without processing it.
     pub fn kill_broker(self) -> Fault {
         self.fault(Action::Kill)
     }
@@ -133,7 +141,7 @@ pub(crate) struct Faults {
 struct State {
     armed: Vec<(Fault, Arc<AtomicU32>)>,
     broker: Option<mpsc::WeakUnboundedSender<Command>>,
-    /// Tells the names of topics.
+    /// Resolves topic ids to names.
     node: Weak<Node>,
 }
 
@@ -184,7 +192,7 @@ impl RequestHook for Faults {
                 return true;
             }
             chosen = Some(fault.action);
-            // Its session is ended, and the error is for the fetch that opens the next.
+            // End the fetch session instead. The error applies to the full fetch that opens the next session.
             if matches!(fault.action, Action::Error(_)) && asked.as_ref().is_some_and(Asked::is_incremental) {
                 return true;
             }
@@ -205,7 +213,8 @@ impl RequestHook for Faults {
                     Intervention::Close
                 }
             }),
-            // An incremental fetch does not name its partitions: only the first of a session can be told by them.
+            // An incremental fetch omits its partitions, so only the first fetch of a session can match a partition
+            // filter.
             None => match asked {
                 Some(fetch)
                     if fetch.is_incremental()

@@ -1,6 +1,8 @@
-//! Kafka brokers inside a test. A [`TestBroker`] is the server itself, in memory, on a free port, and started in
-//! milliseconds; a [`TestCluster`] is several of them that replicate to each other. Tests move their clocks and break
-//! what clients have to survive.
+//! In-process Kafka brokers for tests.
+//!
+//! A [`TestBroker`] is a real Ottla node with in-memory storage. It listens on a free port and starts in milliseconds.
+//! A [`TestCluster`] is several such nodes that replicate to each other. A test can advance their clocks, stop and
+//! restart them, and inject [`Fault`]s to see how a client recovers.
 //!
 //! ```
 //! # async fn example() {
@@ -14,8 +16,8 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(example());
 //! ```
 //!
-//! Each broker has a thread with a runtime of its own, so it works under any executor, and the end of a broker
-//! (stopped, killed or dropped) is the end of everything that it started.
+//! Each broker runs on its own thread with its own runtime, so it works with any executor. Stopping, killing or
+//! dropping a broker stops everything that it started.
 
 #![warn(missing_docs)]
 

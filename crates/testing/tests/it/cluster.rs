@@ -14,7 +14,7 @@ async fn three_brokers_replicate_and_outlive_one_of_them() {
     let mut wire = Wire::to(cluster.broker(1));
     wire.create_topic("t", 3);
     let now = cluster.broker(1).clock().now();
-    // The controller has answered; the broker that is asked hears of the topic a moment later.
+    // The controller has responded, but the queried broker learns of the topic slightly later.
     let leader = loop {
         assert!(began.elapsed() < Duration::from_secs(30), "a new topic has a leader");
         if let Some(leader) = wire.leader("t") {
@@ -25,7 +25,7 @@ async fn three_brokers_replicate_and_outlive_one_of_them() {
     let produced = produce(&mut wire, now);
     assert_eq!(produced, Ok(0));
     cluster.broker(leader).kill().await;
-    // The others find out by its heartbeats that do not come; time is theirs alone to wait for, so it is moved.
+    // The others detect the failure by missing heartbeats, so advance their clocks.
     let alive = leader % 3 + 1;
     let mut wire = Wire::to(cluster.broker(alive));
     let next = loop {
@@ -43,7 +43,7 @@ async fn three_brokers_replicate_and_outlive_one_of_them() {
 
 /// Not with their next heartbeats, which come every minute.
 #[tokio::test]
-async fn a_broker_stops_as_soon_as_the_others_know_who_leads() {
+async fn broker_stops_as_soon_as_the_others_know_the_new_leaders() {
     let rare = |_, broker: TestBrokerBuilder| {
         broker.property("broker.heartbeat.interval.ms", 60_000).property("broker.session.timeout.ms", 600_000)
     };
@@ -64,7 +64,7 @@ async fn a_broker_stops_as_soon_as_the_others_know_who_leads() {
     panic!("{best:?}");
 }
 
-/// Nobody takes another for dead: the partition has its leader still, in the same epoch, and all replicas in sync.
+/// No broker is fenced: the partition keeps its leader and epoch, and all replicas stay in sync.
 #[tokio::test]
 async fn minutes_pass_for_all_brokers_alike() {
     let mut cluster = TestCluster::start().await;
@@ -76,15 +76,15 @@ async fn minutes_pass_for_all_brokers_alike() {
     cluster.advance(minutes).await;
     let ahead = cluster.brokers.iter().zip(clocks).map(|(broker, before)| broker.clock().now() - before);
     assert!(ahead.into_iter().all(|ahead| ahead >= minutes.as_millis() as i64));
-    // Behind whatever the controller has decided meanwhile.
+    // Ordered after anything that the controller has decided meanwhile.
     wire.create_topic("later", 3);
     led(&mut wire, "later");
     assert_eq!(wire.partition("t"), Some(before));
 }
 
-/// A broker whose heartbeat hangs sends another one before its session ends, and a wish to stop does not wait for it.
+/// A broker whose heartbeat hangs sends another before its session expires, and shutdown does not wait for it.
 #[tokio::test]
-async fn a_heartbeat_without_an_answer_fences_nobody_and_holds_up_no_stop() {
+async fn hanging_heartbeat_neither_fences_the_broker_nor_delays_shutdown() {
     let mut cluster = TestCluster::start().await;
     let mut wire = Wire::to(cluster.broker(1));
     wire.create_topic("t", 3);
@@ -97,8 +97,12 @@ async fn a_heartbeat_without_an_answer_fences_nobody_and_holds_up_no_stop() {
     let has_hung = |armed: &[Armed]| armed.iter().any(|armed| armed.hits() > 0);
     let hung: Vec<_> = (1..=3).map(|id| hang(&cluster, id)).collect();
     cluster.advance(Duration::from_secs(20)).await;
-    assert_eq!(hung.iter().filter(|armed| has_hung(armed)).count(), 2, "the active controller asks itself");
-    // Behind whatever the controller has decided meanwhile.
+    assert_eq!(
+        hung.iter().filter(|armed| has_hung(armed)).count(),
+        2,
+        "the active controller sends its heartbeats to itself"
+    );
+    // Ordered after anything that the controller has decided meanwhile.
     wire.create_topic("later", 3);
     led(&mut wire, "later");
     assert_eq!(wire.partition("t"), Some(before));
@@ -123,7 +127,7 @@ fn led(wire: &mut Wire, topic: &str) -> MetadataResponsePartition {
     }
 }
 
-/// Produces as every client does: the leader may hear of its topic later than the broker that was asked who it is.
+/// Produces with retries, as clients do: the leader may learn of the topic later than the broker that served metadata.
 fn produce(wire: &mut Wire, now: Millis) -> Result<i64, ErrorCode> {
     loop {
         match wire.produce("t", now, "record").unwrap() {

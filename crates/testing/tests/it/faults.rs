@@ -7,7 +7,7 @@ use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 use crate::wire::Wire;
 
 #[tokio::test]
-async fn errors_come_as_often_as_asked_for_the_partitions_asked_for() {
+async fn error_fault_applies_the_given_number_of_times_to_its_partition() {
     let broker = TestBroker::start().await;
     let mut wire = Wire::to(&broker);
     wire.create_topic("t", 1);
@@ -19,9 +19,9 @@ async fn errors_come_as_often_as_asked_for_the_partitions_asked_for() {
     assert_eq!(wire.produce("t", now, "passes").unwrap(), Ok(0));
     assert_eq!(wire.produce("other", now, "of another topic").unwrap(), Ok(0));
     for _ in 0..2 {
-        assert_eq!(wire.produce("t", now, "refused").unwrap(), Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(wire.produce("t", now, "rejected").unwrap(), Err(ErrorCode::NotLeaderOrFollower));
     }
-    assert_eq!(wire.produce("t", now, "passes again").unwrap(), Ok(1), "what was refused was not written");
+    assert_eq!(wire.produce("t", now, "passes again").unwrap(), Ok(1), "the rejected record was not written");
     assert_eq!((armed.hits(), never.hits()), (2, 0));
 
     broker.inject(Fault::on(ApiKey::Fetch).partition("t", 0).error(ErrorCode::KafkaStorageError));
@@ -41,7 +41,7 @@ async fn errors_come_as_often_as_asked_for_the_partitions_asked_for() {
 }
 
 #[tokio::test]
-async fn requests_are_delayed_dropped_and_done_without_an_answer() {
+async fn faults_delay_requests_drop_connections_and_lose_responses() {
     let broker = TestBroker::start().await;
     let mut wire = Wire::to(&broker);
     wire.create_topic("t", 1);
@@ -57,7 +57,7 @@ async fn requests_are_delayed_dropped_and_done_without_an_answer() {
     let mut wire = Wire::to(&broker);
     assert_eq!(wire.fetch("t", 0).unwrap().unwrap().1, 1);
 
-    broker.inject(Fault::on(ApiKey::Produce).times(1).client_id("somebody else").drop_connection());
+    broker.inject(Fault::on(ApiKey::Produce).times(1).client_id("another-client").drop_connection());
     broker.inject(Fault::on(ApiKey::Produce).times(1).lose_answer());
     assert!(wire.produce("t", now, "written").is_err());
     assert_eq!(Wire::to(&broker).fetch("t", 0).unwrap().unwrap().1, 2);

@@ -47,7 +47,7 @@ async fn starting_takes_milliseconds() {
 
 /// Half an hour of silence takes no time.
 #[tokio::test]
-async fn members_are_missed_when_the_clock_says_so() {
+async fn advancing_time_expires_group_sessions() {
     let broker = TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start().await;
     let (began, session) = (Instant::now(), Duration::from_secs(1800));
     let join = JoinGroupRequest {
@@ -64,8 +64,8 @@ async fn members_are_missed_when_the_clock_says_so() {
     };
     let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
     while members() == 0 {
-        assert!(began.elapsed() < Duration::from_secs(10), "nobody can join");
-        // The first one who asks makes the broker a coordinator.
+        assert!(began.elapsed() < Duration::from_secs(10), "no member could join the group");
+        // The first request makes the broker a coordinator.
         Wire::to(&broker).ask(4, &find).unwrap();
         Wire::to(&broker).ask(3, &join).unwrap();
     }
@@ -76,7 +76,7 @@ async fn members_are_missed_when_the_clock_says_so() {
 }
 
 #[tokio::test]
-async fn records_expire_when_the_clock_says_so() {
+async fn advancing_time_expires_records() {
     // The second record is of another segment, so the first one's can go.
     let builder = TestBroker::builder()
         .property("log.retention.check.interval.ms", 1000)
@@ -98,7 +98,7 @@ async fn records_expire_when_the_clock_says_so() {
     assert_eq!(wire.fetch("t", 0).unwrap().unwrap().0, 0, "nothing is old enough");
     broker.advance(Duration::from_millis(hour * 3 / 4)).await;
     let mut wire = Wire::to(&broker);
-    // The cleaner was told of the time; when it is done is its own.
+    // The cleaner has seen the new time, but finishes asynchronously.
     let deadline = Instant::now() + Duration::from_secs(10);
     while wire.fetch("t", 1).unwrap().unwrap().0 != 1 {
         assert!(Instant::now() < deadline, "the old record is still there");

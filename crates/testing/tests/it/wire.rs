@@ -1,4 +1,4 @@
-//! A connection that asks one thing at a time.
+//! A connection that sends one request at a time.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -20,7 +20,7 @@ impl Wire {
         Self(TcpStream::connect(broker.address()).expect("connect"))
     }
 
-    /// What is answered, or how the connection ended.
+    /// Returns the response, or the error that ended the connection.
     pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         for segment in encode_request(request, version, 7, Some("test".into())).expect("encode a request") {
             if let Segment::Bytes(bytes) = segment {
@@ -31,7 +31,7 @@ impl Wire {
         self.0.read_exact(&mut length)?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         self.0.read_exact(&mut frame)?;
-        let (correlation_id, answer) = decode_response::<R>(Bytes::from(frame), version).expect("an answer");
+        let (correlation_id, answer) = decode_response::<R>(Bytes::from(frame), version).expect("a response");
         assert_eq!(correlation_id, 7);
         Ok(answer)
     }
@@ -44,7 +44,7 @@ impl Wire {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let answer = self.ask(7, &request).expect("an answer");
+        let answer = self.ask(7, &request).expect("a response");
         assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
     }
 
@@ -57,7 +57,7 @@ impl Wire {
     pub fn partition(&mut self, topic: &str) -> Option<MetadataResponsePartition> {
         let topic = MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let answer = self.ask(12, &request).expect("an answer");
+        let answer = self.ask(12, &request).expect("a response");
         answer.topics[0].partitions.first().cloned()
     }
 
