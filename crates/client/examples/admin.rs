@@ -1,5 +1,5 @@
-//! Makes a topic, changes its retention, and tells what the cluster looks like:
-//! `cargo run --example admin -- localhost:9092 orders`.
+//! Creates a topic, changes its retention and describes the cluster: `cargo run --example admin -- localhost:9092
+//! orders`.
 
 use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, OffsetSpec, Resource};
 use ottla_client::blocking::block_on;
@@ -17,7 +17,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         let new = NewTopic { name: topic.clone(), partitions: Some(3), ..NewTopic::default() };
         match admin.create_topic(&new).await {
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                println!("{topic} was there")
+                println!("{topic} already exists")
             }
             created => created?,
         }

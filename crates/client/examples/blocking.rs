@@ -1,4 +1,4 @@
-//! No async anywhere: creates a topic, sends records with a function that hears of each, reads them back one by one:
+//! Uses the blocking API to create a topic, send records with a delivery callback and read them back one at a time:
 //! `cargo run --example blocking -- localhost:9092 greetings`.
 
 use std::sync::mpsc::channel;
@@ -26,7 +26,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     for greeting in GREETINGS {
         let told = told.clone();
         producer.send_with(Record::to(topic).value(greeting), move |outcome| {
-            // The other end is in this function.
+            // Cannot fail: this function holds the receiver until every result has arrived.
             let _ = told.send(outcome);
         })?;
     }

@@ -1,7 +1,8 @@
-//! Prints what comes in a topic, as a member of a group:
-//! `cargo run --example consume -- localhost:9092 orders reports`.
+//! Prints the records of a topic as a member of a consumer group: `cargo run --example consume -- localhost:9092 orders
+//! reports`.
 //!
-//! A fourth argument is the number of records after which it ends, further ones are settings such as `client.rack=a`.
+//! An optional fourth argument is the number of records after which to stop. Further arguments are configs, such as
+//! `client.rack=a`.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         ("partition.assignment.strategy", "cooperative-sticky"),
     ])?;
     for setting in rest.iter().skip(1) {
-        let (name, value) = setting.split_once('=').context("a setting is NAME=VALUE")?;
+        let (name, value) = setting.split_once('=').context("a config must have the form NAME=VALUE")?;
         config.set(name, value)?;
     }
     let mut consumer = Consumer::new(&config)?;

@@ -1,5 +1,5 @@
-//! Chooses partitions by hand: keys that begin with `vip` have the last partition to themselves.
-//! `cargo run --example partitioner -- localhost:9092 orders`.
+//! Uses a custom partitioner that reserves the last partition for keys starting with `vip`: `cargo run --example
+//! partitioner -- localhost:9092 orders`.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ impl Partitioner for VipLast {
                 let sum: usize = key.iter().copied().map(usize::from).sum();
                 Choice::Partition(sum % (partitions - 1).max(1))
             }
-            // One partition after the other, a batch each.
+            // Records without a key fill a batch on one partition, then move to another.
             None => Choice::Sticky,
         }
     }

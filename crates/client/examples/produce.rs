@@ -1,4 +1,5 @@
-//! Sends numbered records and says where they went: `cargo run --example produce -- localhost:9092 orders 1000`.
+//! Sends numbered records and prints their partitions and offsets: `cargo run --example produce -- localhost:9092
+//! orders 1000`.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         for number in 0..count.parse::<u32>()? {
             let (key, value) = (format!("key-{}", number % 10), format!("value {number}"));
             let record = Record::to(topic).key(&key).value(&value).headers(&headers);
-            // Waits only when the buffer is full; the receipt is a future of its own.
+            // `send` waits only for metadata or buffer space. The receipt is awaited separately, so records are
+            // batched.
             receipts.push(producer.send(record).await?);
         }
         for receipt in receipts {

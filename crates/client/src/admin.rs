@@ -1,8 +1,8 @@
-//! What operators ask of a cluster: topics and where they are, configs, quotas, groups, offsets, producers, the cluster
-//! itself.
+//! The admin client: topics, replica placement, configs, quotas, groups, offsets, producers and the cluster itself.
 //!
-//! An [`Admin`] finds who has to answer (any broker, the leader, the coordinator, the controller), asks again where
-//! that may help, and turns error codes into errors. It keeps no state beside its [`Client`].
+//! An [`Admin`] routes each request to the right node (any broker, the partition leader, the coordinator or the
+//! controller), retries retriable errors and converts error codes to [`Error`]s. It has no state apart from its
+//! [`Client`].
 
 mod cluster;
 mod configs;
@@ -38,20 +38,32 @@ pub use reassignments::{ElectionType, OngoingReassignment, ReplicationFactorChan
 pub use topics::NewTopic;
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionFilter, TransactionListing};
 
-/// What became of each partition that was asked for.
+/// The result of an operation for each partition in the request.
 pub type PartitionResults = BTreeMap<TopicPartition, Result<()>>;
 
-/// A client for operators. Clones are handles of the same.
+/// A client for administering a cluster. Clones share the same connections.
+///
+/// # Errors
+/// Methods retry retriable errors for up to `default.api.timeout.ms` (default 60 seconds) and then return
+/// [`Error::TimedOut`]. A method that sends several requests applies the timeout to each. Other error codes in a
+/// response are returned as [`Error::Broker`], and an API that the broker does not support as [`Error::Unsupported`].
+///
+/// # Cancel safety
+/// Dropping a method's future stops the retries. A request that was already sent may still take effect.
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
-    /// In all topics, while there is a handle.
+    /// Keeps all topics in the client's metadata while a clone exists.
     _interest: Arc<Interest>,
 }
 
 impl Admin {
-    /// An admin client with connections of its own, which are closed after `connections.max.idle.ms`: five minutes if
-    /// that is not set. No I/O is awaited.
+    /// Creates an admin client with its own connections, without waiting for any I/O.
+    ///
+    /// Idle connections are closed after `connections.max.idle.ms`, which defaults to five minutes for an admin client.
+    ///
+    /// # Errors
+    /// Fails like [`Client::new`], for example if the bootstrap addresses are missing or malformed.
     pub fn new(config: &ClientConfig) -> Result<Self> {
         let name = "connections.max.idle.ms";
         if config.is_set(name) {
@@ -60,20 +72,22 @@ impl Admin {
         Ok(Self::with_client(Client::new(&config.clone().with(name, 300_000)?)?))
     }
 
-    /// An admin client that shares the connections of others. All topics of the cluster are described as long as it is
-    /// there, and none is created by its asking for it.
+    /// Creates an admin client that shares the connections of `client`.
+    ///
+    /// While the admin client exists, `client` fetches metadata for all topics. This never creates a topic
+    /// automatically.
     pub fn with_client(client: Client) -> Self {
         let interest = client.interest(false);
         interest.want_all();
         Self { client, _interest: Arc::new(interest) }
     }
 
-    /// The network handle, to be shared with others.
+    /// Returns the underlying client, which producers and consumers can share.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The cluster's brokers and topics as they are now.
+    /// Fetches current metadata: the cluster's brokers and all its topics.
     pub async fn metadata(&self) -> Result<Arc<Metadata>> {
         self.client.updated_metadata().await
     }
@@ -82,7 +96,7 @@ impl Admin {
         i32::try_from(self.client.api_timeout().as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Asks, again where an answer or the network says that this may help. `check` finds the error in an answer.
+    /// Sends a request and retries retriable errors. `check` extracts the error from a response.
     async fn ask<R: Request>(
         &self,
         target: Target,
@@ -92,7 +106,7 @@ impl Admin {
         self.ask_with(target, request, CallOptions::default(), check).await
     }
 
-    /// As [`Self::ask`], with options.
+    /// Like [`Self::request`], with call options.
     async fn ask_with<R: Request>(
         &self,
         target: Target,
@@ -112,12 +126,13 @@ impl Admin {
             if let (Err(error), Target::Controller) = (&checked, &target)
                 && let Some(ErrorCode::NotController | ErrorCode::NotLeaderOrFollower) = error.code()
             {
-                // Brokers of Apache Kafka go on passing requests to a controller that has lost its vote: metadata
-                // names another broker to ask. A failure of its own is met again by the next attempt.
+                // An Apache Kafka broker keeps forwarding requests to a controller that is no longer a voter. Fresh
+                // metadata names another broker to try. If the refresh fails, the next attempt reports it.
                 let _ = self.client.updated_metadata().await;
             }
             match checked {
-                // Nobody waits a minute for a topic that may never be; only partitions' leaders learn of theirs late.
+                // Do not retry for a minute on a topic that may never exist. Only partition leaders learn of a new
+                // topic late.
                 Err(error)
                     if matches!(target, Target::Controller | Target::Any)
                         && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
@@ -130,8 +145,8 @@ impl Admin {
         self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await?
     }
 
-    /// Asks the leader of a partition, whoever that is by then. One that does not exist, or that nobody leads, is an
-    /// error at once.
+    /// Sends a request to the partition's current leader. Fails immediately if the partition does not exist or has no
+    /// leader.
     async fn ask_leader<R: Request>(
         &self,
         partition: &TopicPartition,
@@ -139,7 +154,7 @@ impl Admin {
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
         let attempt = async |attempts| {
-            // Who leads no more says so.
+            // Cached metadata is enough for the first attempt: a former leader rejects the request.
             let known = self.client.metadata();
             let metadata = match attempts == 0 && offsets::leader(&known, partition).is_ok() {
                 true => known,
@@ -155,8 +170,8 @@ impl Admin {
         self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await?
     }
 
-    /// Asks every broker for what it has. When one leaves the cluster meanwhile all are asked again: others have that
-    /// now.
+    /// Sends a request to every broker. Starts over if a broker leaves the cluster meanwhile, because other brokers
+    /// have taken over its state.
     async fn ask_all<R: Request>(
         &self,
         request: R,
@@ -174,13 +189,13 @@ impl Admin {
         }
     }
 
-    /// Waits until metadata names a broker no more.
+    /// Waits until the broker is no longer in the metadata.
     async fn has_left(&self, broker: NodeId) {
         loop {
             self.client.sleep(LEAVING_CHECK_INTERVAL).await;
             match self.client.updated_metadata().await {
                 Ok(metadata) if !metadata.brokers.contains_key(&broker) => return,
-                // What was asked of the broker ends with this, too.
+                // The pending request to the broker fails with the same error.
                 Err(Error::Closed) => std::future::pending().await,
                 _ => {}
             }
@@ -188,19 +203,19 @@ impl Admin {
     }
 }
 
-/// How often to look whether a broker that does not answer has left the cluster.
+/// How often to check whether an unresponsive broker has left the cluster.
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 fn missing<T>() -> Result<T> {
-    Err(Error::Invalid("the broker did not answer for all that was asked".into()))
+    Err(Error::Invalid("the broker's response has no result for a requested item".into()))
 }
 
-/// The error of a code without words.
+/// Converts an error code without a message to a result.
 fn checked(code: i16) -> Result<()> {
     Error::check(code, None::<&str>)
 }
 
-/// The numbers of partitions by their topics, as requests have them.
+/// Groups partition numbers by topic, as requests do.
 fn by_topic<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> BTreeMap<&'a str, Vec<i32>> {
     let mut topics = BTreeMap::<_, Vec<i32>>::new();
     for TopicPartition { topic, partition } in partitions {

@@ -1,5 +1,7 @@
-//! For programs without an executor: producer, consumer and admin client whose calls wait on the thread that makes
-//! them, and [`block_on`] for all else. None of it may be called on an executor's thread, whose other tasks would wait.
+//! Blocking versions of the producer, the consumer and the admin client, for programs without an async executor.
+//!
+//! Their methods block the calling thread. Use [`block_on`] for any other future of this crate. Do not call anything in
+//! this module on an executor thread: it would block that thread's other tasks.
 
 mod admin;
 mod consumer;
@@ -22,11 +24,13 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future of this crate to its end. Not to be called on an executor's thread, whose other tasks would wait too.
+/// Runs a future of this crate to completion, blocking the calling thread.
+///
+/// Do not call this on an executor thread: it would block that thread's other tasks.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut context = Context::from_waker(&waker);
-    // Inside a task a budget would end that never comes back, as the task does not.
+    // Inside a Tokio task the cooperative budget would run out and never be refilled, because the task does not yield.
     let mut future = pin!(tokio::task::coop::unconstrained(future));
     loop {
         match future.as_mut().poll(&mut context) {

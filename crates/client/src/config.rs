@@ -1,6 +1,8 @@
-//! The settings of a client: Kafka's names, checked when they are set.
+//! Client configuration. Configs have Kafka's names and are validated when they are set.
 //!
-//! One [`ClientConfig`] may serve producers, consumers and admin clients alike; each reads what concerns it.
+//! One [`ClientConfig`] can be used for producers, consumers and admin clients; each reads the configs that apply to
+//! it. [`COMMON`], [`PRODUCER`] and [`CONSUMER`] list the configs with their defaults. [`REFUSED`] lists the configs of
+//! Apache Kafka's clients that are not supported.
 
 mod builder;
 mod table;
@@ -14,50 +16,53 @@ use ottla_model::properties;
 pub use builder::{Acks, Compression, ConfigBuilder, OffsetReset};
 pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, refusal, setting};
 
-/// A setting that cannot be: what it is, and what is allowed.
+/// An error in a client's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A name that no client of Kafka knows.
-    #[error("there is no setting {name}; {hint}")]
+    /// The config name is known neither to this client nor to Apache Kafka's clients.
+    #[error("unknown config {name}; {hint}")]
     Unknown {
-        /// The name.
+        /// The unknown name.
         name: String,
-        /// Names that are like it, or all that there are.
+        /// A hint that lists similar names, or all names if none is similar.
         hint: String,
     },
-    /// A setting of Apache Kafka's clients that has no effect here.
+    /// The config exists in Apache Kafka's clients but is not supported here.
     #[error("{name} is not supported: {reason}")]
     Refused {
-        /// The name.
+        /// The config name.
         name: String,
-        /// Why, and what to do instead.
+        /// Why the config is not supported, and the alternative if there is one.
         reason: &'static str,
     },
-    /// A value that is not allowed, by itself or beside others.
+    /// The value is invalid, either by itself or in combination with other configs.
     #[error("{name}={value}: must be {allowed}")]
     Invalid {
-        /// Name of the setting.
+        /// The config name.
         name: String,
-        /// The value as it was given.
+        /// The rejected value.
         value: String,
-        /// What it may be.
+        /// A description of the valid values.
         allowed: String,
     },
-    /// Text that is no Java properties file; the line and what is wrong with it.
-    #[error("the properties cannot be read: {0}")]
+    /// The text is not a valid Java properties file. Contains the line number and the problem.
+    #[error("cannot parse the properties: {0}")]
     Syntax(String),
-    /// A properties file that cannot be read.
+    /// A properties file could not be read or parsed.
     #[error("cannot read {path}: {reason}")]
     File {
-        /// Where it should be.
+        /// The path of the file.
         path: String,
-        /// The system's words, or the line and what is wrong with it.
+        /// The I/O error, or the line number and the syntax problem.
         reason: String,
     },
 }
 
-/// Settings by Kafka's names. What is not set has the default of Apache Kafka's Java clients.
+/// The configuration of a producer, consumer or admin client, using Kafka's config names.
+///
+/// Unset configs have the defaults of Apache Kafka's Java clients, except that socket buffer sizes are left to the
+/// operating system and `enable.metrics.push` is `false`.
 ///
 /// ```
 /// use ottla_client::ClientConfig;
@@ -74,12 +79,16 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// Defaults, and where brokers are found first: `host:port`, several of them separated by commas.
+    /// Creates a configuration with `bootstrap.servers` set to a comma-separated list of `host:port` addresses. The
+    /// addresses are validated when a client is created.
     pub fn new(bootstrap_servers: &str) -> Self {
         Self { values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.to_owned())]) }
     }
 
-    /// Settings by name, later ones overriding earlier ones.
+    /// Creates a configuration from name-value pairs. A later pair overrides an earlier one with the same name.
+    ///
+    /// # Errors
+    /// Returns the first error of [`Self::set`].
     pub fn from_pairs<N: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, ConfigError> {
@@ -90,13 +99,19 @@ impl ClientConfig {
         Ok(config)
     }
 
-    /// The text of a Java properties file.
+    /// Parses the text of a Java properties file.
+    ///
+    /// # Errors
+    /// [`ConfigError::Syntax`] for malformed text, and the errors of [`Self::set`].
     pub fn from_properties(text: &str) -> Result<Self, ConfigError> {
         let properties = properties::parse(text).map_err(|error| ConfigError::Syntax(error.to_string()))?;
         Self::from_pairs(properties.into_iter().map(|property| (property.name, property.value)))
     }
 
-    /// A Java properties file.
+    /// Reads a Java properties file, encoded in UTF-8 or ISO 8859-1.
+    ///
+    /// # Errors
+    /// [`ConfigError::File`] if the file cannot be read or parsed, and the errors of [`Self::set`].
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let path = path.as_ref();
         let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
@@ -107,11 +122,12 @@ impl ClientConfig {
         })
     }
 
-    /// Sets one value.
+    /// Sets a config. Whitespace around the value is removed.
     ///
-    /// Errors: [`ConfigError::Unknown`] for a name that no client knows, [`ConfigError::Refused`] for one that only
-    /// Apache Kafka's clients know, [`ConfigError::Invalid`] for a value that is
-    /// not allowed.
+    /// # Errors
+    /// - [`ConfigError::Unknown`] if the name is unknown.
+    /// - [`ConfigError::Refused`] if only Apache Kafka's clients support the config.
+    /// - [`ConfigError::Invalid`] if the value is invalid.
     pub fn set(&mut self, name: &str, value: impl ToString) -> Result<&mut Self, ConfigError> {
         let setting = setting(name).ok_or_else(|| match refusal(name) {
             Some(reason) => ConfigError::Refused { name: name.into(), reason },
@@ -122,51 +138,60 @@ impl ClientConfig {
         Ok(self)
     }
 
-    /// As [`Self::set`], in a chain.
+    /// Sets a config like [`Self::set`], but takes and returns the configuration by value.
     pub fn with(mut self, name: &str, value: impl ToString) -> Result<Self, ConfigError> {
         self.set(name, value)?;
         Ok(self)
     }
 
-    /// Whether a value was set, be it the default.
+    /// Returns whether the config was set explicitly, even if to its default value.
     pub fn is_set(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
-    /// The value as text; empty where there is none.
+    /// Returns the value of a config, or its default. Returns an empty string if it has neither.
     ///
     /// # Panics
-    /// As all getters: for a name that is not in the table, which is a mistake of the program.
+    /// Panics if `name` is not in [`SETTINGS`].
     pub fn text(&self, name: &str) -> &str {
-        let setting = setting(name).unwrap_or_else(|| panic!("no setting {name}"));
+        let setting = setting(name).unwrap_or_else(|| panic!("unknown config {name}"));
         self.values.get(name).map_or(setting.default, String::as_str)
     }
 
-    /// The value as a number, in the unit that its name ends with: `.ms` or `.bytes`.
+    /// Returns the value of a numeric config, in the unit that its name indicates, such as `.ms` or `.bytes`.
     ///
     /// # Panics
-    /// For a setting whose values are no numbers, and as [`Self::text`].
+    /// Panics if `name` is not in [`SETTINGS`] or the value is not a number.
     pub fn int(&self, name: &str) -> i64 {
-        self.text(name).parse().unwrap_or_else(|_| panic!("{name} is no number"))
+        self.text(name).parse().unwrap_or_else(|_| panic!("config {name} is not a number"))
     }
 
-    /// A number of milliseconds.
+    /// Returns the value of a config in milliseconds as a duration. A negative value becomes zero.
+    ///
+    /// # Panics
+    /// Panics like [`Self::int`].
     pub fn millis(&self, name: &str) -> Duration {
         Duration::from_millis(self.int(name).max(0) as u64)
     }
 
-    /// Whether the value is `true`, in capitals or not.
+    /// Returns whether the value of a config is `true`, ignoring case.
+    ///
+    /// # Panics
+    /// Panics like [`Self::text`].
     pub fn bool(&self, name: &str) -> bool {
         self.text(name).eq_ignore_ascii_case("true")
     }
 
-    /// The parts of a list.
+    /// Returns the non-empty, trimmed items of a comma-separated config.
+    ///
+    /// # Panics
+    /// Panics like [`Self::text`].
     pub fn list(&self, name: &str) -> Vec<&str> {
         self.text(name).split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
     }
 }
 
-/// The value as it is kept, if it is allowed.
+/// Validates a value and returns its normalized form.
 fn check(setting: &Setting, value: &str) -> Result<String, ConfigError> {
     let number = value.parse::<i64>().ok();
     let is_in = |min: i64, max: i64| number.is_some_and(|number| (min..=max).contains(&number));
@@ -194,14 +219,15 @@ fn allowed(setting: &Setting) -> String {
         Kind::Int(min, i64::MAX) => format!("a number of at least {min}"),
         Kind::Int(min, max) => format!("a number from {min} to {max}"),
         Kind::IntOr(other, min, max) => format!("{other} or a number from {min} to {max}"),
-        Kind::OneOf([word]) | Kind::AnyCase([word]) => format!("{word}: {}", setting.doc),
+        Kind::OneOf([word]) | Kind::AnyCase([word]) => format!("{word} ({})", setting.doc),
         Kind::OneOf(words) | Kind::AnyCase(words) => format!("one of {}", words.join(", ")),
-        Kind::Name => "some text, or not set".to_owned(),
-        Kind::Text | Kind::List => "text".to_owned(),
+        Kind::Name => "a non-empty string, or unset".to_owned(),
+        Kind::Text | Kind::List => "a string".to_owned(),
     }
 }
 
-/// Names that share a word with the wrong one, and as many words and first letters as any does.
+/// Builds the error for an unknown name. It suggests the names that share the most words with it, and among those the
+/// longest prefix.
 fn unknown(name: &str) -> ConfigError {
     let words: Vec<&str> = name.split(['.', '_', '-']).filter(|word| word.len() > 1).collect();
     let likeness = |known: &str| {
@@ -214,7 +240,7 @@ fn unknown(name: &str) -> ConfigError {
     near.sort_unstable();
     near.truncate(5);
     let hint = match near.is_empty() {
-        true => format!("there are {}", all().collect::<Vec<_>>().join(", ")),
+        true => format!("the known configs are {}", all().collect::<Vec<_>>().join(", ")),
         false => format!("did you mean {}?", near.join(", ")),
     };
     ConfigError::Unknown { name: name.into(), hint }
@@ -238,14 +264,16 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_say_what_is_allowed() {
+    fn config_errors_describe_the_valid_values() {
         let error = |name, value| ClientConfig::default().set(name, value).unwrap_err().to_string();
         assert_eq!(error("acks", "2"), "acks=2: must be one of all, -1, 0, 1");
         assert_eq!(error("linger.ms", "soon"), "linger.ms=soon: must be a number of at least 0");
         assert_eq!(error("batch.size", "-1"), "batch.size=-1: must be a number from 0 to 2147483647");
-        assert!(error("security.protocol", "SASL_SSL").contains("not there yet"));
-        assert!(error("ssl.protocol", "TLS").contains("ssl.protocol is not supported: TLS is not there yet"));
-        assert!(error("key.serializer", "x").contains("records are bytes"));
+        assert!(error("security.protocol", "SASL_SSL").contains("TLS and SASL are not implemented"));
+        assert!(
+            error("ssl.protocol", "TLS").contains("ssl.protocol is not supported: TLS is not implemented")
+        );
+        assert!(error("key.serializer", "x").contains("keys and values are bytes"));
         assert_eq!(
             error("compression.gzip.level", "0"),
             "compression.gzip.level=0: must be -1 or a number from 1 to 9"
@@ -255,11 +283,11 @@ mod tests {
             assert_eq!(error("compression.lz4.level", level), expected);
         }
         assert!(error("bootstrap.serverz", "a:1").contains("did you mean bootstrap.servers?"));
-        assert!(error("nonsense", "1").contains("there are bootstrap.servers, "));
+        assert!(error("nonsense", "1").contains("the known configs are bootstrap.servers, "));
     }
 
     #[test]
-    fn values_have_types() {
+    fn getters_parse_values_and_fall_back_to_defaults() {
         let config = ClientConfig::from_properties("bootstrap.servers = a:1, b:2,\nlinger.ms=7").unwrap();
         assert_eq!(config.list("bootstrap.servers"), ["a:1", "b:2"]);
         assert_eq!(config.millis("linger.ms"), Duration::from_millis(7));

@@ -1,8 +1,8 @@
-//! The consumer: partitions by hand or as a member of a group, records in batches that share the received frames.
+//! The consumer. It reads manually assigned partitions, or its share of a consumer group's partitions.
 //!
-//! The handle belongs to one task of the application; what it waits for happens on the client's thread: fetching goes
-//! on while the application works, and so do heartbeats. Everything the application has to know or decide, rebalances
-//! included, happens inside [`Consumer::poll`].
+//! A [`Consumer`] belongs to one task of the application. Fetching and heartbeats run on the client's I/O thread and
+//! continue while the application processes records. Everything that involves the application, including rebalance
+//! callbacks, happens inside [`Consumer::poll`]. Records are returned in batches that share the receive buffers.
 
 mod config;
 mod fetcher;
@@ -42,12 +42,12 @@ use crate::state::metadata::Metadata;
 pub use crate::state::positions::Position;
 pub use crate::state::reset_policy::{OffsetSpec, ResetPolicy};
 
-/// How long a poll that is repeated takes without a group.
+/// The timeout of each poll in an open-ended wait, for a consumer without a group.
 const LONG: Duration = Duration::from_secs(3600);
 /// How long closing waits for the last commit.
 const CLOSE_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Reads records of partitions.
+/// A client that reads records from topic partitions.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -66,21 +66,25 @@ const CLOSE_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// }
 /// ```
 ///
-/// Records that a poll gave count as consumed when the next poll begins: an automatic commit happens then, or in
-/// [`Self::unsubscribe`] and [`Self::close`]. A consumer that is dropped, by a panic of the application say, leaves its
-/// group and commits nothing: what was not finished is read again by whoever takes over.
+/// # Offset commits
+/// With `enable.auto.commit` (the default in a group), records returned by a poll are treated as processed once the
+/// next poll starts. The consumer commits them during a poll every `auto.commit.interval.ms`, before partitions are
+/// revoked, and in [`Self::unsubscribe`] and [`Self::close`].
+///
+/// A consumer that is dropped, for example by a panic, leaves its group without committing. The next owner of its
+/// partitions reads the uncommitted records again.
 pub struct Consumer {
     shared: Arc<Shared>,
     subscription: Subscription,
     listener: Listener,
-    /// What the first notice asks for, once begun. Behind a lock that is never taken, so that futures of a
-    /// consumer go from thread to thread whatever the listener waits for.
+    /// The work for the first notice, once it has started. The mutex is never locked: it makes the consumer `Sync`, and
+    /// so its futures `Send`, whatever the listener awaits.
     rebalance: Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>,
-    /// The answer that records are taken from.
+    /// The fetched data from which records are currently taken.
     current: Option<Fetched>,
-    /// How many records may be taken one by one before the next poll.
+    /// How many more records may be taken one at a time before the next poll.
     unpolled: usize,
-    /// The metadata that topics were looked up in for errors, and those that the application has heard of.
+    /// The metadata last checked for topic errors. The next field holds the topics whose errors were already reported.
     checked: Arc<Metadata>,
     refused: BTreeSet<Arc<str>>,
     next_auto_commit: Instant,
@@ -97,29 +101,30 @@ enum Subscription {
     },
 }
 
-/// What one poll gave: whole batches or parts of them, in order for each partition.
+/// The records returned by one poll, in offset order within each partition.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     batches: Vec<RecordBatch>,
 }
 
 impl Records {
-    /// Number of records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.batches.iter().map(RecordBatch::len).sum()
     }
 
-    /// Whether the poll ended without a record.
+    /// Returns whether the poll returned no records.
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
-    /// The batches, each of one partition; the cheapest way to many records.
+    /// Returns the records grouped into batches, each from one partition. This is the cheapest way to process many
+    /// records.
     pub fn batches(&self) -> &[RecordBatch] {
         &self.batches
     }
 
-    /// All records. They borrow from the batches; [`RecordRef::to_shared`] makes one that does not.
+    /// Returns an iterator over all records. They borrow from `self`; use [`RecordRef::to_shared`] for an owned record.
     pub fn iter(&self) -> RecordsIter<'_> {
         RecordsIter { batches: self.batches.iter(), records: None }
     }
@@ -134,8 +139,8 @@ impl<'a> IntoIterator for &'a Records {
     }
 }
 
-/// The records of [`Records`].
-// Not a `flat_map`: its step is a call that returns every field, also those that nobody looks at.
+/// An iterator over [`Records`].
+// Not a `flat_map`: its `next` is not inlined, so it would decode every field, including unused ones.
 #[derive(Clone, Debug)]
 pub struct RecordsIter<'a> {
     batches: std::slice::Iter<'a, RecordBatch>,
@@ -161,12 +166,16 @@ impl std::fmt::Debug for Consumer {
 }
 
 impl Consumer {
-    /// Checks the settings; nothing is sent before the consumer has something to read.
+    /// Creates a consumer with its own connections. It sends nothing until it has a subscription or an assignment.
+    ///
+    /// # Errors
+    /// [`Error::Config`] for invalid or conflicting configs. [`Error::Invalid`] if `bootstrap.controllers` is set.
     pub fn new(config: &ClientConfig) -> Result<Self> {
         Self::with_client(Client::new(config)?, config)
     }
 
-    /// As [`Self::new`], on the connections of a client that others use too.
+    /// Creates a consumer that shares the connections and metadata of `client`. Connection configs are those of
+    /// `client`. Fails like [`Self::new`].
     pub fn with_client(client: Client, config: &ClientConfig) -> Result<Self> {
         client.check_brokers()?;
         let config = ConsumerConfig::new(config)?;
@@ -190,26 +199,32 @@ impl Consumer {
         })
     }
 
-    /// Who hears of rebalances.
+    /// Sets the listener for rebalances, replacing any earlier one.
     pub fn set_listener(&mut self, listener: impl RebalanceListener + 'static) {
         self.listener = Arc::new(tokio::sync::Mutex::new(listener));
     }
 
-    /// Reads exactly these partitions, without membership. Those that it had already keep their positions.
+    /// Assigns partitions manually, without joining a group. Replaces the previous assignment.
     ///
-    /// Errors: [`Error::Invalid`] while the consumer is subscribed.
+    /// Partitions that remain assigned keep their positions. With automatic commits, the positions of removed
+    /// partitions are committed in the background.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the consumer has a subscription.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) -> Result<()> {
         if !matches!(self.subscription, Subscription::None | Subscription::Assigned) {
-            return Err(Error::invalid("a subscribed consumer is assigned by its group; unsubscribe first"));
+            return Err(Error::invalid(
+                "cannot assign partitions to a subscribed consumer; unsubscribe first",
+            ));
         }
         self.subscription = Subscription::Assigned;
         if self.shared.subscribed.swap(false, Ordering::AcqRel) {
-            // What the group assigned in the moment in which it was left.
+            // Drop any partitions that the group assigned just as the consumer left it.
             self.shared.set_assignment(&BTreeSet::new());
         }
         let partitions: BTreeSet<TopicPartition> = partitions.into_iter().collect();
         if self.shared.config.auto_commit_interval.is_some() {
-            // Of those that stay the application may still have records in its hands.
+            // Commit only removed partitions: the application may still be processing records of the others.
             let mut gone = self.shared.consumed();
             gone.retain(|partition, _| !partitions.contains(partition));
             drop(self.shared.send_commit(gone));
@@ -219,17 +234,21 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads its group's share of these topics; they replace those of an earlier call.
+    /// Subscribes to topics, replacing the previous subscription. The consumer joins its group when it polls.
     ///
-    /// Errors: [`Error::Invalid`] without `group.id` or without a topic, or while partitions are assigned by hand.
+    /// # Errors
+    /// [`Error::Invalid`] if `group.id` is not set, `topics` is empty, a name is empty or longer than 32767 bytes, or
+    /// partitions are assigned manually.
     pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         self.check_subscribable()?;
         let topics: Vec<Arc<str>> = topics.into_iter().map(|topic| Arc::from(topic.as_ref())).collect();
         if let Some(wrong) = topics.iter().find(|topic| topic.is_empty() || topic.len() > i16::MAX as usize) {
-            return Err(Error::invalid(format!("{wrong:?} cannot be the name of a topic")));
+            return Err(Error::invalid(format!("invalid topic name {wrong:?}")));
         }
         if topics.is_empty() {
-            return Err(Error::invalid("subscribing needs a topic; to read nothing, unsubscribe"));
+            return Err(Error::invalid(
+                "cannot subscribe to an empty list of topics; use unsubscribe instead",
+            ));
         }
         self.shared.interest.want_only(topics.iter().cloned());
         self.subscription = Subscription::Topics(topics.clone());
@@ -238,25 +257,28 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads its group's share of all topics whose whole name the regular expression matches, as Kafka's clients do
-    /// with a `Pattern`: `orders-.*` is not for `old-orders-1`. Otherwise as [`Self::subscribe_matching`].
+    /// Subscribes to all topics whose entire name matches a [regular expression](https://docs.rs/regex), like a
+    /// `Pattern` subscription in the Java client: `orders-.*` does not match `old-orders-1`. See also
+    /// [`Self::subscribe_matching`].
     ///
-    /// Errors: as [`Self::subscribe`]; [`Error::Invalid`] for what is no [regular expression](https://docs.rs/regex),
-    /// which has neither look-around nor references to what was matched before.
+    /// # Errors
+    /// [`Error::Invalid`] if the pattern is invalid (look-around and backreferences are not supported), `group.id` is
+    /// not set, or partitions are assigned manually.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
         let whole = Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|error| {
-            // The last line is the reason; those before show the place.
+            // The last line of the error is the reason; the earlier lines show the position.
             let error = error.to_string();
             let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            Error::invalid(format!("{pattern:?} is no pattern of topics: {reason}"))
+            Error::invalid(format!("invalid topic pattern {pattern:?}: {reason}"))
         })?;
         self.subscribe_matching(move |topic| whole.is_match(topic))
     }
 
-    /// Reads its group's share of all topics whose name `matches` accepts, now and whenever topics come or go. Internal
-    /// topics only with `exclude.internal.topics=false`.
+    /// Subscribes to all topics whose name `matches` accepts, and follows topics as they are created and deleted.
+    /// Internal topics are included only with `exclude.internal.topics=false`.
     ///
-    /// Errors: as [`Self::subscribe`].
+    /// # Errors
+    /// [`Error::Invalid`] if `group.id` is not set or partitions are assigned manually.
     pub fn subscribe_matching(
         &mut self,
         matches: impl Fn(&str) -> bool + Send + Sync + 'static,
@@ -266,7 +288,7 @@ impl Consumer {
         self.shared.interest.want_all();
         self.shared.subscribed.store(true, Ordering::Release);
         let (known, seen) = match std::mem::replace(&mut self.subscription, Subscription::None) {
-            // All topics are known from the next update on.
+            // The metadata contains all topics only after the next update.
             Subscription::Topics(topics) => (topics.into_iter().collect(), before),
             Subscription::Matching { known, .. } => (known, Arc::default()),
             Subscription::None | Subscription::Assigned => (BTreeSet::new(), Arc::default()),
@@ -277,18 +299,19 @@ impl Consumer {
 
     fn check_subscribable(&self) -> Result<()> {
         match self.subscription {
-            _ if self.shared.group.is_none() => Err(Error::invalid("subscribing needs a group.id")),
-            Subscription::Assigned => {
-                Err(Error::invalid("partitions are assigned by hand; unsubscribe first"))
-            }
+            _ if self.shared.group.is_none() => Err(Error::invalid("subscribing requires a group.id")),
+            Subscription::Assigned => Err(Error::invalid(
+                "cannot subscribe while partitions are assigned manually; unsubscribe first",
+            )),
             _ => Ok(()),
         }
     }
 
-    /// Reads nothing any more, and leaves the group. As in [`Self::close`] it commits before, if that happens by
-    /// itself, and the listener hears that the partitions are revoked.
+    /// Clears the subscription or manual assignment and leaves the group. Like [`Self::close`], it first commits if
+    /// automatic commits are enabled, and notifies the listener that the partitions are revoked.
     ///
-    /// Errors: those of that commit; the consumer has unsubscribed all the same.
+    /// # Errors
+    /// Returns the error of that commit. The consumer is unsubscribed even then.
     pub async fn unsubscribe(&mut self) -> Result<()> {
         let committed = self.give_up_all().await;
         self.shared.interest.want_only([]);
@@ -301,25 +324,34 @@ impl Consumer {
         committed
     }
 
-    /// The partitions that are read now.
+    /// Returns the partitions currently assigned to this consumer.
     pub fn assignment(&self) -> BTreeSet<TopicPartition> {
         self.shared.assignment()
     }
 
-    /// The next records, at most `max.poll.records`; none when `timeout` passes without. Sees to rebalances and
-    /// automatic commits. The future may be dropped: no record is lost by that, and the next poll goes on with what a
-    /// listener was doing.
+    /// Returns up to `max.poll.records` records, or none if `timeout` expires first. Also runs rebalance callbacks and
+    /// automatic commits.
     ///
-    /// Errors: what the group or a leader refuses, topics that can never be read (INVALID_TOPIC_EXCEPTION,
-    /// TOPIC_AUTHORIZATION_FAILED), a position that is out of range where `auto.offset.reset` is `none`, bytes that are
-    /// no records. The consumer stays as it is and may be polled again. Brokers that cannot be reached and topics that
-    /// do not exist yet are waited for; [`Self::position`] tells of them.
+    /// Unreachable brokers and topics that do not exist yet are not errors: the consumer keeps retrying.
+    /// [`Self::position`] reports them.
+    ///
+    /// # Errors
+    /// After an error that is not [fatal](Error::is_fatal), the consumer can be polled again.
+    ///
+    /// - [`Error::Broker`] for a non-retriable error from the coordinator or a leader, including topics that can never
+    ///   be read (INVALID_TOPIC_EXCEPTION, TOPIC_AUTHORIZATION_FAILED).
+    /// - With `auto.offset.reset=none`: OFFSET_OUT_OF_RANGE, [`Error::Truncated`], or [`Error::Invalid`] for a
+    ///   partition without a committed offset.
+    /// - [`Error::Malformed`] for corrupt records, and [`Error::Closed`] if the client was closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future loses no records. The next poll resumes a listener callback that was in progress.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Records> {
         self.poll_at_most(self.shared.config.max_poll_records, timeout).await
     }
 
     async fn poll_at_most(&mut self, records_max: usize, timeout: Duration) -> Result<Records> {
-        // Who is behind never waits for records, and other tasks of the executor would wait until it is not.
+        // A lagging consumer never waits for records, so it would starve the executor's other tasks.
         tokio::task::consume_budget().await;
         let shared = Arc::clone(&self.shared);
         let polling = Polling::begin(&shared, timeout);
@@ -349,7 +381,7 @@ impl Consumer {
         }
     }
 
-    /// As [`Self::poll`], waiting as long as it takes.
+    /// Like [`Self::poll`], but waits without a timeout until there is at least one record.
     pub async fn next(&mut self) -> Result<Records> {
         loop {
             let records = self.poll(self.patience()).await?;
@@ -359,15 +391,15 @@ impl Consumer {
         }
     }
 
-    /// How long a poll that is repeated may take. One that nobody looks after any more ends in time for the group, as
-    /// it does for an application that does not poll.
+    /// Returns the timeout of each poll in an open-ended wait. It is shorter than `max.poll.interval.ms`, so that a
+    /// consumer whose future is no longer polled leaves its group like any other that stops polling.
     fn patience(&self) -> Duration {
         let interval_ms = self.shared.config.group.as_ref().map(|group| group.max_poll_interval_ms);
         interval_ms.map_or(LONG, |interval_ms| Duration::from_millis((interval_ms / 2).max(1) as u64))
     }
 
-    /// The next record by itself; none if the poll for it ended without. It polls as often as whoever takes all that a
-    /// poll gives.
+    /// Returns the next record, or `None` if the poll for it timed out. Polls once per `max.poll.records` records, as
+    /// often as a caller of `poll` would.
     pub(crate) async fn next_record(&mut self) -> Result<Option<ConsumerRecord>> {
         if let Some(record) = self.take_record()? {
             return Ok(Some(record));
@@ -377,14 +409,14 @@ impl Consumer {
         Ok(records.iter().next().map(|record| record.to_shared()))
     }
 
-    /// The next record, if it is there and the last poll would have given it.
+    /// Returns the next buffered record, if it is within the last poll's `max.poll.records`.
     fn take_record(&mut self) -> Result<Option<ConsumerRecord>> {
         let Some(left) = self.unpolled.checked_sub(1) else { return Ok(None) };
         self.unpolled = left;
         Ok(self.take(1)?.iter().next().map(|record| record.to_shared()))
     }
 
-    /// All records one by one.
+    /// Converts the consumer into a stream of individual records.
     ///
     /// ```no_run
     /// # async fn example(consumer: ottla_client::Consumer) -> ottla_client::Result<()> {
@@ -399,7 +431,7 @@ impl Consumer {
         RecordStream::new(self)
     }
 
-    /// Which topics a pattern means changes with the metadata.
+    /// Re-evaluates a pattern subscription if the metadata has changed.
     fn look_for_topics(&mut self) {
         let Subscription::Matching { matches, known, seen } = &mut self.subscription else { return };
         let metadata = self.shared.client.metadata();
@@ -417,7 +449,7 @@ impl Consumer {
         if topics != *known {
             known.clone_from(&topics);
             if topics.is_empty() {
-                // The group is left: there is no later time for a commit.
+                // The consumer is about to leave the group, so this is the last opportunity to commit.
                 self.next_auto_commit = Instant::now();
                 self.auto_commit();
             }
@@ -425,8 +457,8 @@ impl Consumer {
         }
     }
 
-    /// Errors: what the cluster says of a topic that is read, where waiting cannot change it; once, until it says
-    /// something else.
+    /// Returns a non-retriable metadata error of a subscribed or assigned topic. Each error is reported once, until the
+    /// topic's metadata changes.
     fn check_topics(&mut self) -> Result<()> {
         let metadata = self.shared.client.metadata();
         if Arc::ptr_eq(&self.checked, &metadata) {
@@ -453,7 +485,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Hears what happened since the last poll, in order. A notice is there until all is done that it asks for.
+    /// Processes the notices since the last poll, in order. A notice stays queued until its work is complete.
     async fn hear(&mut self) -> Result<()> {
         loop {
             self.finish_rebalance().await;
@@ -465,14 +497,14 @@ impl Consumer {
             let (shared, listener) = (Arc::clone(&self.shared), Arc::clone(&self.listener));
             *self.rebalance.get_mut() = Some(match notice {
                 Notice::Failed(error) => {
-                    // What ends the membership for good is all that later polls have to say, too.
+                    // A fatal error stays queued, so that every later poll returns it too.
                     if !error.is_fatal() {
                         self.shared.core.lock().notices.pop_front();
                     }
                     return Err(error);
                 }
                 Notice::Assign(added, all) => Box::pin(listener::assign(shared, listener, added, all)),
-                // The membership may have ended since the group asked for the partitions.
+                // The membership may have ended since the group requested the revocation.
                 Notice::Revoke(gone) => Box::pin(listener::give_up(shared, listener, gone, self.parting())),
                 Notice::Lose(gone) => Box::pin(listener::give_up(shared, listener, gone, Change::Lost)),
             });
@@ -480,7 +512,7 @@ impl Consumer {
         }
     }
 
-    /// Sees the first notice through, from where a poll that was dropped left it. A listener that panics is told again.
+    /// Completes the first notice, resuming where a dropped poll stopped. A listener that panics is called again.
     async fn finish_rebalance(&mut self) {
         let finish = poll_fn(|context| {
             let Some(mut rebalance) = self.rebalance.get_mut().take() else { return Poll::Ready(()) };
@@ -496,7 +528,7 @@ impl Consumer {
         finish.await;
     }
 
-    /// How partitions of the group go now: a member gives them up, anybody else has lost them.
+    /// Returns how partitions are released now: revoked while the consumer is a group member, otherwise lost.
     fn parting(&self) -> Change {
         match self.subscription {
             Subscription::Topics(_) | Subscription::Matching { .. } if self.shared.committer().is_ok() => {
@@ -506,7 +538,7 @@ impl Consumer {
         }
     }
 
-    /// Takes what is buffered, at most so many records.
+    /// Takes up to `records_max` buffered records.
     fn take(&mut self, records_max: usize) -> Result<Records> {
         let mut records = Records::default();
         let mut left = records_max;
@@ -528,7 +560,7 @@ impl Consumer {
                     self.shared.told(&current, &error);
                     return Err(error);
                 }
-                // It is the first thing that the next poll finds.
+                // Keep the error for the next poll.
                 Err(_) => {
                     self.shared.core.lock().buffer.push_front(current);
                     break;
@@ -538,12 +570,12 @@ impl Consumer {
         Ok(records)
     }
 
-    /// Whether what was taken still counts: a new leader may have ended the run since.
+    /// Advances the position. Returns `false` if the records are stale because a leader change ended their run.
     fn consumed(&self, from: &Fetched, to: Position) -> bool {
         self.shared.core.lock().positions.consumed_to(&from.partition, from.run, to)
     }
 
-    /// The answer to take from next, of a run that still counts and a partition that is not paused.
+    /// Returns the next fetched data that belongs to a current run of a partition that is not paused.
     fn next_answer(&mut self) -> Option<Fetched> {
         let mut core = self.shared.core.lock();
         let shared::Core { positions, buffer, .. } = &mut *core;
@@ -559,15 +591,17 @@ impl Consumer {
         let next = buffer.take_first(|fetched| !positions.is_paused(&fetched.partition));
         drop(core);
         if next.is_some() {
-            // There is room again.
+            // The buffer has space again.
             self.shared.fetch.notify_waiters();
         }
         next
     }
 
-    /// The offset of the next record, waiting for it as long as `default.api.timeout.ms`.
+    /// Returns the offset of the next record to be consumed, waiting up to `default.api.timeout.ms` for it to be known.
     ///
-    /// Errors: [`Error::Invalid`] for a partition that is not assigned, and as [`Self::poll`].
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned, [`Error::TimedOut`] with the last failure, and the errors
+    /// that [`Self::poll`] would return for this partition.
     pub async fn position(&mut self, partition: &TopicPartition) -> Result<Offset> {
         let deadline = Instant::now() + self.shared.client.api_timeout();
         loop {
@@ -575,7 +609,9 @@ impl Consumer {
             {
                 let mut core = self.shared.core.lock();
                 if !core.positions.contains(partition) {
-                    return Err(Error::invalid(format!("{partition} is not assigned")));
+                    return Err(Error::invalid(format!(
+                        "partition {partition} is not assigned to this consumer"
+                    )));
                 }
                 if let Some(position) = core.positions.position(partition) {
                     return Ok(position.offset);
@@ -601,11 +637,11 @@ impl Consumer {
         }
     }
 
-    /// Goes on at this offset. A [`Position`] with its epoch, as an application may keep it beside its results, is
-    /// checked first: what was read before it may have been truncated since.
+    /// Sets the offset of the next record to be consumed. `to` is an [`Offset`] or a [`Position`]. A position with a
+    /// leader epoch, such as one stored with the application's results, is first checked for log truncation (KIP-320).
     ///
-    /// Errors: [`Error::Invalid`] for a negative offset and, as in all that take partitions, for one that is not
-    /// assigned.
+    /// # Errors
+    /// [`Error::Invalid`] if the offset is negative or the partition is not assigned.
     pub fn seek(&mut self, partition: &TopicPartition, to: impl Into<Position>) -> Result<()> {
         let to = to.into();
         check_offset(partition, to.offset)?;
@@ -613,7 +649,10 @@ impl Consumer {
         self.after_seek(partition, assigned)
     }
 
-    /// Goes on at the beginning, the end or a time; the leader is asked when the partition is fetched next.
+    /// Seeks to the log start, the log end or a timestamp. The offset is looked up before the partition's next fetch.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned.
     pub fn seek_to(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<()> {
         let assigned = self.shared.core.lock().positions.seek_to(partition, spec);
         self.after_seek(partition, assigned)
@@ -625,13 +664,19 @@ impl Consumer {
         check_assigned(partition, assigned)
     }
 
-    /// Gives no records of this partition until it is resumed; what is buffered waits.
+    /// Stops returning records of a partition until it is resumed. Buffered records are kept.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned.
     pub fn pause(&mut self, partition: &TopicPartition) -> Result<()> {
         let assigned = self.shared.core.lock().positions.pause(partition, true);
         check_assigned(partition, assigned)
     }
 
-    /// Gives records of the partition again, from where it was paused.
+    /// Resumes a paused partition at its current position.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the partition is not assigned.
     pub fn resume(&mut self, partition: &TopicPartition) -> Result<()> {
         let assigned = self.shared.core.lock().positions.pause(partition, false);
         self.shared.positions_changed();
@@ -639,17 +684,19 @@ impl Consumer {
         check_assigned(partition, assigned)
     }
 
-    /// Records that are there and not consumed, as far as the last answer of the leader told.
+    /// Returns the distance from the position to the end offset in the last fetch response, or `None` if either is
+    /// unknown. Sends no request.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.core.lock().positions.lag(partition, self.shared.config.read_committed)
     }
 
-    /// The first offsets.
+    /// Returns the log start offset of each partition, retrying for up to `default.api.timeout.ms`.
     pub async fn beginning_offsets(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Offset>> {
         self.ends(of, OffsetSpec::Earliest).await
     }
 
-    /// The offsets behind the last records that the consumer may see.
+    /// Returns the end offset of each partition: the high watermark, or the last stable offset with `read_committed`.
+    /// Retries for up to `default.api.timeout.ms`.
     pub async fn end_offsets(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Offset>> {
         self.ends(of, OffsetSpec::Latest).await
     }
@@ -664,7 +711,8 @@ impl Consumer {
         Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
     }
 
-    /// The first records that are not older than these times; partitions without one are absent.
+    /// Returns the first offset of each partition whose timestamp is at or after the given one. Partitions without such
+    /// a record are absent. Retries for up to `default.api.timeout.ms`.
     pub async fn offsets_for_times(
         &self,
         times: &[(TopicPartition, Millis)],
@@ -674,7 +722,8 @@ impl Consumer {
         self.shared.list_offsets(&asked).await
     }
 
-    /// What the group has committed; partitions without are absent.
+    /// Returns the group's committed offsets. Partitions without one are absent. Requires `group.id`, and retries for
+    /// up to `default.api.timeout.ms`.
     pub async fn committed(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Committed>> {
         let client = &self.shared.client;
         client
@@ -684,30 +733,35 @@ impl Consumer {
             .await
     }
 
-    /// Commits all that the polls so far gave, and waits until the group has it.
+    /// Commits the positions after all records returned so far, retrying for up to `default.api.timeout.ms`.
     ///
-    /// Errors: those that are [abortable](Error::is_abortable), UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION and
-    /// REBALANCE_IN_PROGRESS, mean that the group has gone on without this member: poll again and commit what was read
-    /// after that.
+    /// # Errors
+    /// UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION and REBALANCE_IN_PROGRESS are [abortable](Error::is_abortable): the group
+    /// has rebalanced without this member. Poll again, and commit the records read after that. [`Error::Invalid`] if
+    /// `group.id` is not set.
+    ///
+    /// # Cancel safety
+    /// Dropping the future stops the retries, but the current attempt continues and may succeed.
     pub async fn commit(&mut self) -> Result<()> {
         self.shared.commit(&self.shared.consumed(), self.shared.client.api_timeout()).await
     }
 
-    /// Commits these offsets, each that of the next record to be read.
+    /// Commits the given offsets like [`Self::commit`]. Each is the offset of the next record to be consumed.
     ///
-    /// Errors: as [`Self::commit`]; [`Error::Invalid`] for a negative offset.
+    /// # Errors
+    /// Those of [`Self::commit`], and [`Error::Invalid`] if an offset is negative.
     pub async fn commit_offsets(&mut self, offsets: BTreeMap<TopicPartition, Committed>) -> Result<()> {
         offsets.iter().try_for_each(|(partition, committed)| check_offset(partition, committed.offset))?;
         self.shared.commit(&offsets, self.shared.client.api_timeout()).await
     }
 
-    /// Commits all that the polls so far gave, and does not wait: one attempt, whose outcome the future tells,
-    /// awaited or not.
+    /// Starts one attempt to commit the current positions, without retries. The commit proceeds whether or not the
+    /// returned future is awaited; the future only reports the result. Commits are sent in the order of the calls.
     pub fn commit_async(&mut self) -> impl Future<Output = Result<()>> + use<> {
         self.shared.send_commit(self.shared.consumed())
     }
 
-    /// How long a poll may wait until it commits by itself, or looks again whether it can.
+    /// Returns how long a poll may wait before it commits automatically, or rechecks whether it can.
     fn until_auto_commit(&self) -> Duration {
         let Some(interval) = self.shared.config.auto_commit_interval else { return Duration::MAX };
         match self.next_auto_commit.saturating_duration_since(Instant::now()) {
@@ -716,7 +770,7 @@ impl Consumer {
         }
     }
 
-    /// Commits what earlier polls gave when it is time, new or not: the group forgets offsets that are old.
+    /// Commits the positions if the interval has passed, even if they are unchanged, because old offsets expire.
     fn auto_commit(&mut self) {
         let Some(interval) = self.shared.config.auto_commit_interval else { return };
         if Instant::now() < self.next_auto_commit || self.shared.committer().is_err() {
@@ -726,12 +780,16 @@ impl Consumer {
         let committed = self.commit_async();
         self.shared.client.spawn(async move {
             if let Err(error) = committed.await {
-                tracing::debug!(%error, "cannot commit by itself; tried again at the next interval");
+                tracing::debug!(%error, "automatic offset commit failed; retrying at the next interval");
             }
         });
     }
 
-    /// Commits if that happens by itself, tells the listener which partitions are given up, leaves the group and ends.
+    /// Commits if automatic commits are enabled, notifies the listener that the partitions are revoked, and leaves the
+    /// group. A static member does not leave; it stays in the group until its session times out.
+    ///
+    /// # Errors
+    /// Returns the error of the commit, which is retried for up to 10 seconds. The consumer is closed even then.
     pub async fn close(mut self) -> Result<()> {
         let committed = self.give_up_all().await;
         if let Some(left) = self.leave() {
@@ -740,7 +798,7 @@ impl Consumer {
         committed
     }
 
-    /// What is to be done while the consumer still has its partitions. Errors: those of the automatic commit.
+    /// Commits and notifies the listener while the consumer still owns its partitions. Returns the commit's result.
     async fn give_up_all(&mut self) -> Result<()> {
         self.finish_rebalance().await;
         let (by_hand, parting) = (matches!(self.subscription, Subscription::Assigned), self.parting());
@@ -754,13 +812,13 @@ impl Consumer {
             listener::tell(&self.shared, &self.listener, parting, &gone).await;
         }
         if committed.is_ok() {
-            // The group refuses a commit that comes after its member has left.
+            // The coordinator rejects a commit that arrives after the member has left.
             self.shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;
         }
         committed
     }
 
-    /// Ends the tasks; the answer comes when the group was left.
+    /// Stops the background tasks. The receiver completes when the consumer has left the group.
     fn leave(&mut self) -> Option<oneshot::Receiver<()>> {
         if self.shared.closed.swap(true, Ordering::AcqRel) {
             return None;
@@ -774,7 +832,7 @@ impl Consumer {
 
     fn tell(&self, command: Command) {
         if let Some(group) = &self.shared.group {
-            // The task ends after the handle.
+            // The task outlives this handle.
             let _ = group.send(command);
         }
     }
@@ -782,7 +840,7 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // The group hears of it from the task, which goes on until it has.
+        // The group task continues until it has sent LeaveGroup.
         drop(self.leave());
     }
 }

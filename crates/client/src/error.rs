@@ -1,4 +1,4 @@
-//! Why something failed, and what can be done about it.
+//! The error type of this crate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,114 +9,116 @@ use ottla_protocol::ApiKey;
 use crate::config::ConfigError;
 use crate::state::positions::Position;
 
-/// What calls of this crate return.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// A failure of a client's call. Cheap to clone: all records of a batch share one.
+/// An error from a producer, consumer or admin client. It is cheap to clone.
+///
+/// [`Self::is_retriable`], [`Self::is_abortable`] and [`Self::is_fatal`] indicate how to recover.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A setting that cannot be; nothing was sent.
+    /// The configuration is invalid. Nothing was sent.
     #[error("{0}")]
     Config(#[from] ConfigError),
-    /// A broker's answer.
+    /// A Kafka error code, usually from a broker's response.
     #[error("{}{code}", .message.as_ref().map(|message| format!("{message}: ")).unwrap_or_default())]
     Broker {
-        /// Kafka's error code.
+        /// The error code.
         code: ErrorCode,
-        /// What the broker adds, or what was asked for.
+        /// The broker's error message, or the topic or partition concerned.
         message: Option<Arc<str>>,
     },
-    /// No connection, or none any more. What was sent may or may not have arrived.
+    /// A connection could not be established or was lost. A request that was sent may or may not have been processed.
     #[error("no connection to {node}: {reason}")]
     Disconnected {
-        /// `host:port`, or the broker's id where no address is known.
+        /// The node's `host:port`, or its id if no address is known.
         node: Arc<str>,
-        /// The system's words, or what the peer seems to be if it is no broker.
+        /// The I/O error, or what the peer appears to be if it is not a Kafka broker.
         reason: Arc<str>,
     },
-    /// The time of a call or of a record was over: `default.api.timeout.ms`, `max.block.ms`, `delivery.timeout.ms` or
-    /// the caller's. What was sent may or may not have arrived.
+    /// A timeout expired: `default.api.timeout.ms`, `max.block.ms`, `delivery.timeout.ms` or one passed by the caller.
+    /// A request that was sent may or may not have been processed.
     #[error(
         "{what} took longer than {} ms{}",
         .after.as_millis(),
         .last.as_ref().map(|last| format!("; last failure: {last}")).unwrap_or_default()
     )]
     TimedOut {
-        /// What was being done.
+        /// The operation that timed out.
         what: Arc<str>,
-        /// The time that it had.
+        /// The timeout.
         after: Duration,
-        /// The last failure of an attempt, which tells what is wrong.
+        /// The error of the last failed attempt, if any. It usually shows the cause.
         last: Option<Arc<Error>>,
     },
-    /// The broker is too old or too new.
-    #[error("{node} serves no version of {key:?} that this client knows")]
+    /// The broker and this client have no version of an API in common.
+    #[error("{node} supports no version of the {key:?} API that this client supports")]
     Unsupported {
-        /// The kind of request.
+        /// The API.
         key: ApiKey,
-        /// `host:port` of the broker.
+        /// The broker's `host:port`.
         node: Arc<str>,
     },
-    /// An answer, or records, that no Kafka broker sends.
+    /// A response or a record batch could not be decoded, or failed its checksum.
     #[error("{node}: {reason}")]
     Malformed {
-        /// `host:port` of the broker, or the partition whose records they are.
+        /// The broker's `host:port`, or the partition that contains the records.
         node: Arc<str>,
-        /// Which field or offset, and what is wrong there.
+        /// The field or offset, and the problem with it.
         reason: Arc<str>,
     },
-    /// The log was truncated below what was read, and `auto.offset.reset` is `none`: a seek goes on.
+    /// The log was truncated below the consumer's position, and `auto.offset.reset` is `none`. Seek to continue.
     #[error(
         "{partition}: the log was truncated below offset {offset}, and auto.offset.reset is none{}",
-        .diverges.map(|at| format!("; it differs from offset {} on", at.offset)).unwrap_or_default()
+        .diverges.map(|at| format!("; the log diverges at offset {}", at.offset)).unwrap_or_default()
     )]
     Truncated {
-        /// Whose log.
+        /// The truncated partition.
         partition: TopicPartition,
-        /// The position that was reached.
+        /// The consumer's position.
         offset: Offset,
-        /// Where what was read and the log part, if the leader can tell.
+        /// The position at which the log diverges from the consumed records, if the leader knows it.
         diverges: Option<Position>,
     },
-    /// A record that was not taken; the broker's own limit is [`ErrorCode::MessageTooLarge`].
-    #[error("a record of {bytes} bytes is larger than {limit} ({setting})")]
+    /// The record exceeds a limit of the producer and was not sent. A record that exceeds the broker's limit fails with
+    /// [`ErrorCode::MessageTooLarge`] instead.
+    #[error("a record of {bytes} bytes exceeds {setting} ({limit} bytes)")]
     RecordTooLarge {
-        /// The most that it takes in a batch.
+        /// An upper bound of the record's encoded size in bytes, before compression.
         bytes: usize,
-        /// The value of the setting.
+        /// The limit in bytes.
         limit: usize,
-        /// `max.request.size` or `buffer.memory`.
+        /// The config that sets the limit: `max.request.size` or `buffer.memory`.
         setting: &'static str,
     },
-    /// There is no room for a record now; [`Producer::send`](crate::Producer::send) waits for some.
-    #[error("all of buffer.memory ({bytes_max} bytes) is used by records that are not delivered yet")]
+    /// The producer's buffer is full. [`Producer::send`](crate::Producer::send) waits for space instead.
+    #[error("buffer.memory ({bytes_max} bytes) is full of undelivered records")]
     BufferFull {
-        /// `buffer.memory`
+        /// The value of `buffer.memory`, in bytes.
         bytes_max: usize,
     },
-    /// A call that makes no sense: the reason says which.
+    /// An argument is invalid, or the call is not allowed in the current state. Contains the reason.
     #[error("{0}")]
     Invalid(Arc<str>),
-    /// The client, producer or consumer was closed, here or by another handle. What was not delivered then is given
-    /// up.
+    /// The client, producer or consumer was closed, possibly through a clone. Undelivered records fail with this error.
     #[error("the client is closed")]
     Closed,
 }
 
 impl Error {
-    /// A broker's error with its own words, if it had any.
+    /// Creates an [`Error::Broker`]. An empty message is treated as none.
     pub fn broker(code: ErrorCode, message: Option<impl AsRef<str>>) -> Self {
         let message = message.map(|message| Arc::from(message.as_ref()));
         Self::Broker { code, message: message.filter(|message: &Arc<str>| !message.is_empty()) }
     }
 
-    /// The error of a code in an answer; unknown numbers are UNKNOWN_SERVER_ERROR.
+    /// Creates an [`Error::Broker`] from a numeric error code. An unknown code becomes UNKNOWN_SERVER_ERROR.
     pub fn from_code(code: i16) -> Self {
         ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError).into()
     }
 
-    /// `Err` unless the code of an answer is 0.
+    /// Returns `Ok` if `code` is 0, otherwise an [`Error::Broker`]. An unknown code becomes UNKNOWN_SERVER_ERROR.
     pub fn check(code: i16, message: Option<impl AsRef<str>>) -> Result<()> {
         match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => Ok(()),
@@ -124,12 +126,12 @@ impl Error {
         }
     }
 
-    /// A call that makes no sense, with the reason.
+    /// Creates an [`Error::Invalid`].
     pub fn invalid(reason: impl AsRef<str>) -> Self {
         Self::Invalid(Arc::from(reason.as_ref()))
     }
 
-    /// The broker's error code, where it was the broker who refused.
+    /// Returns the error code of an [`Error::Broker`], and `None` for all other variants.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),
@@ -137,7 +139,8 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later.
+    /// Returns whether the same call may succeed later: a lost connection, a timeout, a full buffer, or an error code
+    /// that Kafka defines as retriable.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Broker { code, .. } => code.is_retriable(),
@@ -146,10 +149,12 @@ impl Error {
         }
     }
 
-    /// Whether the work that the call was a part of is lost, while the client is still of use: a commit for a group
-    /// that has gone on without this member, records whose sequence the broker does not follow any more, a transaction
-    /// that its coordinator gave up. The same call fails again; the work is to be begun anew from what was last
-    /// committed. No error is more than one of retriable, abortable and fatal.
+    /// Returns whether the current unit of work has failed although the client is still usable. Repeating the call
+    /// would fail again; restart the work from the last commit instead.
+    ///
+    /// Examples are a commit after the group has rebalanced without this member, records whose sequence numbers the
+    /// broker no longer accepts, and a transaction that its coordinator has aborted. An error is at most one of
+    /// retriable, abortable and fatal.
     pub fn is_abortable(&self) -> bool {
         use ErrorCode::*;
         matches!(
@@ -166,8 +171,8 @@ impl Error {
         )
     }
 
-    /// Whether the producer, consumer or admin client that says so is of no use any more: it was closed, or another
-    /// consumer has its `group.instance.id`.
+    /// Returns whether the producer, consumer or admin client is no longer usable: it was closed, or it was fenced by
+    /// another consumer with the same `group.instance.id`.
     pub fn is_fatal(&self) -> bool {
         *self == Self::Closed || self.code() == Some(ErrorCode::FencedInstanceId)
     }
@@ -184,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_passes_what_ends_a_client_and_what_is_the_callers() {
+    fn errors_are_classified_as_retriable_fatal_or_neither() {
         let late = Error::TimedOut { what: "it".into(), after: Duration::ZERO, last: None };
         let old = Error::Unsupported { key: ApiKey::DescribeQuorum, node: "a:1".into() };
         for (error, retriable, fatal) in [

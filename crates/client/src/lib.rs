@@ -1,15 +1,17 @@
-//! A Kafka client that works against Ottla and Apache Kafka alike.
+//! A Kafka client for Ottla and Apache Kafka.
 //!
-//! Settings take Kafka's names ([`ClientConfig`]); a [`Client`] is the network handle that everything else uses. All
-//! sockets and timers of a client live on one thread of its own: async functions here run on any executor, and
-//! [`blocking`] has the same for programs without one.
+//! - [`Producer`] sends [`Record`]s.
+//! - [`Consumer`] reads records, alone or as a member of a consumer group.
+//! - [`Admin`] manages topics, configs, groups and the cluster.
+//! - [`ClientConfig`] configures all three, using Kafka's config names.
+//! - [`Client`] holds the connections and metadata, and can be shared between them.
 //!
-//! The crate is a shell around plain state: the modules of `state` decide and know no sockets, tasks or clocks; what is
-//! beside them does the I/O.
+//! Each [`Client`] runs its sockets and timers on its own I/O thread, so the async methods work on any executor. The
+//! [`blocking`] module offers the same API for programs without an executor. Transactions, TLS and SASL are not
+//! implemented. `docs/rust-client.md` in the repository is a guide with examples.
 //!
-//! Versions are those of the workspace and follow semantic versioning. What a release changes in the public API is
-//! compared with the one before by `cargo semver-checks -p ottla-client`, against the version in the registry, or
-//! against a commit with `--baseline-rev`.
+//! The crate has the version of the Ottla workspace and follows semantic versioning. `cargo semver-checks -p
+//! ottla-client --baseline-rev <commit>` compares its public API with that of an earlier commit.
 
 #![warn(missing_docs)]
 

@@ -1,9 +1,9 @@
-//! The producer: records into batches, batches to the leaders of their partitions, receipts back.
+//! The producer. It collects records into batches, sends them to the partition leaders and reports each result.
 //!
-//! `send` encodes a record straight into its partition's batch under a lock that nobody holds for long; no task is
-//! woken and nothing allocated for a record. One task on the client's thread, the sender, takes batches that are full
-//! or have lingered, gives them their sequence numbers (`state::window`) and sends them. Only a record that comes by
-//! itself and is not to linger is written to the socket by its caller.
+//! [`Producer::send`] encodes a record directly into its partition's batch under a short-lived lock. Appending to an
+//! open batch allocates nothing and wakes no task. A sender task on the client's I/O thread takes the batches that are
+//! full or have waited for `linger.ms`, assigns their sequence numbers and sends them. With `linger.ms=0`, an isolated
+//! record is written to the socket by the calling thread instead.
 
 mod batch;
 mod memory;
@@ -39,17 +39,17 @@ pub use crate::state::partitioner::{Choice, Partitioner};
 use memory::Memory;
 use topics::{Partition, Topic, Topics};
 
-/// The most that a record takes beside key, value and headers.
+/// The maximum encoded size of a record apart from its key, value and headers.
 const RECORD_OVERHEAD_BYTES: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
 const HEADER_OVERHEAD_BYTES: usize = 5 + 5;
-/// As long may the name of a topic be.
+/// The maximum length of a topic name.
 const TOPIC_NAME_BYTES_MAX: usize = 249;
-/// The longest that a full batch waits for others to leave with them, if it may linger for so long.
+/// The longest time that a full batch waits to be sent together with others, if `linger.ms` allows it.
 const GATHER_MS: u64 = 5;
 
-/// Sends records. Clones are handles of the same producer.
+/// A client that sends records to topics. Clones share the same buffer and connections.
 ///
-/// Dropping the last handle gives up what is not delivered yet: [`Self::flush`] or [`Self::close`] first.
+/// Dropping the last clone discards undelivered records. Call [`Self::flush`] or [`Self::close`] first.
 ///
 /// ```no_run
 /// use ottla_client::{ClientConfig, Producer, Record};
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Producer {
     }
 }
 
-/// Ends the sender with the last handle.
+/// Stops the sender when the last clone of the producer is dropped.
 struct Owner {
     client: Client,
     owns_client: bool,
@@ -89,55 +89,59 @@ impl Drop for Owner {
     }
 }
 
-/// What callers and the sender share.
+/// The state shared between callers and the sender.
 pub(crate) struct Shared {
     settings: ProducerSettings,
     partitioner: Box<dyn Partitioner>,
     memory: Arc<Memory>,
     topics: Topics,
-    /// In the topics that are sent to, until they had nothing for `metadata.max.idle.ms`.
+    /// The topics in use. A topic is dropped after `metadata.max.idle.ms` without a send.
     interest: Interest,
     availability: Mutex<Availability>,
     outstanding: Mutex<Outstanding>,
     drained: Notify,
-    /// The first failure that nobody was told of by a flush.
+    /// The first failure that no flush has reported yet.
     failure: Mutex<Option<Error>>,
-    /// Partitions that the sender does not know to have something.
+    /// Partitions with new batches that the sender has not seen yet.
     listed: Mutex<Vec<Arc<Partition>>>,
-    /// There while it waits.
+    /// The sender, while it is waiting and callers may borrow it.
     sender: Mutex<Option<Box<Sender>>>,
     wake: Notify,
-    /// The sender looks again at this time, or at once if it was woken (0).
+    /// When the sender next wakes up; 0 if it has already been woken.
     wakes_at_ms: AtomicU64,
-    /// So many more batches may fill up before the sender is woken for them.
+    /// How many more batches may fill up before the sender is woken.
     patience: AtomicUsize,
     closed: AtomicBool,
     epoch: Instant,
 }
 
-/// Why a record was not taken at once.
+/// The error of [`Producer::try_send`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TrySendError {
-    /// [`Producer::send`] would wait: for room, or to learn the topic's partitions.
-    #[error("sending would wait: {0}")]
+    /// [`Producer::send`] would wait for buffer space or for the topic's metadata. Contains the reason.
+    #[error("cannot send without waiting: {0}")]
     WouldWait(Error),
-    /// The record is not taken, and would not be later either, as [`Producer::send`] would say.
+    /// The record was rejected. [`Producer::send`] would return the same error.
     #[error(transparent)]
     Failed(#[from] Error),
 }
 
 impl Producer {
-    /// A producer with a client of its own. Connections are made when there is something to send.
+    /// Creates a producer with its own connections, which are opened on demand.
+    ///
+    /// # Errors
+    /// [`Error::Config`] for invalid or conflicting configs. [`Error::Invalid`] if `bootstrap.controllers` is set.
     pub fn new(config: &ClientConfig) -> Result<Self> {
         Self::start(Client::new(config)?, config, None, true)
     }
 
-    /// A producer whose partitions are chosen by `partitioner`.
+    /// Creates a producer like [`Self::new`], with a custom partitioner that overrides the `partitioner` config.
     pub fn with_partitioner(config: &ClientConfig, partitioner: impl Partitioner + 'static) -> Result<Self> {
         Self::start(Client::new(config)?, config, Some(Box::new(partitioner)), true)
     }
 
-    /// A producer that shares connections and metadata.
+    /// Creates a producer that shares the connections and metadata of `client`. Connection configs are those of
+    /// `client`, and closing the producer leaves it open. Fails like [`Self::new`].
     pub fn with_client(client: Client, config: &ClientConfig) -> Result<Self> {
         Self::start(client, config, None, false)
     }
@@ -153,7 +157,9 @@ impl Producer {
         let seed = (random() * 1e9) as usize;
         let named = NamedPartitioner::from_name(&settings.partitioner, settings.ignore_keys, seed);
         let named = named.map(|named| -> Box<dyn Partitioner> { Box::new(named) });
-        let partitioner = partitioner.or(named).ok_or_else(|| Error::invalid("no such partitioner"))?;
+        let partitioner = partitioner
+            .or(named)
+            .ok_or_else(|| Error::invalid(format!("unknown partitioner {}", settings.partitioner)))?;
         let shared = Arc::new(Shared {
             memory: Memory::new(settings.buffer_bytes, settings.batch_bytes),
             partitioner,
@@ -177,10 +183,20 @@ impl Producer {
         Ok(Self { shared, owner: Arc::new(owner) })
     }
 
-    /// Takes a record, waiting at most `max.block.ms` for room and for the topic's metadata.
+    /// Adds a record to the send buffer and returns a [`Receipt`] for its delivery result. Waits up to `max.block.ms`
+    /// (default 60 seconds) for the topic's metadata and for buffer space.
     ///
-    /// Errors: [`Error::RecordTooLarge`], [`Error::TimedOut`] with the reason of the wait, [`Error::Closed`]; what
-    /// happens to the record later is the receipt's.
+    /// # Errors
+    /// The record is not sent if this method fails. Delivery errors are reported by the receipt.
+    ///
+    /// - [`Error::RecordTooLarge`] if the record exceeds `max.request.size` or `buffer.memory`.
+    /// - [`Error::TimedOut`] after `max.block.ms`, with the reason for the wait.
+    /// - [`Error::Invalid`] if the chosen partition does not exist.
+    /// - [`Error::Broker`] for a non-retriable topic error, such as INVALID_TOPIC_EXCEPTION.
+    /// - [`Error::Closed`] if the producer is closed.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped before it completes, the record is not sent.
     pub async fn send(&self, record: Record<'_>) -> Result<Receipt> {
         match self.try_send(record) {
             Ok(receipt) => Ok(receipt),
@@ -189,9 +205,14 @@ impl Producer {
         }
     }
 
-    /// As [`Self::send`]; what becomes of the record is told to `done`, exactly once, on the client's thread: for the
-    /// records of a partition in their order, and before a flush comes back that waits for them. It must not block; a
-    /// panic there ends nothing but itself. A record that was not taken is this call's error instead.
+    /// Sends a record like [`Self::send`] and passes its delivery result to `done`.
+    ///
+    /// `done` is called exactly once, on the client's I/O thread, and must not block. Callbacks run in record order
+    /// within a partition, and before a flush that covers their records returns. A panic in `done` is caught and does
+    /// not affect the producer.
+    ///
+    /// # Errors
+    /// Those of [`Self::send`]. In that case `done` is not called.
     pub async fn send_with(
         &self,
         record: Record<'_>,
@@ -232,7 +253,7 @@ impl Producer {
         }
     }
 
-    /// Tries once more, and if there still is no room waits until some is released.
+    /// Tries once more. If the buffer is still full, waits until memory is released.
     async fn send_when_released(
         &self,
         record: Record<'_>,
@@ -252,14 +273,14 @@ impl Producer {
         Ok(None)
     }
 
-    /// Waits for metadata of a topic that was not known, or had too few partitions: why it cannot be used yet, if the
-    /// cluster says so.
+    /// Waits for the metadata of a topic that is unknown or has too few partitions. Returns the topic's retriable
+    /// error, if the cluster reports one.
     async fn learn(&self, record: &Record<'_>) -> Result<Option<Error>> {
         let (client, topic) = (&self.owner.client, record.topic);
         let known = || client.metadata().topic(topic).cloned();
         let index = record.partition.map_or(0, index_of);
         if known().is_none_or(|topic| topic.partitions.len() <= index) {
-            // Whoever sends has a limit of its own.
+            // The caller applies `max.block.ms`.
             let metadata = client.updated_metadata_within(Duration::MAX).await?;
             if let Some(code) = metadata.topic(topic).and_then(|topic| topic.error) {
                 let error = Error::broker(code, Some(topic));
@@ -269,23 +290,33 @@ impl Producer {
         if let Some(topic) = known().filter(|topic| !topic.partitions.is_empty()) {
             self.shared.topics.update(&topic);
             if topic.partitions.len() <= index {
-                return Err(no_such_partition(record.topic, topic.partitions.len()));
+                return Err(no_such_partition(record, index, topic.partitions.len()));
             }
         }
         Ok(None)
     }
 
-    /// Takes a record if that needs no waiting.
+    /// Adds a record to the send buffer if that is possible without waiting.
     ///
-    /// With `linger.ms=0`, while records come one by one, this call and [`Self::send`] hand each to the socket
-    /// themselves, which never blocks: no other thread has to wake up for it.
+    /// With `linger.ms=0` and records arriving one at a time, this method and [`Self::send`] write the record to the
+    /// socket themselves, without blocking. That avoids waking the I/O thread.
+    ///
+    /// # Errors
+    /// [`TrySendError::WouldWait`] if the buffer is full or the metadata is missing, as it is on the first send to a
+    /// topic. [`TrySendError::Failed`] for the other errors of [`Self::send`].
     pub fn try_send(&self, record: Record<'_>) -> Result<Receipt, TrySendError> {
         self.shared.append(&record, |_, _| {})
     }
 
-    /// Sends what waits and waits until all that was taken before this call is decided.
+    /// Sends all buffered records without lingering, and waits until every record accepted before this call has been
+    /// acknowledged or has failed.
     ///
-    /// Errors: the first failure of a batch since the last flush.
+    /// # Errors
+    /// Returns the first delivery error since the last flush, or [`Error::Closed`] if the producer was stopped with
+    /// some of those records undelivered.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not affect the delivery of any record.
     pub async fn flush(&self) -> Result<()> {
         let shared = &self.shared;
         let flushed = shared.outstanding.lock().flush();
@@ -306,9 +337,11 @@ impl Producer {
         shared.failure.lock().take().or(lost.then_some(Error::Closed)).map_or(Ok(()), Err)
     }
 
-    /// Takes no more records, flushes for at most `timeout`, and ends.
+    /// Stops accepting records, flushes for up to `timeout` and stops the producer, including all its clones.
     ///
-    /// Errors: those of [`Self::flush`]; [`Error::TimedOut`] when records were given up.
+    /// # Errors
+    /// Those of [`Self::flush`], or [`Error::TimedOut`] if `timeout` expires. The receipts of records that were still
+    /// undelivered then fail with [`Error::Closed`].
     pub async fn close(&self, timeout: Duration) -> Result<()> {
         self.shared.closed.store(true, Ordering::Release);
         let flushed = self.owner.client.timeout(timeout, self.flush()).await;
@@ -321,7 +354,8 @@ impl Producer {
         })
     }
 
-    /// The network handle, to be shared with others.
+    /// Returns the underlying client, which consumers and admin clients can share. If the producer created the client,
+    /// closing or dropping the producer closes it.
     pub fn client(&self) -> &Client {
         &self.owner.client
     }
@@ -332,7 +366,7 @@ impl Shared {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Ends the sender.
+    /// Stops the sender.
     fn stop(&self) {
         self.closed.store(true, Ordering::Release);
         self.outstanding.lock().stop();
@@ -344,7 +378,7 @@ impl Shared {
         self.epoch.elapsed().as_millis() as u64
     }
 
-    /// As [`Self::append`]; takes the callback with the record.
+    /// Like [`Self::append`]. Takes the callback only if the record is accepted.
     fn append_with(
         &self,
         record: &Record<'_>,
@@ -357,7 +391,8 @@ impl Shared {
         })
     }
 
-    /// Takes a record into its partition's batch. `taken` hears which one and where, before anybody can decide it.
+    /// Appends a record to its partition's batch. Calls `taken` with the batch and the record's index before the batch
+    /// can complete.
     fn append(
         &self,
         record: &Record<'_>,
@@ -370,11 +405,13 @@ impl Shared {
         let Some(topic) = topics.get(record.topic).filter(|topic| topic.is_known.load(Ordering::Relaxed))
         else {
             if record.topic.len() > TOPIC_NAME_BYTES_MAX {
-                // Asked for, it would keep the metadata of all others away.
+                // Requesting such a name would make the metadata request fail for all other topics too.
                 return Err(Error::broker(ErrorCode::InvalidTopicException, Some(record.topic)).into());
             }
             self.interest.want([Arc::from(record.topic)]);
-            return Err(TrySendError::WouldWait(Error::invalid("the topic's metadata is not known yet")));
+            return Err(TrySendError::WouldWait(Error::invalid(
+                "the topic's metadata has not been fetched yet",
+            )));
         };
         let bytes = record_bytes(record);
         self.check_size(bytes)?;
@@ -382,7 +419,7 @@ impl Shared {
         let partition = &topic.partitions[index];
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
         let mut queue = partition.queue.lock();
-        // Looked at again under the lock: whoever ends the producer gives up what is in the queues.
+        // Check again under the lock: closing the producer fails only the batches that are already queued.
         if self.is_closed() {
             return Err(Error::Closed.into());
         }
@@ -392,7 +429,7 @@ impl Shared {
             return Ok(Receipt::new(delivery, index));
         }
         let delivery = self.open_batch(partition, queue, record, timestamp, bytes, taken)?;
-        // With a batch, so that few are sent half full.
+        // Switch partitions only at a batch boundary, so that few batches are sent half full.
         if sticky && partition.queue.lock().takes_turn(bytes, self.settings.batch_bytes) {
             self.turn(topic);
         }
@@ -435,7 +472,7 @@ impl Shared {
             Some((place, batch)) => self.compress_lent(partition, place, batch),
             None => is_full,
         };
-        // Woken for batches, not for a record: for full ones, or earlier than the sender would look.
+        // Wake the sender per batch, not per record: for a full batch, or one that is due before its next wake-up.
         let due = created_ms + self.settings.linger.as_millis() as u64;
         let wakes_at_ms = self.wakes_at_ms.load(Ordering::Acquire);
         let is_wanted = match filled_from_ms == Some(created_ms) && wakes_at_ms <= created_ms + GATHER_MS {
@@ -448,7 +485,7 @@ impl Shared {
         Ok(delivery)
     }
 
-    /// Whether the partition's batch has left on this thread.
+    /// Tries to send the partition's batch on this thread. Returns whether it was sent.
     fn send_at_once(&self, partition: &Partition) -> bool {
         if !self.settings.linger.is_zero() {
             return false;
@@ -459,20 +496,20 @@ impl Shared {
         }
     }
 
-    /// Counts a batch that waits for others to leave with them; `false` if enough do.
+    /// Counts a batch that waits to be sent together with others. Returns `false` once enough are waiting.
     fn gather(&self) -> bool {
         self.patience.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()
     }
 
-    /// Compresses a full batch on the thread that filled it, while the sender does the same with those before it. Tells
-    /// whether the batch is the next one to be sent.
+    /// Compresses a full batch on the thread that filled it, while the sender compresses earlier ones. Returns whether
+    /// the batch is the next to be sent.
     fn compress_lent(&self, partition: &Partition, place: Place, batch: OpenBatch<memory::Buffer>) -> bool {
         let batch = self.compress(partition, batch);
         let given_back = partition.queue.lock().give_back(place, batch);
         given_back.unwrap_or(false)
     }
 
-    /// Compresses a batch, if nobody has done it yet.
+    /// Compresses a batch unless it is already compressed.
     fn compress(&self, partition: &Partition, batch: OpenBatch<memory::Buffer>) -> OpenBatch<memory::Buffer> {
         let compression = self.settings.compression;
         if batch.codec == compression.codec {
@@ -492,7 +529,7 @@ impl Shared {
     }
 
     fn wake_now(&self) {
-        // Once is enough until the sender has looked.
+        // One wake-up is enough until the sender has run.
         if self.wakes_at_ms.swap(0, Ordering::AcqRel) != 0 {
             self.wake.notify_one();
         }
@@ -509,7 +546,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The partition's index, and whether it is the sticky one.
+    /// Returns the record's partition, and whether it is the sticky partition.
     fn choose(&self, topic: &Topic, record: &Record<'_>) -> Result<(usize, bool), TrySendError> {
         let count = topic.partitions.len();
         let choice = match record.partition {
@@ -519,15 +556,16 @@ impl Shared {
         match choice {
             Choice::Sticky => Ok((topic.sticky.partition(topic).unwrap_or_else(|| self.turn(topic)), true)),
             Choice::Partition(index) if index < count => Ok((index, false)),
-            Choice::Partition(_) => {
-                let error = no_such_partition(record.topic, count);
-                // It may have been added since, but the partitioner knew how many there were.
+            Choice::Partition(index) => {
+                let error = no_such_partition(record, index, count);
+                // An explicit partition may have been added since the last refresh. A partitioner was given the current
+                // count.
                 Err(if record.partition.is_some() { TrySendError::WouldWait(error) } else { error.into() })
             }
         }
     }
 
-    /// Chooses where records without a key go next.
+    /// Chooses the next sticky partition, for records without a key.
     fn turn(&self, topic: &Topic) -> usize {
         let now_ms = self.now_ms();
         let is_available = |leader| self.availability.lock().is_available(leader, now_ms);
@@ -540,27 +578,31 @@ impl Shared {
         timestamp: Millis,
         bytes: usize,
     ) -> Option<OpenBatch<memory::Buffer>> {
-        // What compresses well may be longer before: the batch is meant to be of its size when it is sent.
+        // `batch.size` applies after compression, so compressible data may fill a larger buffer.
         let limit = partition.shrinkage.plain_bytes(self.settings.batch_bytes);
         let buffer = self.memory.take(bytes.max(limit)).or_else(|| self.memory.take(bytes))?;
         let flush_epoch = self.outstanding.lock().begin();
         let decider = Decider::new(Arc::clone(&partition.topic), partition.index);
-        // Where memory is short the batch is of its usual size, and grows no longer than what it is charged for.
+        // If memory is short, the batch has its normal size and never outgrows the memory charged for it.
         let limit = limit.min(buffer.charge()).saturating_sub(HEADER_BYTES);
         Some(OpenBatch::new(buffer, timestamp, self.now_ms(), flush_epoch, decider, limit))
     }
 }
 
-/// A number that no partition has if it is negative.
+/// Converts a partition number to an index. A negative number becomes `usize::MAX`, which matches no partition.
 fn index_of(partition: i32) -> usize {
     usize::try_from(partition).unwrap_or(usize::MAX)
 }
 
-fn no_such_partition(topic: &str, count: usize) -> Error {
-    Error::invalid(format!("{topic} has {count} partitions, no such one was meant"))
+fn no_such_partition(record: &Record<'_>, index: usize, count: usize) -> Error {
+    let partition = record.partition.map_or_else(|| index.to_string(), |partition| partition.to_string());
+    Error::invalid(format!(
+        "partition {partition} does not exist: topic {} has {count} partitions",
+        record.topic
+    ))
 }
 
-/// The most that a record takes in a batch.
+/// Returns an upper bound of a record's encoded size.
 fn record_bytes(record: &Record<'_>) -> usize {
     let headers = record
         .headers
@@ -584,7 +626,7 @@ mod tests {
     use super::*;
     use crate::state::metadata::{PartitionMetadata, TopicMetadata};
 
-    /// Also where its records are expected to become less, and there is no memory for as many more.
+    /// This also holds if the records are expected to compress well but there is no memory for a larger buffer.
     #[test]
     fn a_batch_holds_no_more_than_it_is_charged_for() {
         let pairs = [("bootstrap.servers", "localhost:1"), ("batch.size", "1000"), ("buffer.memory", "9000")];

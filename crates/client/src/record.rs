@@ -1,26 +1,26 @@
-//! What is sent: records that borrow, so that sending copies them once, into the batch.
+//! Records to send. They borrow their data, which is copied once, into the batch.
 
 use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
 
-/// A name and a value beside a record's own.
+/// A record header: a key and an optional value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// Its name; several headers of a record may have the same.
+    /// The header key. A record may have several headers with the same key.
     pub key: &'a str,
-    /// Its bytes; `None` is kept apart from no bytes.
+    /// The header value. `None` (null) is distinct from an empty value.
     pub value: Option<&'a [u8]>,
 }
 
 impl<'a> Header<'a> {
-    /// A header with a value.
+    /// Creates a header with a non-null value.
     pub const fn new(key: &'a str, value: &'a [u8]) -> Self {
         Self { key, value: Some(value) }
     }
 }
 
-/// A record to be sent. It borrows what it is made of; `send` encodes it before it returns.
+/// A record to send. It borrows its data, which the producer copies before `send` returns.
 ///
 /// ```
 /// use ottla_client::{Header, Record};
@@ -31,57 +31,56 @@ impl<'a> Header<'a> {
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
-    /// Where it goes. A topic that is not there is created if the broker does that (`auto.create.topics.enable`).
+    /// The destination topic. A missing topic is created if the broker has `auto.create.topics.enable` set.
     pub topic: &'a str,
-    /// Chosen by the partitioner if `None`.
+    /// The destination partition. If `None`, the partitioner chooses one.
     pub partition: Option<i32>,
-    /// Now if `None`.
+    /// The timestamp in milliseconds since the Unix epoch. If `None`, the current time is used.
     pub timestamp: Option<Millis>,
-    /// What partitions are chosen by and topics compacted by.
+    /// The key, used for partitioning and log compaction.
     pub key: Option<&'a [u8]>,
-    /// The payload; `None` deletes the key in a compacted topic.
+    /// The value. `None` is a tombstone, which deletes the key in a compacted topic.
     pub value: Option<&'a [u8]>,
-    /// In this order; consumers see them so.
+    /// The headers. Consumers receive them in this order.
     pub headers: &'a [Header<'a>],
 }
 
 impl<'a> Record<'a> {
-    /// A record without key and value.
+    /// Creates a record for `topic` with no key, value or headers.
     pub const fn to(topic: &'a str) -> Self {
         Self { topic, partition: None, timestamp: None, key: None, value: None, headers: &[] }
     }
 
-    /// With this key.
+    /// Sets the key.
     #[must_use]
     pub fn key(mut self, key: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         self.key = Some(key.as_ref());
         self
     }
 
-    /// With this payload.
+    /// Sets the value.
     #[must_use]
     pub fn value(mut self, value: &'a (impl AsRef<[u8]> + ?Sized)) -> Self {
         self.value = Some(value.as_ref());
         self
     }
 
-    /// With these headers, instead of those it had.
+    /// Sets the headers, replacing any earlier ones.
     #[must_use]
     pub const fn headers(mut self, headers: &'a [Header<'a>]) -> Self {
         self.headers = headers;
         self
     }
 
-    /// To this partition, whatever the partitioner would say. One that the topic does not have is an error of the
-    /// call that sends.
+    /// Sets the partition, bypassing the partitioner. `send` fails if the topic has no such partition.
     #[must_use]
     pub const fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
     }
 
-    /// With this time of its making, in milliseconds since 1970 (UTC). Topics with
-    /// `message.timestamp.type=LogAppendTime` put the broker's in its place.
+    /// Sets the creation time, in milliseconds since the Unix epoch. On topics with
+    /// `message.timestamp.type=LogAppendTime` the broker replaces it.
     #[must_use]
     pub const fn timestamp(mut self, timestamp: Millis) -> Self {
         self.timestamp = Some(timestamp);
@@ -89,15 +88,17 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Where a record has arrived.
+/// The location of a delivered record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
-    /// The topic it was sent to.
+    /// The topic that the record was sent to.
     pub topic: Arc<str>,
-    /// The partition that was chosen.
+    /// The partition that the record was sent to.
     pub partition: i32,
-    /// [`Offset::NONE`] where nobody was asked to acknowledge (`acks=0`).
+    /// The record's offset. [`Offset::NONE`] with `acks=0`, or if the broker reported a retry as a duplicate without
+    /// its offset.
     pub offset: Offset,
-    /// The broker's, where the topic stamps at appending; otherwise [`Millis::NONE`], and the record has its own.
+    /// The broker's timestamp if the topic uses `LogAppendTime`. Otherwise [`Millis::NONE`], and the record keeps its
+    /// own timestamp.
     pub log_append_time: Millis,
 }

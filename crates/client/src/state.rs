@@ -1,5 +1,5 @@
-//! What the clients know and decide, as plain state: no sockets, no tasks, no clock, no randomness. Time and random
-//! numbers are told.
+//! The clients' state machines. They use no sockets, tasks, clocks or randomness: callers pass in the time and random
+//! numbers, and the modules beside this one do the I/O.
 
 pub mod accumulator;
 pub mod assignors;

@@ -1,4 +1,4 @@
-//! The cluster itself: its brokers, its quorum, the directories of its brokers.
+//! Cluster operations: brokers, the metadata quorum and log directories.
 
 use std::collections::BTreeMap;
 
@@ -17,25 +17,26 @@ use super::{Admin, checked, missing};
 use crate::client::{Peers, Target};
 use crate::error::{Error, Result};
 
-/// The cluster as a broker describes it.
+/// The DescribeCluster response: cluster id, controller id and nodes.
 pub type ClusterDescription = DescribeClusterResponse;
-/// The quorum's partition as its leader describes it.
+/// The state of the metadata quorum, as reported by its leader.
 pub type QuorumDescription = DescribeQuorumResponsePartitionData;
-/// Where a controller listens, with the name of the listener.
+/// A listener of a controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {
-    /// Name of the listener, such as `CONTROLLER`.
+    /// The listener name, such as `CONTROLLER`.
     pub listener: String,
-    /// Name or address.
+    /// The host name or IP address.
     pub host: String,
-    /// Its port.
+    /// The TCP port.
     pub port: u16,
 }
-/// A directory of a broker, with its partitions.
+/// A log directory of a broker, with the replicas that it stores.
 pub type LogDir = ottla_protocol::api::describe_log_dirs::DescribeLogDirsResult;
 
 impl Admin {
-    /// The brokers, fenced ones too, and who the controller is; of an admin client that asks controllers, those.
+    /// Returns the controller id and the brokers, including fenced ones. With `bootstrap.controllers`, returns the
+    /// controllers instead of the brokers.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         let (endpoint_type, include_fenced_brokers) = match self.client.peers() {
             Peers::Brokers => (1, true),
@@ -48,13 +49,13 @@ impl Admin {
         self.ask(Target::Any, request, check).await
     }
 
-    /// Voters and observers of the metadata quorum.
+    /// Returns the leader, voters and observers of the metadata quorum.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription> {
         let answer = self.ask_quorum().await?;
         answer.topics.into_iter().flat_map(|topic| topic.partitions).next().map_or_else(missing, Ok)
     }
 
-    /// Where the nodes of the metadata quorum listen for it, as far as it is known.
+    /// Returns the controller listeners of each quorum node, as far as the quorum leader knows them.
     pub async fn describe_quorum_endpoints(&self) -> Result<BTreeMap<NodeId, Vec<VoterEndpoint>>> {
         let endpoints = |listeners: Vec<QuorumListener>| {
             let endpoint = |listener: QuorumListener| VoterEndpoint {
@@ -82,14 +83,15 @@ impl Admin {
         self.ask(Target::Controller, DescribeQuorumRequest { topics: vec![topic] }, check).await
     }
 
-    /// The directories of a broker.
+    /// Returns the log directories of a broker.
     pub async fn describe_log_dirs(&self, broker: NodeId) -> Result<Vec<LogDir>> {
         let check = |answer: &DescribeLogDirsResponse| checked(answer.error_code);
         let answer = self.ask(Target::Node(broker), DescribeLogDirsRequest::default(), check).await?;
         Ok(answer.results)
     }
 
-    /// Makes a controller that follows the metadata log a voter. Committed when this returns.
+    /// Adds a controller to the quorum's voters (KIP-853). The controller must already be replicating the metadata log.
+    /// `directory` is the id of its metadata directory. Returns when the change is committed.
     pub async fn add_raft_voter(
         &self,
         id: NodeId,
@@ -114,7 +116,7 @@ impl Admin {
         self.ask(Target::Controller, request, check).await.map(drop)
     }
 
-    /// Takes a controller out of the voters. Committed when this returns.
+    /// Removes a controller from the quorum's voters (KIP-853). Returns when the change is committed.
     pub async fn remove_raft_voter(&self, id: NodeId, directory: Uuid) -> Result<()> {
         let request =
             RemoveRaftVoterRequest { cluster_id: None, voter_id: id.0, voter_directory_id: directory };
@@ -124,7 +126,7 @@ impl Admin {
         self.ask(Target::Controller, request, check).await.map(drop)
     }
 
-    /// Forgets a broker that is gone for good.
+    /// Removes the registration of a broker that has left the cluster permanently.
     pub async fn unregister_broker(&self, id: NodeId) -> Result<()> {
         let request = UnregisterBrokerRequest { broker_id: id.0 };
         let check = |answer: &UnregisterBrokerResponse| {

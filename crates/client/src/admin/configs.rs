@@ -1,4 +1,4 @@
-//! Configs of topics, brokers, groups.
+//! Configs of topics, brokers and groups.
 
 use ottla_model::{ConfigResourceType, NodeId};
 use ottla_protocol::api::describe_configs::{
@@ -13,34 +13,36 @@ use super::{Admin, checked, missing};
 use crate::client::{Peers, Target};
 use crate::error::{Error, Result};
 
-/// A resource; the empty name of a broker is the default of all brokers.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
-    /// Topic, broker, broker logger, client metrics or group.
+    /// The resource type: topic, broker, broker logger, client metrics or group.
     pub kind: ConfigResourceType,
-    /// The topic, the group, or the id of the broker.
+    /// The topic name, group id or broker id. For a broker, the empty string selects the cluster-wide defaults.
     pub name: String,
 }
 
-/// A config as a broker describes it.
+/// A config of a resource, as described by a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// The name of the config.
+    /// The config name.
     pub name: String,
-    /// `None` for what is secret.
+    /// The value. `None` if the config is sensitive or has no value.
     pub value: Option<String>,
-    /// Who says so, in Kafka's words: `DYNAMIC_TOPIC_CONFIG`, `STATIC_BROKER_CONFIG`, `DEFAULT_CONFIG` and so on.
+    /// The source of the value, by its Kafka name: `DYNAMIC_TOPIC_CONFIG`, `STATIC_BROKER_CONFIG`, `DEFAULT_CONFIG` and
+    /// so on.
     pub source: &'static str,
-    /// Whether it changes with a restart only.
+    /// Whether changing the config requires a restart.
     pub read_only: bool,
-    /// Whether it is a secret, which is not told.
+    /// Whether the value is a secret, which the broker does not return.
     pub sensitive: bool,
-    /// Where values come from, the one in force first: source, name, value.
+    /// The values that apply to this config as `(source, name, value)`, in order of precedence. The first is in effect.
     pub synonyms: Vec<(&'static str, String, Option<String>)>,
 }
 
 impl ConfigEntry {
-    /// Whether it was set for this resource itself.
+    /// Returns whether the value was set dynamically for a resource of type `kind`, as opposed to being inherited. For
+    /// brokers this includes the dynamic cluster-wide defaults.
     pub fn is_own(&self, kind: ConfigResourceType) -> bool {
         match kind {
             ConfigResourceType::Broker => {
@@ -51,17 +53,17 @@ impl ConfigEntry {
     }
 }
 
-/// What is to become of a config.
+/// A change to one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// It gets this value.
+    /// Sets the config to this value.
     Set(String),
-    /// Back to what holds without it.
+    /// Removes the override, so that the inherited or default value applies.
     Delete,
 }
 
 impl Admin {
-    /// All configs of a resource, by name.
+    /// Returns all configs of a resource, sorted by name.
     pub async fn describe_configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
         let described = DescribeConfigsResource {
             resource_type: resource.kind as i8,
@@ -98,8 +100,8 @@ impl Admin {
         Ok(entries)
     }
 
-    /// The resources of these kinds, of all if there are none: topics, brokers and groups whether they have configs of
-    /// their own or not.
+    /// Lists the resources of the given types, or of all types if `kinds` is empty. Topics, brokers and groups are
+    /// listed even if they have no config overrides.
     pub async fn list_config_resources(&self, kinds: &[ConfigResourceType]) -> Result<Vec<Resource>> {
         let resource_types = kinds.iter().map(|kind| *kind as i8).collect();
         let check = |answer: &ListConfigResourcesResponse| checked(answer.error_code);
@@ -111,7 +113,7 @@ impl Admin {
         Ok(resources.collect())
     }
 
-    /// Changes some configs of a resource and leaves the others.
+    /// Applies `changes` to a resource and leaves its other configs unchanged (IncrementalAlterConfigs).
     pub async fn alter_configs(&self, resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()> {
         let configs = changes.iter().map(|(name, change)| {
             let (config_operation, value) = match change {
@@ -133,7 +135,8 @@ impl Admin {
         self.ask(self.configs_of(resource), request, check).await.map(drop)
     }
 
-    /// Whom to ask: a node knows its own configs; brokers pass changes on to the active controller, controllers do not.
+    /// Chooses the node for a config request. A node serves its own configs. Brokers forward other changes to the
+    /// active controller; controllers do not.
     fn configs_of(&self, resource: &Resource) -> Target {
         match (resource.kind, resource.name.parse(), self.client.peers()) {
             (ConfigResourceType::Broker | ConfigResourceType::BrokerLogger, Ok(id), _) => {

@@ -9,41 +9,41 @@ use super::{Admin, checked};
 use crate::client::{Target, probe};
 use crate::error::{Error, Result};
 
-/// What a broker can and the cluster does.
+/// The feature levels that a node supports and those that the cluster has finalized.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Features {
-    /// The lowest and the highest level that the broker asked knows, by feature.
+    /// The minimum and maximum level of each feature that the responding node supports.
     pub supported: BTreeMap<String, (i16, i16)>,
-    /// The level in force, by feature; a feature that is off is not there.
+    /// The finalized level of each feature. Disabled features are absent.
     pub finalized: BTreeMap<String, i16>,
-    /// The metadata offset at which this held; `None` from brokers that do not know yet.
+    /// The metadata offset at which the finalized levels were read. `None` if the node does not know them yet.
     pub epoch: Option<i64>,
 }
 
-/// In which direction a level may go, with Kafka's numbers.
+/// The direction in which a feature level may change. The discriminants are Kafka's wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeType {
-    /// Up only.
+    /// Allows only an upgrade.
     Upgrade = 1,
-    /// Down, unless metadata would be lost.
+    /// Allows a downgrade that loses no metadata.
     SafeDowngrade = 2,
-    /// Down, whatever is lost.
+    /// Allows a downgrade even if it loses metadata.
     UnsafeDowngrade = 3,
 }
 
-/// A level that is to be in force; 0 turns the feature off.
+/// A new level for one feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// Its name, such as `metadata.version`.
+    /// The feature name, such as `metadata.version`.
     pub feature: String,
-    /// What is to be in force.
+    /// The level to finalize. Level 0 disables the feature.
     pub level: i16,
-    /// Which way it may go; any other way is an error.
+    /// The permitted direction. The controller rejects a change that it does not permit.
     pub upgrade: UpgradeType,
 }
 
 impl Admin {
-    /// What some broker supports, and what is in force.
+    /// Returns the finalized feature levels, and the levels that one arbitrary node supports.
     pub async fn describe_features(&self) -> Result<Features> {
         let check = |answer: &ApiVersionsResponse| checked(answer.error_code);
         let answer = self.ask(Target::Any, probe(), check).await?;
@@ -62,7 +62,8 @@ impl Admin {
         })
     }
 
-    /// Changes levels, all or none; with `validate_only` it is only said whether that can be.
+    /// Changes feature levels, either all of them or none. With `validate_only`, checks the updates without applying
+    /// them.
     pub async fn update_features(&self, updates: &[FeatureUpdate], validate_only: bool) -> Result<()> {
         let updates = updates.iter().map(|update| FeatureUpdateKey {
             feature: update.feature.as_str().into(),

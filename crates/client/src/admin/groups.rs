@@ -1,4 +1,4 @@
-//! Consumer groups of either protocol, and what any group has committed.
+//! Consumer groups of the classic and consumer protocols, and the committed offsets of any group.
 
 use std::collections::BTreeMap;
 
@@ -24,64 +24,65 @@ use crate::consumer::Committed;
 use crate::error::{Error, Result};
 use crate::state::assignors::decode_assignment;
 
-/// The last version in which topics have names instead of ids.
+/// Limits OffsetCommit and OffsetFetch to the last version that identifies topics by name.
 const WITH_NAMES: CallOptions = CallOptions { lane: Lane::Main, timeout: None, version_max: Some(9) };
 
-/// A group in a list.
+/// A group as returned by [`Admin::list_groups`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupListing {
     /// The `group.id`.
     pub id: String,
-    /// `classic`, `consumer`, `share`; empty from brokers that know only one.
+    /// The group type, such as `classic`, `consumer` or `share`. Empty if the broker predates group types.
     pub kind: String,
-    /// What its members agreed on, such as `consumer`.
+    /// The protocol type of the members, such as `consumer`.
     pub protocol: String,
-    /// In Kafka's words: `Stable`, `Empty`, `PreparingRebalance` and so on.
+    /// The group state, by its Kafka name: `Stable`, `Empty`, `PreparingRebalance` and so on.
     pub state: String,
 }
 
-/// A group with its members.
+/// A group and its members, as returned by [`Admin::describe_group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// The `group.id`.
     pub id: String,
-    /// The broker that coordinates it.
+    /// The id of the group's coordinator.
     pub coordinator: NodeId,
-    /// In Kafka's words, as in [`GroupListing`].
+    /// The group state, as in [`GroupListing::state`].
     pub state: String,
-    /// The assignor.
+    /// The name of the group's partition assignor.
     pub assignor: String,
-    /// Epoch of the group; as all epochs here, only in the consumer protocol (KIP-848).
+    /// The group epoch. `None` unless the group uses the consumer protocol (KIP-848).
     pub epoch: Option<i32>,
-    /// Epoch of the target assignment.
+    /// The epoch of the target assignment. `None` unless the group uses the consumer protocol.
     pub assignment_epoch: Option<i32>,
-    /// Those in the group now.
+    /// The current members.
     pub members: Vec<GroupMember>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The member id that the coordinator gave.
+    /// The member id, assigned by the coordinator.
     pub id: String,
     /// The `group.instance.id` of a static member.
     pub instance_id: Option<String>,
-    /// The `client.id` of its client.
+    /// The member's `client.id`.
     pub client_id: String,
-    /// Where it was connected from when it joined, with a slash in front.
+    /// The address from which the member joined, with a leading slash, such as `/127.0.0.1`.
     pub host: String,
-    /// What it reads; empty where the assignment is no consumer's.
+    /// The assigned partitions. Empty if the assignment is not in the consumer format.
     pub partitions: Vec<TopicPartition>,
-    /// What it is to read when the group has settled; empty in the classic protocol.
+    /// The target assignment, which applies once the group is stable. Empty in the classic protocol.
     pub target: Vec<TopicPartition>,
-    /// Epoch of the member.
+    /// The member epoch. `None` unless the group uses the consumer protocol.
     pub epoch: Option<i32>,
-    /// In a group of the consumer protocol: whether the member speaks it too. Brokers tell from 4.0 on.
+    /// In a group that uses the consumer protocol, whether this member uses it too. `None` in classic groups and from
+    /// brokers before 4.0.
     pub upgraded: Option<bool>,
 }
 
 impl Admin {
-    /// The groups of all brokers, by id.
+    /// Lists the groups of all brokers, sorted by group id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let check = |answer: &ListGroupsResponse| checked(answer.error_code);
         let answers = self.ask_all(ListGroupsRequest::default(), check).await?;
@@ -97,7 +98,10 @@ impl Admin {
         Ok(groups)
     }
 
-    /// A group with its members. One that does not exist is an error: GROUP_ID_NOT_FOUND.
+    /// Describes a classic or consumer-protocol group and its members.
+    ///
+    /// # Errors
+    /// GROUP_ID_NOT_FOUND if the group does not exist.
     pub async fn describe_group(&self, id: &str) -> Result<GroupDescription> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
         let check = |answer: &ConsumerGroupDescribeResponse| {
@@ -109,7 +113,7 @@ impl Admin {
             error => matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)),
         };
         let answer = match self.ask(coordinator(id), request, check).await {
-            // Of the classic protocol, if it exists.
+            // If the group exists, it uses the classic protocol.
             Err(error) if is_of_another(&error) => return self.describe_classic_group(id).await,
             answer => answer?,
         };
@@ -147,7 +151,7 @@ impl Admin {
         })
     }
 
-    /// What a group has committed.
+    /// Returns all committed offsets of a group.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
         let asked =
             OffsetFetchRequestGroup { group_id: group.into(), member_epoch: -1, ..Default::default() };
@@ -174,7 +178,7 @@ impl Admin {
         Ok(offsets)
     }
 
-    /// Commits for a group without members.
+    /// Commits offsets on behalf of a group. The coordinator rejects the commit if the group has members.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -203,8 +207,9 @@ impl Admin {
         self.ask_with(coordinator(group), request, WITH_NAMES, check).await.map(drop)
     }
 
-    /// Deletes what a group has committed for partitions. GROUP_SUBSCRIBED_TO_TOPIC is the result of a partition whose
-    /// topic a member reads.
+    /// Deletes a group's committed offsets for the given partitions.
+    ///
+    /// The result for a partition is GROUP_SUBSCRIBED_TO_TOPIC if a member is subscribed to its topic.
     pub async fn delete_offsets(
         &self,
         group: &str,
@@ -230,7 +235,7 @@ impl Admin {
         Ok(results)
     }
 
-    /// Deletes a group without members, and what it has committed.
+    /// Deletes a group and its committed offsets. The group must have no members.
     pub async fn delete_group(&self, id: &str) -> Result<()> {
         let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
         let check = |answer: &DeleteGroupsResponse| {
@@ -249,7 +254,7 @@ fn text(text: &Str) -> String {
     text.as_str().to_owned()
 }
 
-/// A group of the consumer protocol.
+/// Converts the description of a consumer-protocol group.
 fn of_consumers(group: &DescribedGroup, coordinator: NodeId) -> GroupDescription {
     let partitions = |assignment: &Assignment| {
         let of_topic = assignment.topic_partitions.iter().flat_map(|topic| {
@@ -285,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_of_the_consumer_protocol() {
+    fn consumer_protocol_group_description_has_epochs_and_target_assignment() {
         let assignment = |partitions: &[i32]| Assignment {
             topic_partitions: vec![TopicPartitions {
                 topic_name: "t".into(),

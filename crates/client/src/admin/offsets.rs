@@ -1,4 +1,4 @@
-//! Offsets of partitions: where they begin and end, and where a time lies.
+//! Offset lookups (log start, log end, by timestamp) and record deletion.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -20,13 +20,16 @@ use crate::error::{Error, Result};
 use crate::state::metadata::Metadata;
 use crate::state::reset_policy::OffsetSpec;
 
-/// What was found; `None` where there is no such record.
+/// The result of one lookup; `None` if no record matches.
 type Found = Result<Option<OffsetAndTimestamp>>;
 
 impl Admin {
-    /// Offsets of partitions, each from its leader. One that does not exist is an error at once, one whose leader does
-    /// not answer within `default.api.timeout.ms` an error then; neither keeps the others from theirs. `None` where
-    /// there is no such record.
+    /// Looks up an offset of each partition at its leader. The result is `Ok(None)` if no record matches `spec`.
+    ///
+    /// # Errors
+    /// Each partition has its own result, and one failure does not affect the others. A partition that does not exist
+    /// fails immediately with UNKNOWN_TOPIC_OR_PARTITION. A partition whose leader does not respond within
+    /// `default.api.timeout.ms` fails with [`Error::TimedOut`].
     pub async fn list_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -44,7 +47,7 @@ impl Admin {
             for place in partitions {
                 match leader(&metadata, place) {
                     _ if found.lock().contains_key(place) => {}
-                    // The metadata is of now: it will not come by itself.
+                    // The metadata is fresh, so retrying would not help.
                     Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                         found.lock().insert(place.clone(), Err(error));
                     }
@@ -118,7 +121,12 @@ impl Admin {
         Ok(found)
     }
 
-    /// Deletes the records before an offset, or all that are there. Returns where the partition begins now.
+    /// Deletes the records below the offset `before`, or up to the high watermark if it is `None`. Returns the
+    /// partition's new log start offset.
+    ///
+    /// # Errors
+    /// Fails without retrying if the partition does not exist (UNKNOWN_TOPIC_OR_PARTITION) or has no leader
+    /// (LEADER_NOT_AVAILABLE).
     pub async fn delete_records(&self, partition: &TopicPartition, before: Option<Offset>) -> Result<Offset> {
         let records = DeleteRecordsPartition {
             partition_index: partition.partition,
@@ -137,7 +145,7 @@ impl Admin {
     }
 }
 
-/// Waits for all of these at the same time.
+/// Runs the futures concurrently until all have completed.
 async fn at_once<F: Future<Output = ()>>(futures: impl Iterator<Item = F>) {
     let mut pending: Vec<_> = futures.map(Box::pin).collect();
     poll_fn(|cx| {

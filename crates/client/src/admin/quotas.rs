@@ -1,4 +1,4 @@
-//! Quotas of clients, by user, client id and address.
+//! Client quotas by user, client id and IP address.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,24 @@ use super::Admin;
 use crate::client::Target;
 use crate::error::{Error, Result};
 
-/// Whom a quota is for: names by kind (`user`, `client-id`, `ip`); `None` is the default of a kind.
+/// The entity that a quota applies to: a map from entity type (`user`, `client-id` or `ip`) to name. The name `None`
+/// selects the default entity of that type.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
-/// Which entities are described.
+/// A filter on the name of one entity type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QuotaMatch {
-    /// The one of this name.
+    /// Matches the entity with this name.
     Name(String),
-    /// The default of the kind.
+    /// Matches the default entity.
     Default,
-    /// All that name this kind.
+    /// Matches every entity of the type.
     Any,
 }
 
 impl Admin {
-    /// Quotas by entity. An entity that names other kinds than those of `filter` is found too, unless `strict`.
+    /// Returns the quota values of the entities that match `filter`, a list of entity types and name filters. With
+    /// `strict`, entities that have additional types are excluded.
     pub async fn describe_client_quotas(
         &self,
         filter: &[(String, QuotaMatch)],
@@ -58,7 +60,7 @@ impl Admin {
         Ok(entries.collect())
     }
 
-    /// Changes quotas of one entity: a new value by name, or `None` to remove it.
+    /// Changes quotas of one entity. Each change is a quota name with its new value, or `None` to remove the quota.
     pub async fn alter_client_quotas(
         &self,
         entity: &QuotaEntity,

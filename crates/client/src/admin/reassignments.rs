@@ -1,4 +1,4 @@
-//! Where replicas are, and which of them leads: reassignments, elections, the directories of a broker.
+//! Partition reassignments, leader elections and log directory moves.
 
 use std::collections::BTreeMap;
 
@@ -19,38 +19,41 @@ use super::{Admin, PartitionResults, by_topic, checked};
 use crate::client::Target;
 use crate::error::{Error, Result};
 
-/// A partition that is being moved.
+/// A partition reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OngoingReassignment {
-    /// All that have it at present, the new ones too.
+    /// All current replicas, including those being added.
     pub replicas: Vec<NodeId>,
-    /// Those of them that are being added.
+    /// The replicas being added.
     pub adding: Vec<NodeId>,
-    /// Those of them that go when the new ones are in sync.
+    /// The replicas that will be removed once the new ones are in sync.
     pub removing: Vec<NodeId>,
 }
 
-/// Who may lead after an election, with Kafka's numbers.
+/// The type of a leader election. The discriminants are Kafka's wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionType {
-    /// The first replica, if it is in sync.
+    /// Elects the preferred (first) replica if it is in the ISR.
     Preferred = 0,
-    /// Any live replica of a partition without a leader. Records may be lost.
+    /// Elects any live replica if the partition has no leader. Records may be lost.
     Unclean = 1,
 }
 
-/// Whether a move may leave a partition with more or fewer replicas than it has.
+/// Whether a reassignment may change a partition's replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationFactorChange {
-    /// The plan says how many there are.
+    /// The new replica list determines the replication factor.
     Allowed,
-    /// INVALID_REPLICATION_FACTOR where it would. Brokers before 4.1 do not know of it and allow it.
+    /// A reassignment that would change it fails with INVALID_REPLICATION_FACTOR. Brokers before 4.1 do not support
+    /// this check and allow the change.
     Refused,
 }
 
 impl Admin {
-    /// Moves partitions to other replicas; `None` takes back a move under way (NO_REASSIGNMENT_IN_PROGRESS if there is
-    /// none). Moves are begun when this returns, see [`Self::list_partition_reassignments`].
+    /// Starts reassigning each partition to the given replicas, or cancels its reassignment if the value is `None`.
+    ///
+    /// Returns once the reassignments have started; follow them with [`Self::list_partition_reassignments`]. Cancelling
+    /// gives the result NO_REASSIGNMENT_IN_PROGRESS for a partition that is not being reassigned.
     pub async fn alter_partition_reassignments(
         &self,
         changes: &BTreeMap<TopicPartition, Option<Vec<NodeId>>>,
@@ -87,7 +90,7 @@ impl Admin {
         Ok(results)
     }
 
-    /// The moves under way: of these partitions, or all.
+    /// Lists the reassignments in progress for the given partitions, or for all partitions if `None`.
     pub async fn list_partition_reassignments(
         &self,
         partitions: Option<&[TopicPartition]>,
@@ -124,8 +127,9 @@ impl Admin {
         Ok(ongoing)
     }
 
-    /// Elects leaders of these partitions, or of all that need it. ELECTION_NOT_NEEDED is the result of a partition
-    /// that is led as it should be.
+    /// Elects leaders for the given partitions, or for all partitions that need an election if `None`.
+    ///
+    /// The result for a partition is ELECTION_NOT_NEEDED if it already has the desired leader.
     pub async fn elect_leaders(
         &self,
         kind: ElectionType,
@@ -154,7 +158,8 @@ impl Admin {
         Ok(results)
     }
 
-    /// Moves a broker's replicas to directories, by their paths; replicas that it does not have yet are made there.
+    /// Moves replicas of a broker to the log directories with the given absolute paths. A replica that the broker does
+    /// not have yet will be created in that directory.
     pub async fn alter_replica_log_dirs(
         &self,
         broker: NodeId,

@@ -1,4 +1,4 @@
-//! Topics: created, grown, deleted.
+//! Creating and deleting topics, and adding partitions.
 
 use ottla_protocol::api::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
@@ -13,23 +13,27 @@ use super::{Admin, missing};
 use crate::client::Target;
 use crate::error::{Error, Result};
 
-/// A topic that is to be created.
+/// The specification of a topic to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
-    /// At most 249 letters, digits, dots, underscores and dashes.
+    /// The topic name: at most 249 ASCII letters, digits, dots, underscores and hyphens.
     pub name: String,
-    /// The broker's default if `None`.
+    /// The number of partitions. `None` uses the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// The broker's default if `None`.
+    /// The replication factor. `None` uses the broker's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// Replicas of every partition, instead of the two numbers above.
+    /// The broker ids of each partition's replicas, in partition order. If not empty, `partitions` and
+    /// `replication_factor` are ignored.
     pub assignments: Vec<Vec<i32>>,
-    /// Names and values of configs, such as `retention.ms`.
+    /// Topic configs as name-value pairs, such as `retention.ms`.
     pub configs: Vec<(String, String)>,
 }
 
 impl Admin {
-    /// Creates a topic. Committed when this returns; brokers hear of it a moment later.
+    /// Creates a topic. Returns when the controller has committed it; brokers may learn of it slightly later.
+    ///
+    /// # Errors
+    /// TOPIC_ALREADY_EXISTS if the name is taken.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
         let by_hand = !topic.assignments.is_empty();
         let assignments = (0..).zip(&topic.assignments).map(|(partition_index, replicas)| {
@@ -58,7 +62,10 @@ impl Admin {
         self.ask(Target::Controller, request, check).await.map(drop)
     }
 
-    /// Deletes a topic with all that is in it.
+    /// Deletes a topic and all its records.
+    ///
+    /// # Errors
+    /// UNKNOWN_TOPIC_OR_PARTITION, without retrying, if the topic does not exist.
     pub async fn delete_topic(&self, name: &str) -> Result<()> {
         let request = DeleteTopicsRequest {
             topics: vec![DeleteTopicState { name: Some(name.into()), ..Default::default() }],
@@ -72,7 +79,7 @@ impl Admin {
         self.ask(Target::Controller, request, check).await.map(drop)
     }
 
-    /// Grows a topic to so many partitions.
+    /// Increases the number of partitions of a topic to `count` in total.
     pub async fn create_partitions(&self, name: &str, count: i32) -> Result<()> {
         let topic = CreatePartitionsTopic { name: name.into(), count, assignments: None };
         let request = CreatePartitionsRequest {

@@ -1,4 +1,4 @@
-//! Producers with state at brokers, and transactions.
+//! Inspection of producer state and transactions.
 
 use std::collections::BTreeMap;
 
@@ -15,52 +15,55 @@ use super::{Admin, checked, missing};
 use crate::client::{CoordinatorKey, Target};
 use crate::error::{Error, Result};
 
-/// A producer of whom a partition's leader knows something.
+/// The state that a partition leader keeps for an idempotent or transactional producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer's id.
+    /// The producer id.
     pub id: ProducerId,
-    /// Its epoch, which grows when it begins anew.
+    /// The producer epoch, which increases when the producer restarts its sequence numbers.
     pub epoch: i32,
-    /// -1 before the first record.
+    /// The sequence number of the last record, or -1 before the first record.
     pub last_sequence: i32,
-    /// When its last batch was appended, in milliseconds since 1970 (UTC).
+    /// The timestamp of the last appended batch, in milliseconds since the Unix epoch.
     pub last_timestamp: Millis,
-    /// `None` without a transaction's coordinator.
+    /// The epoch of the transaction coordinator, or `None` if there is none.
     pub coordinator_epoch: Option<i32>,
-    /// Where the transaction under way begins.
+    /// The first offset of the open transaction, or `None` if no transaction is open.
     pub transaction_start: Option<Offset>,
 }
 
-/// A transaction in a list.
+/// A transaction as returned by [`Admin::list_transactions`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransactionListing {
-    /// The producers' `transactional.id`.
+    /// The `transactional.id`.
     pub transactional_id: String,
-    /// The id it has at present.
+    /// The current producer id.
     pub producer_id: ProducerId,
-    /// In Kafka's words: `Ongoing`, `CompleteCommit` and so on.
+    /// The transaction state, by its Kafka name: `Ongoing`, `CompleteCommit` and so on.
     pub state: String,
 }
 
-/// A transaction as its coordinator describes it.
+/// The state of a transaction, as reported by its coordinator.
 pub type TransactionDescription = TransactionState;
 
-/// Which transactions are listed; the default is all.
+/// A filter for [`Admin::list_transactions`]. The default matches all transactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransactionFilter {
-    /// Kafka's names of states, such as `Ongoing`; empty for all.
+    /// The states to match, by their Kafka names, such as `Ongoing`. Empty matches all states.
     pub states: Vec<String>,
-    /// Empty for all.
+    /// The producer ids to match. Empty matches all producers.
     pub producer_ids: Vec<ProducerId>,
-    /// Only those that have run for longer.
+    /// Matches only transactions that have been running for longer than this many milliseconds.
     pub running_longer_ms: Option<i64>,
-    /// A regular expression for transactional ids.
+    /// A regular expression that the transactional id must match.
     pub id_pattern: Option<String>,
 }
 
 impl Admin {
-    /// The producers that the leaders of partitions remember.
+    /// Returns the producer state of each partition, as kept by its leader.
+    ///
+    /// # Errors
+    /// Fails as a whole, without retrying, if a partition does not exist or has no leader.
     pub async fn describe_producers(
         &self,
         partitions: &[TopicPartition],
@@ -92,7 +95,10 @@ impl Admin {
         Ok(found)
     }
 
-    /// The transactions that all brokers coordinate, by transactional id.
+    /// Lists the matching transactions of all brokers, sorted by transactional id.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the filter contains an unknown state.
     pub async fn list_transactions(&self, filter: &TransactionFilter) -> Result<Vec<TransactionListing>> {
         let request = ListTransactionsRequest {
             state_filters: filter.states.iter().map(|state| state.as_str().into()).collect(),
@@ -101,9 +107,7 @@ impl Admin {
             transactional_id_pattern: filter.id_pattern.as_deref().map(Into::into),
         };
         let check = |answer: &ListTransactionsResponse| match answer.unknown_state_filters.first() {
-            Some(state) => {
-                Err(Error::invalid(format!("{}: there is no such state of transactions", state.as_str())))
-            }
+            Some(state) => Err(Error::invalid(format!("unknown transaction state {}", state.as_str()))),
             None => checked(answer.error_code),
         };
         let answers = self.ask_all(request, check).await?;
@@ -118,7 +122,10 @@ impl Admin {
         Ok(listed)
     }
 
-    /// A transaction. TRANSACTIONAL_ID_NOT_FOUND if there is none of the id.
+    /// Describes the transaction with the transactional id `id`.
+    ///
+    /// # Errors
+    /// TRANSACTIONAL_ID_NOT_FOUND if the id is unknown.
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
         let target = Target::Coordinator(CoordinatorKey::Transaction(id.into()));

@@ -1,4 +1,4 @@
-//! The admin client for programs without an executor.
+//! The blocking admin client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,35 +12,35 @@ use crate::config::ClientConfig;
 use crate::error::Result;
 use crate::state::metadata::Metadata;
 
-/// A [`crate::Admin`] whose calls wait on the thread that makes them. Clones are handles of the same.
+/// The blocking version of [`crate::Admin`], with the same timeouts and errors. Clones share the same connections.
 #[derive(Clone, Debug)]
 pub struct Admin {
     inner: crate::Admin,
 }
 
 impl Admin {
-    /// An admin client with connections of its own.
+    /// Creates an admin client with its own connections. See [`crate::Admin::new`].
     pub fn new(config: &ClientConfig) -> Result<Self> {
         Ok(Self { inner: crate::Admin::new(config)? })
     }
 
-    /// An admin client that shares the connections of others.
+    /// Creates an admin client that shares the connections of `client`. See [`crate::Admin::with_client`].
     pub fn with_client(client: Client) -> Self {
         Self { inner: crate::Admin::with_client(client) }
     }
 
-    /// The same for async code.
+    /// Returns the underlying async admin client.
     pub fn as_async(&self) -> &crate::Admin {
         &self.inner
     }
 }
 
-/// The calls of the admin client, each waiting for the one of the same name.
+/// Defines blocking methods that each wait for the async method of the same name.
 macro_rules! calls {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $output:ty;)*) => {
         impl Admin {
             $(
-                #[doc = concat!("As [`crate::Admin::", stringify!($name), "`].")]
+                #[doc = concat!("Calls [`crate::Admin::", stringify!($name), "`] and blocks until it completes.")]
                 pub fn $name(&self, $($argument: $kind),*) -> $output {
                     block_on(self.inner.$name($($argument),*))
                 }

@@ -1,4 +1,4 @@
-//! The consumer for programs without an executor.
+//! The blocking consumer.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -12,11 +12,12 @@ use crate::config::ClientConfig;
 use crate::consumer::{Committed, ConsumerRecord, OffsetAndTimestamp, Records};
 use crate::error::{Error, Result};
 
-/// A [`crate::Consumer`] whose calls wait on the thread that makes them. What needs no waiting is the async consumer's
-/// own: this one dereferences to it.
+/// The blocking version of [`crate::Consumer`]. It dereferences to the async consumer for methods that never wait, such
+/// as `subscribe` and `seek`.
 ///
-/// It is an iterator over records too, one by one. An error is an item, after which it goes on, or ends if the error is
-/// [fatal](crate::Error::is_fatal). Positions, and so commits, are behind the last record that was taken.
+/// It is also an [`Iterator`] that blocks until the next record arrives. Errors are yielded as items, and iteration
+/// ends only after a [fatal](crate::Error::is_fatal) error. Positions, and therefore commits, advance only past the
+/// records that the iterator has returned.
 #[derive(Debug)]
 pub struct Consumer {
     inner: crate::Consumer,
@@ -24,52 +25,52 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// As [`crate::Consumer::new`].
+    /// Creates a consumer with its own connections. See [`crate::Consumer::new`].
     pub fn new(config: &ClientConfig) -> Result<Self> {
         Self::with_client(Client::new(config)?, config)
     }
 
-    /// As [`crate::Consumer::with_client`].
+    /// Creates a consumer that shares the connections of `client`. See [`crate::Consumer::with_client`].
     pub fn with_client(client: Client, config: &ClientConfig) -> Result<Self> {
         Ok(Self { inner: crate::Consumer::with_client(client, config)?, is_over: false })
     }
 
-    /// As [`crate::Consumer::poll`].
+    /// Returns the next records, blocking for up to `timeout`. See [`crate::Consumer::poll`].
     pub fn poll(&mut self, timeout: Duration) -> Result<Records> {
         block_on(self.inner.poll(timeout))
     }
 
-    /// As [`crate::Consumer::commit`].
+    /// Commits the current positions. See [`crate::Consumer::commit`].
     pub fn commit(&mut self) -> Result<()> {
         block_on(self.inner.commit())
     }
 
-    /// As [`crate::Consumer::commit_offsets`].
+    /// Commits the given offsets. See [`crate::Consumer::commit_offsets`].
     pub fn commit_offsets(&mut self, offsets: BTreeMap<TopicPartition, Committed>) -> Result<()> {
         block_on(self.inner.commit_offsets(offsets))
     }
 
-    /// As [`crate::Consumer::committed`].
+    /// Returns the group's committed offsets. See [`crate::Consumer::committed`].
     pub fn committed(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Committed>> {
         block_on(self.inner.committed(of))
     }
 
-    /// As [`crate::Consumer::position`].
+    /// Returns the offset of the next record to be consumed. See [`crate::Consumer::position`].
     pub fn position(&mut self, partition: &TopicPartition) -> Result<Offset> {
         block_on(self.inner.position(partition))
     }
 
-    /// As [`crate::Consumer::beginning_offsets`].
+    /// Returns the log start offsets. See [`crate::Consumer::beginning_offsets`].
     pub fn beginning_offsets(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Offset>> {
         block_on(self.inner.beginning_offsets(of))
     }
 
-    /// As [`crate::Consumer::end_offsets`].
+    /// Returns the end offsets. See [`crate::Consumer::end_offsets`].
     pub fn end_offsets(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Offset>> {
         block_on(self.inner.end_offsets(of))
     }
 
-    /// As [`crate::Consumer::offsets_for_times`].
+    /// Looks up offsets by timestamp. See [`crate::Consumer::offsets_for_times`].
     pub fn offsets_for_times(
         &self,
         times: &[(TopicPartition, Millis)],
@@ -77,12 +78,12 @@ impl Consumer {
         block_on(self.inner.offsets_for_times(times))
     }
 
-    /// As [`crate::Consumer::unsubscribe`].
+    /// Clears the subscription or assignment. See [`crate::Consumer::unsubscribe`].
     pub fn unsubscribe(&mut self) -> Result<()> {
         block_on(self.inner.unsubscribe())
     }
 
-    /// As [`crate::Consumer::close`].
+    /// Closes the consumer. See [`crate::Consumer::close`].
     pub fn close(self) -> Result<()> {
         block_on(self.inner.close())
     }

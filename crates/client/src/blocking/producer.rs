@@ -1,4 +1,4 @@
-//! The producer for programs without an executor.
+//! The blocking producer.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::error::Result;
 use crate::producer::{Partitioner, Receipt, TrySendError};
 use crate::record::{Record, RecordMetadata};
 
-/// A [`crate::Producer`] whose calls wait on the thread that makes them. Clones are handles of the same.
+/// The blocking version of [`crate::Producer`]. Clones share the same buffer and connections.
 ///
 /// ```no_run
 /// use ottla_client::{ClientConfig, Record, blocking::Producer};
@@ -26,22 +26,23 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// As [`crate::Producer::new`].
+    /// Creates a producer with its own connections. See [`crate::Producer::new`].
     pub fn new(config: &ClientConfig) -> Result<Self> {
         Ok(Self { inner: crate::Producer::new(config)? })
     }
 
-    /// As [`crate::Producer::with_partitioner`].
+    /// Creates a producer with a custom partitioner. See [`crate::Producer::with_partitioner`].
     pub fn with_partitioner(config: &ClientConfig, partitioner: impl Partitioner + 'static) -> Result<Self> {
         Ok(Self { inner: crate::Producer::with_partitioner(config, partitioner)? })
     }
 
-    /// As [`crate::Producer::with_client`].
+    /// Creates a producer that shares the connections of `client`. See [`crate::Producer::with_client`].
     pub fn with_client(client: Client, config: &ClientConfig) -> Result<Self> {
         Ok(Self { inner: crate::Producer::with_client(client, config)? })
     }
 
-    /// Takes a record, waiting at most `max.block.ms`; [`Receipt::wait`] tells what became of it.
+    /// Adds a record to the send buffer, blocking for up to `max.block.ms`. Call [`Receipt::wait`] for the delivery
+    /// result. See [`crate::Producer::send`] for the errors.
     pub fn send(&self, record: Record<'_>) -> Result<Receipt> {
         match self.inner.try_send(record) {
             Err(TrySendError::WouldWait(_)) => block_on(self.inner.send(record)),
@@ -50,7 +51,7 @@ impl Producer {
         }
     }
 
-    /// As [`crate::Producer::send_with`].
+    /// Sends a record and passes its delivery result to `done`. See [`crate::Producer::send_with`].
     pub fn send_with(
         &self,
         record: Record<'_>,
@@ -59,17 +60,17 @@ impl Producer {
         block_on(self.inner.send_with(record, done))
     }
 
-    /// As [`crate::Producer::flush`].
+    /// Blocks until all records sent so far are acknowledged or have failed. See [`crate::Producer::flush`].
     pub fn flush(&self) -> Result<()> {
         block_on(self.inner.flush())
     }
 
-    /// As [`crate::Producer::close`].
+    /// Flushes for up to `timeout` and closes the producer. See [`crate::Producer::close`].
     pub fn close(&self, timeout: Duration) -> Result<()> {
         block_on(self.inner.close(timeout))
     }
 
-    /// The same for async code.
+    /// Returns the underlying async producer.
     pub fn as_async(&self) -> &crate::Producer {
         &self.inner
     }

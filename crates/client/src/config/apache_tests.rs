@@ -1,4 +1,4 @@
-//! The table beside the one of Apache Kafka's clients 4.4.0, as they print it themselves.
+//! Compares the config table with the one that Apache Kafka's clients 4.4.0 print.
 
 use super::*;
 
@@ -48,16 +48,16 @@ fn is_different(row: &Captured<'_>) -> bool {
 }
 
 #[test]
-fn every_setting_of_apaches_clients_is_there_or_refused_with_a_reason() {
+fn every_apache_client_config_is_supported_or_rejected_with_a_reason() {
     let rows = captured();
-    assert!(rows.len() > 200, "the capture is cut off: {} rows", rows.len());
+    assert!(rows.len() > 200, "the capture is truncated: {} rows", rows.len());
     for row in &rows {
         assert!(setting(row.name).is_some() != refusal(row.name).is_some(), "{} {}", row.client, row.name);
     }
     for (name, _) in REFUSED {
         let known =
             |row: &Captured<'_>| row.name == *name || name.ends_with('.') && row.name.starts_with(name);
-        assert!(rows.iter().any(known), "{name} is refused, and nobody would set it");
+        assert!(rows.iter().any(known), "{name} is rejected, but is not a config of Apache Kafka");
     }
     for ours in SETTINGS.into_iter().flatten() {
         let known = rows.iter().any(|row| row.name == ours.name);
@@ -86,7 +86,7 @@ fn defaults_and_bounds_are_apaches() {
             (Kind::Bool, "BOOLEAN") | (Kind::List, "LIST") => {}
             (Kind::Text, "STRING") => assert_eq!(row.allowed, "null", "{place}"),
             (Kind::Name, "STRING") => assert_eq!(row.allowed, "non-empty string", "{place}"),
-            // Java looks at these numbers later, or not at all; ours are those that make sense.
+            // Java validates these numbers later or not at all; our bounds only have to fit the type.
             (Kind::Int(min, max), "INT" | "LONG") if row.allowed == "null" => {
                 assert!(min >= type_min && max <= type_max, "{place}");
             }

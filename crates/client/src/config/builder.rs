@@ -1,50 +1,50 @@
-//! Settings with types instead of text.
+//! A typed builder for [`ClientConfig`].
 
 use std::time::Duration;
 
 use super::{ClientConfig, ConfigError};
 
-/// Who must have a record before it counts as sent.
+/// The acknowledgements that the producer requires before it considers a record delivered (`acks`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// All in-sync replicas.
+    /// Waits for all in-sync replicas (`acks=all`). This is the default.
     All,
-    /// The leader.
+    /// Waits for the leader only (`acks=1`).
     Leader,
-    /// Nobody: records may be lost without a word.
+    /// Does not wait for an acknowledgement (`acks=0`). Records can be lost without an error.
     None,
 }
 
-/// A codec, with how hard it tries where that can be chosen.
+/// A compression codec, with an optional level for codecs that have levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
-    /// Batches as they are.
+    /// No compression. This is the default.
     None,
-    /// 1 to 9; `None` for zlib's default.
+    /// Gzip at level 1 to 9. `None` uses zlib's default level.
     Gzip(Option<u8>),
     /// Snappy, which has no levels.
     Snappy,
-    /// 1 to 17; `None` for 9, which is the fast compressor while the others are levels of the high one.
+    /// LZ4 at level 1 to 17. `None` means 9, which selects the fast compressor; all other levels select the
+    /// high-compression one.
     Lz4(Option<u8>),
-    /// -131072 to 22; `None` for 3.
+    /// Zstandard at level -131072 to 22. `None` means 3.
     Zstd(Option<i32>),
 }
 
-/// Where a consumer begins without a committed offset.
+/// Where a consumer starts if it has no committed offset or its offset is out of range (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// At the first record.
+    /// Starts at the log start offset.
     Earliest,
-    /// Behind the last record.
+    /// Starts after the last record. This is the default.
     Latest,
-    /// Nowhere: it is an error.
+    /// Returns an error from `poll` instead of choosing an offset.
     None,
-    /// At the first record that is not older than this.
+    /// Starts at the first record that is not older than this duration.
     ByDuration(Duration),
 }
 
-/// A [`ClientConfig`] in the making. Each setting is Kafka's of nearly the same name; all others are set by name with
-/// [`Self::set`].
+/// A builder for [`ClientConfig`] with typed methods for common configs. Use [`Self::set`] for all others.
 ///
 /// ```
 /// use std::time::Duration;
@@ -65,7 +65,7 @@ pub enum OffsetReset {
 #[must_use]
 pub struct ConfigBuilder {
     config: ClientConfig,
-    /// The first thing that was wrong.
+    /// The first error, which `build` returns.
     failed: Option<ConfigError>,
 }
 
@@ -73,7 +73,7 @@ macro_rules! settings {
     ($($(#[$doc:meta])* $method:ident: $kind:ty => $name:literal, |$value:ident| $text:expr;)*) => {
         $(
             $(#[$doc])*
-            #[doc = concat!("(`", $name, "`)")]
+            #[doc = concat!("\nThe config is `", $name, "`.")]
             pub fn $method(self, $value: $kind) -> Self {
                 self.set($name, $text)
             }
@@ -82,14 +82,14 @@ macro_rules! settings {
 }
 
 impl ClientConfig {
-    /// Settings with types. `bootstrap_servers` is `host:port`, several of them separated by commas.
+    /// Returns a typed builder. `bootstrap_servers` is a comma-separated list of `host:port` addresses.
     pub fn builder(bootstrap_servers: &str) -> ConfigBuilder {
         ConfigBuilder { config: Self::new(bootstrap_servers), failed: None }
     }
 }
 
 impl ConfigBuilder {
-    /// Any setting by its name. What is wrong with it is told by [`Self::build`].
+    /// Sets any config by name. An invalid name or value is reported by [`Self::build`].
     pub fn set(mut self, name: &str, value: impl ToString) -> Self {
         if let Err(error) = self.config.set(name, value) {
             self.failed.get_or_insert(error);
@@ -97,12 +97,18 @@ impl ConfigBuilder {
         self
     }
 
-    /// The settings, or the first thing that was wrong with them.
+    /// Returns the configuration.
+    ///
+    /// # Errors
+    /// Returns the first error that occurred while setting a config; see [`ClientConfig::set`]. Conflicts between
+    /// configs are detected later, when a producer or consumer is created.
     pub fn build(self) -> Result<ClientConfig, ConfigError> {
         self.failed.map_or(Ok(self.config), Err)
     }
 
-    /// The codec of batches (`compression.type`, `compression.*.level`).
+    /// Sets the producer's compression codec and level. Default: no compression.
+    ///
+    /// The configs are `compression.type` and `compression.<codec>.level`.
     pub fn compression(self, compression: Compression) -> Self {
         match compression {
             Compression::None => self.set("compression.type", "none"),
@@ -122,7 +128,9 @@ impl ConfigBuilder {
         }
     }
 
-    /// Where to begin without a committed offset (`auto.offset.reset`).
+    /// Sets where the consumer starts if it has no valid offset. Default: [`OffsetReset::Latest`].
+    ///
+    /// The config is `auto.offset.reset`.
     pub fn offset_reset(self, reset: OffsetReset) -> Self {
         let name = "auto.offset.reset";
         match reset {
@@ -136,36 +144,37 @@ impl ConfigBuilder {
     }
 
     settings! {
-        /// The name under which brokers log and count this client.
+        /// Sets the name that identifies this client in broker logs, metrics and quotas. Default: empty.
         client_id: &str => "client.id", |id| id;
-        /// Where this client runs; consumers read from replicas there.
+        /// Sets the rack of this client, so that a consumer can fetch from a replica in the same rack. Default: none.
         rack: &str => "client.rack", |rack| rack;
-        /// How long one answer is waited for.
+        /// Sets how long to wait for the response to one request. Default: 30 seconds.
         request_timeout: Duration => "request.timeout.ms", |time| time.as_millis();
-        /// Who must have a record before it counts as sent.
+        /// Sets the acknowledgements that the producer requires. Default: [`Acks::All`].
         acks: Acks => "acks", |acks| match acks { Acks::All => "all", Acks::Leader => "1", Acks::None => "0" };
-        /// Bytes of one batch.
+        /// Sets the target size of a batch in bytes, after compression. Default: 16384.
         batch_size: usize => "batch.size", |bytes| bytes;
-        /// Bytes of all records that wait or are under way.
+        /// Sets the limit in bytes for all buffered and in-flight records. Default: 32 MiB.
         buffer_memory: usize => "buffer.memory", |bytes| bytes;
-        /// How long a batch waits to become full.
+        /// Sets how long a batch that is not full waits for more records. Default: 5 ms.
         linger: Duration => "linger.ms", |time| time.as_millis();
-        /// From the moment of sending until a record has arrived or failed.
+        /// Sets how long the producer tries to deliver a record, including retries. Default: 2 minutes.
         delivery_timeout: Duration => "delivery.timeout.ms", |time| time.as_millis();
-        /// How long sending waits for room or for metadata.
+        /// Sets how long `send` waits for buffer space or metadata. Default: 60 seconds.
         max_block: Duration => "max.block.ms", |time| time.as_millis();
-        /// Whether retries can neither double nor reorder records.
+        /// Sets whether the producer is idempotent, so that retries neither duplicate nor reorder records. Default:
+        /// true.
         idempotence: bool => "enable.idempotence", |on| on;
-        /// The group that shares the work.
+        /// Sets the consumer group. Default: none.
         group: &str => "group.id", |id| id;
-        /// The lasting name of a static member.
+        /// Sets the instance id that makes the consumer a static group member. Default: none.
         group_instance: &str => "group.instance.id", |id| id;
-        /// Whether positions are committed by themselves.
+        /// Sets whether the consumer commits its positions automatically. Default: true if it has a group.
         auto_commit: bool => "enable.auto.commit", |on| on;
-        /// Whether only records of committed transactions are seen.
+        /// Sets whether the consumer skips records of open and aborted transactions. Default: false.
         read_committed: bool => "isolation.level",
             |only| if only { "read_committed" } else { "read_uncommitted" };
-        /// Records that one poll gives.
+        /// Sets the maximum number of records that one poll returns. Default: 500.
         max_poll_records: usize => "max.poll.records", |count| count;
     }
 }
@@ -176,7 +185,7 @@ mod tests {
     use crate::state::reset_policy::ResetPolicy;
 
     #[test]
-    fn every_typed_setting_is_the_one_of_its_name() {
+    fn typed_methods_set_the_matching_configs() {
         let second = Duration::from_secs(1);
         let typed = ClientConfig::builder("a:1")
             .client_id("c")
@@ -222,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn every_choice_is_a_value_that_its_setting_takes() {
+    fn every_enum_variant_maps_to_a_valid_config_value() {
         let value = |builder: ConfigBuilder, name| builder.build().unwrap().text(name).to_owned();
         let builder = || ClientConfig::builder("a:1");
         for (acks, text) in [(Acks::All, "all"), (Acks::Leader, "1"), (Acks::None, "0")] {

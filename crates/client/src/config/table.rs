@@ -1,39 +1,39 @@
-//! The table of settings: every name that a producer, a consumer or an admin client knows, with its type, default and
-//! allowed values. Names and defaults are those of Apache Kafka's Java clients 4.4.
+//! The config table: every config of the producer, consumer and admin client, with its type, default and valid values.
+//! Names and defaults follow Apache Kafka's Java clients 4.4.
 //!
-//! Owns no value: what is set lives in [`ClientConfig`](super::ClientConfig).
+//! The values that a user sets are stored in [`ClientConfig`](super::ClientConfig).
 
-/// What a value may be.
+/// The type of a config and its valid values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
-    /// `true` or `false`, in capitals or not.
+    /// `true` or `false`, in any case.
     Bool,
-    /// A whole number between two bounds, both allowed.
+    /// An integer in the inclusive range `(min, max)`.
     Int(i64, i64),
-    /// As `Int`, or a number that means something of its own.
+    /// An integer that is a special value or in an inclusive range: `(special, min, max)`.
     IntOr(i64, i64, i64),
-    /// Any text.
+    /// Any string.
     Text,
-    /// Text that is not empty when it is set.
+    /// A string that must not be empty if it is set.
     Name,
-    /// One of these words.
+    /// One of these strings, case-sensitive.
     OneOf(&'static [&'static str]),
-    /// One of these words, in capitals or not.
+    /// One of these strings, in any case.
     AnyCase(&'static [&'static str]),
-    /// Text in parts, separated by commas.
+    /// A comma-separated list of strings.
     List,
 }
 
-/// A row of the table.
+/// The definition of one config.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// Kafka's name.
+    /// The config name.
     pub name: &'static str,
-    /// What values it takes.
+    /// The type and the valid values.
     pub kind: Kind,
-    /// The default in the form in which it would be set; empty for none.
+    /// The default value as a string. Empty if there is no default.
     pub default: &'static str,
-    /// What it is for, in a few words.
+    /// A short description.
     pub doc: &'static str,
 }
 
@@ -46,116 +46,116 @@ const fn row(name: &'static str, kind: Kind, default: &'static str, doc: &'stati
 
 use Kind::{AnyCase, Bool, Int, IntOr, List, Name, OneOf, Text};
 
-/// All settings, of all clients.
+/// All configs: [`COMMON`], [`PRODUCER`] and [`CONSUMER`].
 pub const SETTINGS: [&[Setting]; 3] = [COMMON, PRODUCER, CONSUMER];
 
-/// Settings of every client; an admin client has no others.
+/// The configs of all clients. The admin client has only these.
 #[rustfmt::skip]
 pub const COMMON: &[Setting] = &[
-    row("bootstrap.servers", List, "", "host:port of some brokers, from which the others are learnt"),
-    row("bootstrap.controllers", List, "", "host:port of some controllers, which an Admin then asks instead of brokers (KIP-919)"),
-    row("client.dns.lookup", OneOf(&["use_all_dns_ips"]), "use_all_dns_ips", "all addresses of a name are tried; canonical names are not looked up"),
-    row("client.id", Text, "", "the name under which brokers log and count this client"),
-    row("client.rack", Text, "", "where this client runs; consumers read from replicas there"),
-    row("connections.max.idle.ms", Int(-1, LONG), "540000", "connections unused for so long are closed"),
-    row("default.api.timeout.ms", Int(0, INT), "60000", "how long calls may take that are not told otherwise"),
-    row("metadata.max.age.ms", Int(0, LONG), "300000", "metadata older than this is fetched anew"),
-    row("metadata.recovery.strategy", AnyCase(&["none", "rebootstrap"]), "rebootstrap", "what to do when no known broker answers (KIP-899)"),
-    row("metadata.recovery.rebootstrap.trigger.ms", Int(0, LONG), "300000", "metadata not fetched for so long starts from the bootstrap servers again (KIP-1102)"),
-    row("receive.buffer.bytes", Int(-1, INT), "-1", "SO_RCVBUF of connections; -1: the system's, which grows with need"),
-    row("send.buffer.bytes", Int(-1, INT), "-1", "SO_SNDBUF of connections; -1: the system's, which grows with need"),
-    row("reconnect.backoff.ms", Int(0, LONG), "50", "the pause before a broken connection is opened again"),
-    row("reconnect.backoff.max.ms", Int(0, LONG), "1000", "the longest such pause, to which it doubles"),
-    row("request.timeout.ms", Int(0, INT), "30000", "how long one answer is waited for"),
-    row("retries", Int(0, INT), "2147483647", "how often a request is sent again; delivery.timeout.ms is the better bound"),
-    row("retry.backoff.ms", Int(0, LONG), "100", "the pause before a failed request is sent again"),
-    row("retry.backoff.max.ms", Int(0, LONG), "1000", "the longest such pause, to which it doubles"),
-    row("security.protocol", AnyCase(&["PLAINTEXT"]), "PLAINTEXT", "how brokers are spoken to; TLS and SASL are not there yet"),
-    row("socket.connection.setup.timeout.ms", Int(0, LONG), "10000", "how long a connection may take to be made"),
-    row("socket.connection.setup.timeout.max.ms", Int(0, LONG), "30000", "the longest such time, to which it doubles"),
-    row("enable.metrics.push", OneOf(&["false"]), "false", "this client pushes no metrics"),
+    row("bootstrap.servers", List, "", "host:port of the brokers from which the rest of the cluster is discovered"),
+    row("bootstrap.controllers", List, "", "host:port of controllers, for an Admin that bypasses the brokers (KIP-919)"),
+    row("client.dns.lookup", OneOf(&["use_all_dns_ips"]), "use_all_dns_ips", "all addresses of a host name are tried; canonical names are not resolved"),
+    row("client.id", Text, "", "the name that identifies this client in broker logs, metrics and quotas"),
+    row("client.rack", Text, "", "the rack of this client; a consumer can fetch from a replica in the same rack"),
+    row("connections.max.idle.ms", Int(-1, LONG), "540000", "idle time after which a connection is closed; -1: never"),
+    row("default.api.timeout.ms", Int(0, INT), "60000", "the timeout of calls that have no timeout parameter"),
+    row("metadata.max.age.ms", Int(0, LONG), "300000", "age at which metadata is refreshed"),
+    row("metadata.recovery.strategy", AnyCase(&["none", "rebootstrap"]), "rebootstrap", "whether to return to the bootstrap servers when no known broker is reachable (KIP-899)"),
+    row("metadata.recovery.rebootstrap.trigger.ms", Int(0, LONG), "300000", "time without a metadata update after which the client returns to the bootstrap servers (KIP-1102)"),
+    row("receive.buffer.bytes", Int(-1, INT), "-1", "SO_RCVBUF of each connection; -1: the operating system sizes it automatically"),
+    row("send.buffer.bytes", Int(-1, INT), "-1", "SO_SNDBUF of each connection; -1: the operating system sizes it automatically"),
+    row("reconnect.backoff.ms", Int(0, LONG), "50", "initial delay before reconnecting; it doubles after each failure"),
+    row("reconnect.backoff.max.ms", Int(0, LONG), "1000", "maximum delay before reconnecting"),
+    row("request.timeout.ms", Int(0, INT), "30000", "how long to wait for the response to one request"),
+    row("retries", Int(0, INT), "2147483647", "how often the producer resends a batch; prefer delivery.timeout.ms as the limit"),
+    row("retry.backoff.ms", Int(0, LONG), "100", "initial delay before retrying a request; it doubles after each failure"),
+    row("retry.backoff.max.ms", Int(0, LONG), "1000", "maximum delay before retrying a request"),
+    row("security.protocol", AnyCase(&["PLAINTEXT"]), "PLAINTEXT", "the security protocol; TLS and SASL are not implemented"),
+    row("socket.connection.setup.timeout.ms", Int(0, LONG), "10000", "initial timeout for establishing a connection; it doubles after each failure"),
+    row("socket.connection.setup.timeout.max.ms", Int(0, LONG), "30000", "maximum timeout for establishing a connection"),
+    row("enable.metrics.push", OneOf(&["false"]), "false", "this client does not push metrics"),
 ];
 
-/// Settings that producers have beside the common ones.
+/// The configs of a producer, in addition to [`COMMON`].
 #[rustfmt::skip]
 pub const PRODUCER: &[Setting] = &[
-    row("acks", OneOf(&["all", "-1", "0", "1"]), "all", "who must have a record before it counts as sent: all in-sync replicas, the leader, nobody"),
-    row("batch.size", Int(0, INT), "16384", "bytes of one batch as it is sent"),
-    row("buffer.memory", Int(0, LONG), "33554432", "bytes of all records that wait or are under way"),
-    row("compression.type", OneOf(&["none", "gzip", "snappy", "lz4", "zstd"]), "none", "the codec of batches"),
-    row("compression.gzip.level", IntOr(-1, 1, 9), "-1", "how hard gzip tries; -1: its default"),
-    row("compression.lz4.level", Int(1, 17), "9", "how hard lz4 tries; 9, the default, is the fast compressor, the others the high one"),
-    row("compression.zstd.level", Int(-131_072, 22), "3", "how hard zstd tries"),
-    row("delivery.timeout.ms", Int(0, INT), "120000", "from the moment of sending until a record has arrived or failed"),
-    row("enable.idempotence", Bool, "true", "whether retries can neither double nor reorder records"),
-    row("linger.ms", Int(0, LONG), "5", "how long a batch waits to become full"),
-    row("max.block.ms", Int(0, LONG), "60000", "how long sending waits for room or for metadata"),
-    row("max.in.flight.requests.per.connection", Int(1, INT), "5", "produce requests without an answer; at most 5 with idempotence"),
-    row("max.request.size", Int(0, INT), "1048576", "bytes of one request, and so of one record"),
-    row("metadata.max.idle.ms", Int(5000, LONG), "300000", "a topic that was not sent to for so long is forgotten"),
-    row("partitioner", OneOf(&["default", "round-robin", "uniform-sticky", "murmur2-random", "consistent-crc32"]), "default", "who chooses partitions"),
-    row("partitioner.adaptive.partitioning.enable", Bool, "true", "whether slow partitions get fewer records without keys"),
-    row("partitioner.availability.timeout.ms", Int(0, LONG), "0", "brokers that have answered nothing for so long get no records without keys; 0: they do"),
-    row("partitioner.ignore.keys", Bool, "false", "whether keys do not choose partitions"),
+    row("acks", OneOf(&["all", "-1", "0", "1"]), "all", "required acknowledgements; all or -1: all in-sync replicas, 1: the leader, 0: none"),
+    row("batch.size", Int(0, INT), "16384", "target size of a batch in bytes, after compression"),
+    row("buffer.memory", Int(0, LONG), "33554432", "limit in bytes for all buffered and in-flight records"),
+    row("compression.type", OneOf(&["none", "gzip", "snappy", "lz4", "zstd"]), "none", "the compression codec"),
+    row("compression.gzip.level", IntOr(-1, 1, 9), "-1", "the gzip level; -1: zlib's default"),
+    row("compression.lz4.level", Int(1, 17), "9", "the lz4 level; 9 selects the fast compressor, all others the high-compression one"),
+    row("compression.zstd.level", Int(-131_072, 22), "3", "the zstd level"),
+    row("delivery.timeout.ms", Int(0, INT), "120000", "how long the producer tries to deliver a record, including retries"),
+    row("enable.idempotence", Bool, "true", "whether to prevent retries from duplicating or reordering records"),
+    row("linger.ms", Int(0, LONG), "5", "how long a batch that is not full waits for more records"),
+    row("max.block.ms", Int(0, LONG), "60000", "how long send waits for buffer space or metadata"),
+    row("max.in.flight.requests.per.connection", Int(1, INT), "5", "maximum number of in-flight produce requests per broker; at most 5 with idempotence"),
+    row("max.request.size", Int(0, INT), "1048576", "maximum size of a request, and therefore of a record, in bytes"),
+    row("metadata.max.idle.ms", Int(5000, LONG), "300000", "time without a send after which a topic's metadata is dropped"),
+    row("partitioner", OneOf(&["default", "round-robin", "uniform-sticky", "murmur2-random", "consistent-crc32"]), "default", "the built-in partitioner to use"),
+    row("partitioner.adaptive.partitioning.enable", Bool, "true", "whether slow partitions receive fewer records without a key"),
+    row("partitioner.availability.timeout.ms", Int(0, LONG), "0", "time without a response after which a broker receives no more records without a key; 0: disabled"),
+    row("partitioner.ignore.keys", Bool, "false", "whether the default partitioner ignores record keys"),
 ];
 
-/// Settings that consumers have beside the common ones.
+/// The configs of a consumer, in addition to [`COMMON`].
 #[rustfmt::skip]
 pub const CONSUMER: &[Setting] = &[
-    row("allow.auto.create.topics", Bool, "true", "whether subscribing may create a topic"),
-    row("auto.commit.interval.ms", Int(0, INT), "5000", "how often positions are committed by themselves"),
-    row("auto.offset.reset", Text, "latest", "where to begin without an offset: earliest, latest, none, or by_duration:PnDTnHnMn.nS"),
-    row("check.crcs", Bool, "true", "whether checksums of fetched batches are verified"),
-    row("enable.auto.commit", Bool, "true", "whether positions are committed by themselves"),
-    row("exclude.internal.topics", Bool, "true", "whether patterns pass over internal topics"),
-    row("fetch.max.bytes", Int(0, INT), "52428800", "bytes of one fetch answer"),
-    row("fetch.max.wait.ms", Int(0, INT), "500", "how long a broker waits for fetch.min.bytes"),
-    row("fetch.min.bytes", Int(0, INT), "1", "bytes that a broker waits for"),
-    row("group.id", Text, "", "the group that shares the work"),
-    row("group.instance.id", Name, "", "the lasting name of a static member"),
-    row("group.protocol", AnyCase(&["classic"]), "classic", "the protocol of groups; the newer one is not there yet"),
-    row("heartbeat.interval.ms", Int(0, INT), "3000", "how often a member tells that it lives"),
-    row("isolation.level", OneOf(&["read_uncommitted", "read_committed"]), "read_uncommitted", "whether records of open and aborted transactions are seen"),
-    row("max.partition.fetch.bytes", Int(0, INT), "1048576", "bytes of one partition in a fetch answer"),
-    row("max.poll.interval.ms", Int(1, INT), "300000", "a member that does not poll for so long leaves its group"),
-    row("max.poll.records", Int(1, INT), "500", "records that one poll gives"),
-    row("partition.assignment.strategy", List, "range,cooperative-sticky", "assignors, most wanted first: range, roundrobin, sticky, cooperative-sticky"),
-    row("session.timeout.ms", Int(0, INT), "45000", "a member not heard of for so long is taken out of its group"),
+    row("allow.auto.create.topics", Bool, "true", "whether subscribing to or assigning a missing topic may create it"),
+    row("auto.commit.interval.ms", Int(0, INT), "5000", "the interval between automatic commits"),
+    row("auto.offset.reset", Text, "latest", "where to start without a valid offset: earliest, latest, none, or by_duration:PnDTnHnMn.nS"),
+    row("check.crcs", Bool, "true", "whether to verify the checksums of fetched batches"),
+    row("enable.auto.commit", Bool, "true", "whether to commit positions automatically"),
+    row("exclude.internal.topics", Bool, "true", "whether pattern subscriptions skip internal topics"),
+    row("fetch.max.bytes", Int(0, INT), "52428800", "maximum size of a fetch response in bytes"),
+    row("fetch.max.wait.ms", Int(0, INT), "500", "how long a broker waits for fetch.min.bytes to become available"),
+    row("fetch.min.bytes", Int(0, INT), "1", "minimum number of bytes that a broker waits for before it responds to a fetch"),
+    row("group.id", Text, "", "the consumer group"),
+    row("group.instance.id", Name, "", "the instance id of a static group member"),
+    row("group.protocol", AnyCase(&["classic"]), "classic", "the group protocol; the consumer protocol of KIP-848 is not implemented"),
+    row("heartbeat.interval.ms", Int(0, INT), "3000", "the interval between heartbeats to the group coordinator"),
+    row("isolation.level", OneOf(&["read_uncommitted", "read_committed"]), "read_uncommitted", "whether records of open and aborted transactions are returned"),
+    row("max.partition.fetch.bytes", Int(0, INT), "1048576", "maximum number of bytes per partition in a fetch response"),
+    row("max.poll.interval.ms", Int(1, INT), "300000", "time without a poll after which the consumer leaves its group"),
+    row("max.poll.records", Int(1, INT), "500", "maximum number of records that one poll returns"),
+    row("partition.assignment.strategy", List, "range,cooperative-sticky", "assignors in order of preference: range, roundrobin, sticky, cooperative-sticky"),
+    row("session.timeout.ms", Int(0, INT), "45000", "time without a heartbeat after which the coordinator removes the member"),
 ];
 
-/// The row of a name.
+/// Returns the definition of a config, or `None` if the name is unknown or unsupported.
 pub fn setting(name: &str) -> Option<&'static Setting> {
     SETTINGS.into_iter().flatten().find(|setting| setting.name == name)
 }
 
-/// Settings of Apache Kafka's clients that would have no effect here, and why they are refused. A name that ends with a
-/// dot stands for all that begin with it.
+/// The configs of Apache Kafka's clients that this client rejects because they would have no effect, each with the
+/// reason. A name that ends with a dot is a prefix.
 #[rustfmt::skip]
 pub const REFUSED: &[(&str, &str)] = &[
-    ("bootstrap.resolve.timeout.ms", "names are looked up when a connection is made; socket.connection.setup.timeout.ms bounds that"),
-    ("buffer.memory.allocation.strategy", "buffers are taken as batches need them"),
-    ("config.providers", "values are taken as they are"),
-    ("group.remote.assignor", "the consumer protocol of groups is not there yet"),
-    ("interceptor.classes", "there are no Java classes to load; RebalanceListener and delivery listeners are the hooks"),
+    ("bootstrap.resolve.timeout.ms", "host names are resolved when connecting; use socket.connection.setup.timeout.ms"),
+    ("buffer.memory.allocation.strategy", "buffers are allocated as batches need them"),
+    ("config.providers", "config values are used literally"),
+    ("group.remote.assignor", "the consumer group protocol (KIP-848) is not implemented"),
+    ("interceptor.classes", "Java classes cannot be loaded; use RebalanceListener or Producer::send_with"),
     ("internal.throw.on.fetch.stable.offset.unsupported", "it is internal to Kafka Streams"),
-    ("key.deserializer", "records are bytes; read them with what your program has"),
-    ("key.serializer", "records are bytes; make them with what your program has"),
+    ("key.deserializer", "keys and values are bytes; deserialize them in the application"),
+    ("key.serializer", "keys and values are bytes; serialize them in the application"),
     ("metadata.cluster.check.enable", "the cluster id is not checked"),
-    ("metric.reporters", "there are no Java classes to load"),
-    ("metrics.", "the client keeps no metrics"),
-    ("partitioner.class", "there are no Java classes to load: use partitioner, or Producer::with_partitioner"),
-    ("partitioner.rack.aware", "racks do not choose partitions yet"),
-    ("sasl.", "SASL is not there yet"),
-    ("security.providers", "TLS and SASL are not there yet"),
-    ("share.", "share groups are not there yet"),
-    ("ssl.", "TLS is not there yet"),
-    ("transaction.", "transactions are not there yet"),
-    ("transactional.id", "transactions are not there yet"),
-    ("value.deserializer", "records are bytes; read them with what your program has"),
-    ("value.serializer", "records are bytes; make them with what your program has"),
+    ("metric.reporters", "Java classes cannot be loaded"),
+    ("metrics.", "this client does not collect metrics"),
+    ("partitioner.class", "Java classes cannot be loaded; use the partitioner config or Producer::with_partitioner"),
+    ("partitioner.rack.aware", "rack-aware partitioning is not implemented"),
+    ("sasl.", "SASL is not implemented"),
+    ("security.providers", "TLS and SASL are not implemented"),
+    ("share.", "share groups are not implemented"),
+    ("ssl.", "TLS is not implemented"),
+    ("transaction.", "transactions are not implemented"),
+    ("transactional.id", "transactions are not implemented"),
+    ("value.deserializer", "keys and values are bytes; deserialize them in the application"),
+    ("value.serializer", "keys and values are bytes; serialize them in the application"),
 ];
 
-/// Why a setting of Apache Kafka's clients is refused.
+/// Returns why a config of Apache Kafka's clients is not supported, or `None` if it is not in [`REFUSED`].
 pub fn refusal(name: &str) -> Option<&'static str> {
     let matches = |row: &str| row == name || row.ends_with('.') && name.starts_with(row);
     REFUSED.iter().find(|(row, _)| matches(row)).map(|(_, reason)| *reason)

@@ -1,4 +1,4 @@
-//! What of the settings concerns a consumer, checked together.
+//! The consumer's configs, validated against each other.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::state::assignors::Assignor;
 use crate::state::membership::MembershipConfig;
 use crate::state::reset_policy::ResetPolicy;
 
-/// The settings of one consumer.
+/// The parsed configuration of one consumer.
 #[derive(Clone, Debug)]
 pub(super) struct ConsumerConfig {
     pub group: Option<MembershipConfig>,
     pub reset: ResetPolicy,
-    /// `None`: the application commits.
+    /// `None` if automatic commits are disabled.
     pub auto_commit_interval: Option<Duration>,
     pub read_committed: bool,
     pub check_crcs: bool,
@@ -66,12 +66,12 @@ impl ConsumerConfig {
             value: reset.into(),
             allowed: "earliest, latest, none, or by_duration: with a duration such as PT1H".into(),
         })?;
-        // Without a group there is nothing to commit to, unless somebody asks for it, which is a mistake.
+        // Automatic commits need a group. The default is silently disabled without one; an explicit `true` is an error.
         if group.is_none() && config.is_set("enable.auto.commit") && config.bool("enable.auto.commit") {
             return Err(ConfigError::Invalid {
                 name: "enable.auto.commit".into(),
                 value: "true".into(),
-                allowed: "false without a group.id".into(),
+                allowed: "false when group.id is not set".into(),
             }
             .into());
         }
@@ -83,7 +83,7 @@ impl ConsumerConfig {
             read_committed: config.text("isolation.level") == "read_committed",
             check_crcs: config.bool("check.crcs"),
             max_poll_records: config.int("max.poll.records") as usize,
-            // One batch comes whatever the limit.
+            // The broker returns the first batch regardless of the limit.
             fetch_max_bytes: config.int("fetch.max.bytes").max(1) as i32,
             fetch_max_wait_ms: config.int("fetch.max.wait.ms") as i32,
             fetch_min_bytes: config.int("fetch.min.bytes") as i32,
@@ -105,7 +105,7 @@ fn assignors(config: &ClientConfig) -> Result<Vec<Assignor>> {
         ConfigError::Invalid {
             name: "partition.assignment.strategy".into(),
             value: config.text("partition.assignment.strategy").into(),
-            allowed: "some of range, roundrobin, sticky, cooperative-sticky".into(),
+            allowed: "one or more of range, roundrobin, sticky, cooperative-sticky".into(),
         }
         .into()
     })

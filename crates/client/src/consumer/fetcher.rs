@@ -1,9 +1,9 @@
-//! Fetching: one task per node, one request under way each; the next leaves as soon as an answer is in the buffer and
-//! there is room, whatever the application does meanwhile.
+//! Fetching: one task per node, each with one session request in flight. The next request is sent as soon as a response
+//! is buffered and there is space, independently of the application.
 //!
-//! A request may wait at the logs' ends for `fetch.max.wait.ms`. Partitions that the application seeks, resumes or is
-//! assigned meanwhile do not wait with it, as they do in Kafka's Java client: they are fetched aside until it ends, as
-//! are those that had no room when it left.
+//! A request may wait at the log end for `fetch.max.wait.ms`. In the Java client, partitions that are sought, resumed
+//! or assigned meanwhile wait with it. Here they are fetched by extra requests until it completes, as are partitions
+//! that had no buffer space when it was sent.
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -22,18 +22,18 @@ use crate::state::fetch_session::{FetchSession, SessionPart};
 use crate::state::fetched::Fetched;
 use crate::state::metadata::{Broker, LeaderHint};
 
-/// The last version with names of topics.
+/// The last Fetch version that identifies topics by name.
 const NAMES_MAX: i16 = 12;
-/// How often a fetcher that nobody wakes looks for partitions that backed off.
+/// How often an idle fetcher checks for partitions whose backoff has expired.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A request under way for so long waits at the logs' ends.
+/// A request that has been in flight for this long is assumed to be waiting at the log end.
 const WAITS_AFTER: Duration = Duration::from_millis(10);
-/// So many bytes of one partition tell of a consumer that is behind: its rate counts more than a record's delay.
+/// This many bytes for one partition indicate a lagging consumer, for which throughput matters more than latency.
 const LARGE_BYTES: usize = 128 * 1024;
-/// How long the answer to a session's end is waited for.
+/// The timeout of the request that closes a fetch session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts fetchers for nodes that have something to fetch and none yet.
+/// Starts a fetcher for each node that has fetchable partitions and no fetcher yet.
 pub(super) fn start_fetchers(shared: &Arc<Shared>) {
     let now = shared.now();
     let mut core = shared.core.lock();
@@ -48,7 +48,7 @@ pub(super) fn start_fetchers(shared: &Arc<Shared>) {
     }
 }
 
-/// What was asked for a partition.
+/// The requested position of one partition.
 #[derive(Clone, Copy)]
 struct Asked {
     run: u64,
@@ -56,12 +56,12 @@ struct Asked {
     from_leader: bool,
 }
 
-/// What is to be fetched.
+/// The partitions to fetch next.
 struct Wishes {
-    /// As it goes into a request.
+    /// The partitions in request form.
     wanted: BTreeMap<TopicPartition, (Uuid, FetchPartition)>,
     asked: HashMap<TopicPartition, Asked>,
-    /// Whether nothing was left out because enough of it waits for the application.
+    /// `false` if a partition was left out because enough of its data is already buffered.
     all_have_room: bool,
 }
 
@@ -115,9 +115,9 @@ impl Fetcher {
             match answer {
                 Ok(answer) => self.answered(&mut session, answer, &asked),
                 Err(error) => {
-                    tracing::debug!(node = %self.node, %error, "cannot fetch");
+                    tracing::debug!(node = %self.node, %error, "fetch request failed; retrying");
                     session.failed();
-                    // A replica nearby may be gone: the leader is asked again.
+                    // The preferred read replica may be down, so fetch from the leaders again.
                     shared.core.lock().positions.prefer_leaders(asked.keys());
                     shared.client.refresh_metadata();
                     tokio::time::sleep(Duration::from_millis(shared.config.retry_backoff_ms as u64)).await;
@@ -127,7 +127,7 @@ impl Fetcher {
         }
         self.close_session(session).await;
         shared.core.lock().fetchers.remove(&self.node);
-        // Something may have come for this node while it was leaving.
+        // A partition may have moved to this node while the fetcher was stopping.
         shared.resolve.notify_one();
     }
 
@@ -135,7 +135,7 @@ impl Fetcher {
         Lane::Fetch(self.shared.interest.user())
     }
 
-    /// Lets the node forget the session now instead of keeping its place among others. Best effort.
+    /// Closes the fetch session to free its slot in the broker's cache. Best effort.
     async fn close_session(&self, mut session: FetchSession) {
         let Some(part) = session.close() else { return };
         let (session_id, session_epoch) = (part.session_id, part.session_epoch);
@@ -143,12 +143,12 @@ impl Fetcher {
         let options =
             CallOptions { lane: self.own_lane(), timeout: Some(CLOSE_TIMEOUT), ..Default::default() };
         if let Err(error) = self.shared.client.call_with(Target::Node(self.node), request, options).await {
-            tracing::debug!(node = %self.node, %error, "cannot close the fetch session");
+            tracing::debug!(node = %self.node, %error, "failed to close the fetch session");
         }
     }
 
-    /// Fetches what the request under way does not ask for, outside the session and without waiting for records: each
-    /// offset once.
+    /// Fetches the partitions that the in-flight request does not cover, without a session and without waiting for
+    /// records. Each offset is requested once.
     fn fetch_aside(
         &self,
         asked: &HashMap<TopicPartition, Asked>,
@@ -172,13 +172,13 @@ impl Fetcher {
                     fetcher.answered(&mut session, answer, &asked_aside);
                     fetcher.shared.fetch.notify_waiters();
                 }
-                // The request under way tells the same.
-                Err(error) => tracing::debug!(node = %fetcher.node, %error, "cannot fetch aside"),
+                // The in-flight session request handles the same failure.
+                Err(error) => tracing::debug!(node = %fetcher.node, %error, "extra fetch request outside the session failed"),
             }
         });
     }
 
-    /// Whether no partition is to be fetched from this node at all.
+    /// Returns whether no partition is to be fetched from this node.
     fn is_idle(&self) -> bool {
         let core = self.shared.core.lock();
         let now = self.shared.now();
@@ -187,14 +187,14 @@ impl Fetcher {
         !core.positions.partitions().any(here)
     }
 
-    /// The partitions that this node serves and for which there is room.
+    /// Collects the partitions that this node serves and that have buffer space.
     fn wishes(&self) -> Wishes {
         let (shared, config) = (&self.shared, &self.shared.config);
         let metadata = shared.client.metadata();
         let now = shared.now();
         let core = shared.core.lock();
         let (mut wanted, mut asked, mut all_have_room) = (BTreeMap::new(), HashMap::new(), true);
-        // What is buffered of paused partitions may wait for long, and keeps no room from others.
+        // Data of paused partitions may stay buffered for long, so it does not count against other partitions.
         let waiting = core.buffer.size_of(|partition| !core.positions.is_paused(partition));
         if waiting >= config.fetch_max_bytes as usize {
             return Wishes { wanted, asked, all_have_room: false };
@@ -268,7 +268,7 @@ impl Fetcher {
             .collect();
         session.answered(code, answer.session_id);
         if !code.is_ok() {
-            tracing::debug!(node = %self.node, %code, "fetch refused");
+            tracing::debug!(node = %self.node, %code, "broker rejected the fetch request");
             if !matches!(code, ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) {
                 self.shared.client.refresh_metadata();
             }
@@ -304,8 +304,9 @@ impl Fetcher {
         }
     }
 
-    /// Lets the next request leave first, checks the records while the node works on that and they are in this core's
-    /// cache, and wakes the application last: woken first, it takes the core that a node on the same machine needs.
+    /// Lets the next request go out first, verifies checksums while the broker works and the records are still in this
+    /// core's cache, and wakes the application last. Woken first, the application would take the core that a broker on
+    /// the same machine needs.
     fn check_and_tell(&self, fetched: &Fetched) {
         let (check, shared) = (fetched.check_ahead(), Arc::clone(&self.shared));
         self.shared.client.spawn(async move {
@@ -315,16 +316,16 @@ impl Fetcher {
         });
     }
 
-    /// Whether the application is to be woken now.
+    /// Handles one partition of a fetch response. Returns whether to wake the application now.
     fn partition_answered(&self, partition: TopicPartition, asked: Asked, data: PartitionData) -> bool {
         let shared = &self.shared;
         let now = shared.now();
         let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
-        // Walked before the lock is taken, which the application needs for every batch.
+        // Scan the batches before taking the lock, which the application needs for every batch.
         let end = Fetched::end_of(&records);
         let mut core = shared.core.lock();
-        // Of another run, or fetched aside meanwhile.
+        // The data belongs to an earlier run, or an extra request has already fetched it.
         if !core.positions.is_next(&partition, asked.run, asked.offset) {
             return false;
         }
@@ -344,8 +345,8 @@ impl Fetcher {
                 if records.is_empty() {
                     return false;
                 }
-                // Bytes that are no batch are pushed too: the application hears of them in their turn. Until then they
-                // are not fetched again.
+                // Corrupt data is buffered too, so that the application gets the error in order. The partition is not
+                // fetched again until then.
                 match end {
                     Ok(end) => core.positions.fetched(&partition, asked.run, end.unwrap_or(asked.offset)),
                     Err(_) => core.positions.failed(&partition, asked.run, Millis::MAX),
@@ -360,7 +361,7 @@ impl Fetcher {
                 core.buffer.push(fetched);
                 !is_large
             }
-            // A follower may lag behind or have another log start: the leader decides.
+            // A follower may lag or have a different log start offset, so let the leader decide.
             ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable | ErrorCode::ReplicaNotAvailable
                 if !asked.from_leader =>
             {
@@ -368,7 +369,8 @@ impl Fetcher {
                 shared.resolve.notify_one();
                 false
             }
-            // Retention has passed what was fetched ahead; the application has yet to take what is in front of it.
+            // Retention has passed the fetch offset, but the application has yet to consume the records buffered before
+            // it.
             ErrorCode::OffsetOutOfRange
                 if core.positions.position(&partition).is_some_and(|at| at.offset < asked.offset) =>
             {
@@ -383,7 +385,7 @@ impl Fetcher {
                 true
             }
             code if code.is_retriable() && code != ErrorCode::CorruptMessage => {
-                tracing::debug!(%partition, %code, "fetch refused for a partition");
+                tracing::debug!(%partition, %code, "fetch failed for a partition; retrying");
                 core.positions.prefer(&partition, None);
                 core.positions.failed(&partition, asked.run, now + shared.config.retry_backoff_ms);
                 shared.client.refresh_metadata();

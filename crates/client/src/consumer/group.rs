@@ -1,4 +1,5 @@
-//! The task that drives the membership: sends what it asks for, brings answers, time and metadata back.
+//! The task that drives group membership: it performs the state machine's actions and feeds it responses, time and
+//! metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,21 +16,21 @@ use crate::state::assignors::Topics;
 use crate::state::membership::{Action, Event, Membership};
 use crate::state::metadata::Metadata;
 
-/// How long JoinGroup may take beyond the time that members have for it.
+/// How much longer than the rebalance timeout a JoinGroup request may take.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
-/// How long closing waits for the answer to LeaveGroup. The request itself has the usual time: the connection, which
-/// ends when that is over, may be that of others too, and busy.
+/// How long closing waits for the LeaveGroup response. The request itself keeps the normal timeout, because a timeout
+/// closes the connection, which may be shared and busy.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the handle asks of the task.
+/// A command to the group task.
 pub(super) enum Command {
     Subscribe(Vec<Arc<str>>),
     Released,
     Polled,
-    /// What a request of this generation was refused with.
+    /// The error that a request of this generation failed with.
     CoordinatorSaid(i32, ErrorCode),
     Answer(Box<Event>),
-    /// Leaves the group, then answers.
+    /// Leaves the group, then signals the sender.
     Close(oneshot::Sender<()>),
 }
 
@@ -83,7 +84,7 @@ pub(super) async fn run(
 struct GroupTask {
     membership: Membership,
     key: CoordinatorKey,
-    /// In the topics that this member, as the leader, assigns. It creates none: that is for those who subscribe.
+    /// The topics that this member assigns as group leader. It never creates them automatically; only subscribers do.
     watched: Option<Interest>,
     /// The coordinator found last.
     found: Option<NodeId>,
@@ -129,7 +130,7 @@ impl GroupTask {
                 let timeout = Some(self.join_timeout);
                 self.ask(request, own, timeout, move |answer| Event::Synced(attempt, answer));
             }
-            // Not behind a JoinGroup that waits: brokers answer a connection in order.
+            // Use the main lane: a broker responds in order, so a heartbeat would queue behind a pending JoinGroup.
             Action::Heartbeat(attempt, request) => {
                 self.ask(request, Lane::Main, None, move |answer| Event::Heartbeat(attempt, answer));
             }
@@ -148,7 +149,7 @@ impl GroupTask {
         }
     }
 
-    /// Sends to the coordinator and brings the answer back as an event.
+    /// Sends a request to the coordinator and delivers the response as an event.
     fn ask<R: Request>(
         &self,
         request: R,
@@ -168,7 +169,7 @@ impl GroupTask {
     fn find_coordinator(&mut self) {
         if let Some(node) = self.found.take() {
             self.shared.client.forget_coordinator(&self.key, node);
-            // If it is found again, nothing waits behind an answer that may never come.
+            // If the same node is found again, new requests must not queue behind a response that may never arrive.
             self.shared.client.close_lane(Lane::Coordinator(self.shared.interest.user()));
         }
         let (shared, key) = (Arc::clone(&self.shared), self.key.clone());
@@ -178,7 +179,7 @@ impl GroupTask {
         });
     }
 
-    /// What is known now of the topics that the leader assigns. Those that may still come are looked for.
+    /// Reports the current metadata of the topics that the leader assigns, and keeps refreshing it for missing topics.
     fn see_topics(&self) -> Event {
         let (metadata, watched) = (self.shared.client.metadata(), self.membership.watched());
         let may_come = |topic: &Arc<str>| {
@@ -190,7 +191,7 @@ impl GroupTask {
         Event::Topics(partitions_of(&metadata, watched))
     }
 
-    /// The leader needs the partitions of the group's topics: as they are now.
+    /// Fetches the partitions of the group's topics for the group leader.
     fn watch(&mut self, topics: Vec<Arc<str>>) {
         let shared = Arc::clone(&self.shared);
         let interest = self.watched.get_or_insert_with(|| shared.client.interest(false));
@@ -201,7 +202,7 @@ impl GroupTask {
             {
                 known
             } else {
-                // What cannot be described in time is assigned when it can.
+                // Topics that cannot be described in time are assigned in a later rebalance.
                 shared.client.updated_metadata().await.unwrap_or(known)
             };
             shared.answer(Event::Topics(partitions_of(&metadata, &topics)));
@@ -213,7 +214,7 @@ impl GroupTask {
         async move {
             let Some(node) = node else { return };
             if let Err(error) = client.call(Target::Node(node), request).await {
-                tracing::debug!(%error, "cannot leave the group");
+                tracing::debug!(%error, "failed to leave the group");
             }
         }
     }
@@ -237,7 +238,7 @@ impl Shared {
     }
 }
 
-/// What a failed call means to the membership: no answer, unless a broker or the codec said more.
+/// Maps a failed call to the error code that the membership sees. Anything unspecific is a network error.
 pub(super) fn code_of(error: &Error) -> ErrorCode {
     match error {
         Error::Broker { code, .. } => *code,

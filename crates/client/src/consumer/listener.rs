@@ -1,4 +1,4 @@
-//! What an application may do when its group gives or takes partitions.
+//! Callbacks for consumer group rebalances.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -16,17 +16,21 @@ use crate::error::Result;
 use crate::state::positions::Position;
 use crate::state::reset_policy::OffsetSpec;
 
-/// Hears of rebalances, inside [`Consumer::poll`](super::Consumer::poll). A rebalance waits for it, up to
-/// `max.poll.interval.ms`; where a poll is dropped before it returns, the next one goes on with it.
+/// Callbacks that run when the group assigns or revokes partitions. Install a listener with
+/// [`Consumer::set_listener`](super::Consumer::set_listener).
 ///
-/// Its functions may be `async fn`s, in programs without an executor too:
+/// The callbacks run inside [`Consumer::poll`](super::Consumer::poll), `unsubscribe` and `close`. The rebalance waits
+/// for them for up to `max.poll.interval.ms`. If a poll is dropped during a callback, the next poll resumes the
+/// callback. All callbacks do nothing by default.
+///
+/// They can be written as `async fn`, even in programs without an executor:
 ///
 /// ```
 /// use ottla_client::Producer;
 /// use ottla_client::consumer::{Rebalance, RebalanceListener};
 /// use ottla_client::model::TopicPartition;
 ///
-/// /// Passes records on. What it has read has arrived before others go on behind it.
+/// /// Forwards records, and commits their offsets only after they have been delivered.
 /// struct Forwarder(Producer);
 ///
 /// impl RebalanceListener for Forwarder {
@@ -38,7 +42,7 @@ use crate::state::reset_policy::OffsetSpec;
 /// }
 /// ```
 pub trait RebalanceListener: Send {
-    /// These partitions are assigned in addition; their positions can be changed before anything is fetched.
+    /// Called with the newly assigned partitions. Their positions can be changed here before any record is returned.
     fn assigned(
         &mut self,
         rebalance: &mut Rebalance<'_>,
@@ -48,7 +52,8 @@ pub trait RebalanceListener: Send {
         async {}
     }
 
-    /// These partitions go to others next: the last chance to commit. With automatic commits that was done already.
+    /// Called before the partitions are handed to other members. This is the last opportunity to commit their offsets.
+    /// With automatic commits, the consumer has already committed them.
     fn revoked(
         &mut self,
         rebalance: &mut Rebalance<'_>,
@@ -58,7 +63,8 @@ pub trait RebalanceListener: Send {
         async {}
     }
 
-    /// These partitions may belong to others already, as the member was away too long: nothing can be committed.
+    /// Called instead of [`Self::revoked`] if the consumer lost its membership, for example after a timeout. Other
+    /// members may already own the partitions, so their offsets cannot be committed.
     fn lost(
         &mut self,
         rebalance: &mut Rebalance<'_>,
@@ -72,7 +78,7 @@ pub trait RebalanceListener: Send {
 /// A listener that does nothing.
 impl RebalanceListener for () {}
 
-/// What a listener hears.
+/// The kind of listener callback.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Change {
     Assigned,
@@ -80,10 +86,10 @@ pub(super) enum Change {
     Lost,
 }
 
-/// Belongs to the consumer, and to what is being done for a notice meanwhile.
+/// Shared between the consumer and the future that processes the current notice.
 pub(super) type Listener = Arc<Mutex<dyn AnyListener>>;
 
-/// A listener of whichever type.
+/// An object-safe [`RebalanceListener`].
 pub(super) trait AnyListener: Send {
     fn hear<'a>(
         &'a mut self,
@@ -108,28 +114,31 @@ impl<L: RebalanceListener> AnyListener for L {
     }
 }
 
-/// The consumer as a [`RebalanceListener`] may use it.
+/// The consumer operations that are available to a [`RebalanceListener`].
 pub struct Rebalance<'a> {
     pub(super) shared: &'a Shared,
     pub(super) commits: BTreeMap<TopicPartition, Committed>,
 }
 
 impl Rebalance<'_> {
-    /// The offset of the next record of the partition, if it is known yet.
+    /// Returns the offset of the next record to be consumed, or `None` if it is not known yet.
     pub fn position(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.core.lock().positions.position(partition).map(|position| position.offset)
     }
 
-    /// Commits this offset when the listener returns, before the group goes on.
+    /// Schedules an offset to be committed when the callback returns, before the rebalance continues. If that commit
+    /// fails, the error is logged.
     ///
-    /// Errors: [`Error::Invalid`](crate::Error::Invalid) for a negative offset.
+    /// # Errors
+    /// [`Error::Invalid`](crate::Error::Invalid) if the offset is negative.
     pub fn commit(&mut self, partition: TopicPartition, offset: Offset) -> Result<()> {
         check_offset(&partition, offset)?;
         self.commits.insert(partition, Position::from(offset).into());
         Ok(())
     }
 
-    /// Commits the positions of these partitions, as far as they are known, as [`Self::commit`] does.
+    /// Schedules the current positions of these partitions to be committed, like [`Self::commit`]. Skips partitions
+    /// whose position is not known.
     pub fn commit_positions(&mut self, partitions: &[TopicPartition]) {
         let core = self.shared.core.lock();
         for partition in partitions {
@@ -139,30 +148,30 @@ impl Rebalance<'_> {
         }
     }
 
-    /// Goes on at this offset, as [`Consumer::seek`](super::Consumer::seek) does, and with its errors.
+    /// Sets the position of a partition. See [`Consumer::seek`](super::Consumer::seek), also for the errors.
     pub fn seek(&mut self, partition: &TopicPartition, to: impl Into<Position>) -> Result<()> {
         let to = to.into();
         check_offset(partition, to.offset)?;
         check_assigned(partition, self.shared.core.lock().positions.seek(partition, to))
     }
 
-    /// Goes on at the beginning, the end or a time.
+    /// Seeks to the log start, the log end or a timestamp. See [`Consumer::seek_to`](super::Consumer::seek_to).
     pub fn seek_to(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<()> {
         check_assigned(partition, self.shared.core.lock().positions.seek_to(partition, spec))
     }
 
-    /// Gives no records of this partition until it is resumed, as [`Consumer::pause`](super::Consumer::pause).
+    /// Pauses a partition. See [`Consumer::pause`](super::Consumer::pause).
     pub fn pause(&mut self, partition: &TopicPartition) -> Result<()> {
         check_assigned(partition, self.shared.core.lock().positions.pause(partition, true))
     }
 
-    /// Gives records of the partition again.
+    /// Resumes a paused partition. See [`Consumer::resume`](super::Consumer::resume).
     pub fn resume(&mut self, partition: &TopicPartition) -> Result<()> {
         check_assigned(partition, self.shared.core.lock().positions.pause(partition, false))
     }
 }
 
-/// Takes what the group has assigned. Here and below, partitions that were assigned by hand since stay as they are.
+/// Applies the group's assignment. Like `give_up`, it leaves a manual assignment made in the meantime unchanged.
 pub(super) async fn assign(
     shared: Arc<Shared>,
     listener: Listener,
@@ -172,34 +181,34 @@ pub(super) async fn assign(
     if !shared.subscribed.load(Ordering::Acquire) {
         return;
     }
-    // What is to be given up stays until that is done: it is committed then.
+    // Partitions with a pending revocation stay assigned until it runs, so that their positions are committed.
     shared.set_assignment(&shared.assignment().union(&all).cloned().collect());
     tell(&shared, &listener, Change::Assigned, &added).await;
     shared.positions_changed();
 }
 
-/// Gives partitions up, after a commit if that happens by itself; then the group goes on.
+/// Releases partitions, after an automatic commit if enabled, and then lets the rebalance continue.
 pub(super) async fn give_up(
     shared: Arc<Shared>,
     listener: Listener,
     mut gone: Vec<TopicPartition>,
     change: Change,
 ) {
-    // Who has unsubscribed has given them up already.
+    // A consumer that has unsubscribed has already released them.
     let (is_subscribed, assigned) = (shared.subscribed.load(Ordering::Acquire), shared.assignment());
     gone.retain(|partition| is_subscribed && assigned.contains(partition));
     if change == Change::Revoked && shared.config.auto_commit_interval.is_some() {
         let mut consumed = shared.consumed();
         consumed.retain(|partition, _| gone.contains(partition));
         if let Err(error) = shared.commit(&consumed, CLOSE_COMMIT_TIMEOUT).await {
-            tracing::warn!(%error, "cannot commit before partitions go to others");
+            tracing::warn!(%error, "failed to commit offsets before revoking partitions");
         }
     }
     if !gone.is_empty() {
         tell(&shared, &listener, change, &gone).await;
     }
     if change == Change::Revoked {
-        // JoinGroup goes by another connection, and a commit that it overtakes is refused.
+        // JoinGroup uses another connection. If it overtook a commit, the coordinator would reject the commit.
         shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;
     }
     if shared.subscribed.load(Ordering::Acquire) {
@@ -208,12 +217,12 @@ pub(super) async fn give_up(
         shared.set_assignment(&left);
     }
     if let Some(group) = &shared.group {
-        // The task ends after the handle.
+        // The task outlives the consumer handle.
         let _ = group.send(Command::Released);
     }
 }
 
-/// Tells the listener, and commits what it wants committed.
+/// Calls the listener, then commits the offsets that it scheduled.
 pub(super) async fn tell(
     shared: &Arc<Shared>,
     listener: &Mutex<dyn AnyListener>,
@@ -223,10 +232,10 @@ pub(super) async fn tell(
     let mut rebalance = Rebalance { shared, commits: BTreeMap::new() };
     listener.lock().await.hear(change, &mut rebalance, partitions).await;
     if !shared.subscribed.load(Ordering::Acquire) {
-        // The group was left: this would count as the commit of an application that needs no membership.
+        // The consumer has left the group. The coordinator would accept this as a commit of a standalone consumer.
         return;
     }
     if let Err(error) = shared.commit(&rebalance.commits, CLOSE_COMMIT_TIMEOUT).await {
-        tracing::warn!(%error, "cannot commit for the listener of rebalances");
+        tracing::warn!(%error, "failed to commit the offsets scheduled by the rebalance listener");
     }
 }

@@ -1,5 +1,4 @@
-//! Offsets: those that the group has committed, those that the leaders know, and the task that gives every partition
-//! a position.
+//! Offset commits, offset lookups, and the task that resolves a position for every assigned partition.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -30,22 +29,23 @@ use crate::error::{Error, Result};
 use crate::state::positions::{Due, Position, PositionError};
 use crate::state::reset_policy::OffsetSpec;
 
-/// The last version of OffsetCommit and OffsetFetch with names of topics; newer ones say the same with ids.
+/// The last version of OffsetCommit and OffsetFetch that identifies topics by name. Later ones differ only in using
+/// ids.
 const NAMES_MAX: i16 = 9;
 
-/// An offset as it was committed.
+/// A committed offset with its leader epoch and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Committed {
-    /// That of the next record to be read.
+    /// The offset of the next record to be consumed.
     pub offset: Offset,
-    /// Epoch of the record in front of it, if it was known.
+    /// The leader epoch of the last consumed record, or [`LeaderEpoch::NONE`] if it is unknown.
     pub leader_epoch: LeaderEpoch,
-    /// What the application added.
+    /// Application-defined metadata, stored with the offset.
     pub metadata: String,
 }
 
 impl From<Offset> for Committed {
-    /// The offset alone.
+    /// Creates a commit without a leader epoch or metadata.
     fn from(offset: Offset) -> Self {
         Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() }
     }
@@ -57,22 +57,22 @@ impl From<Position> for Committed {
     }
 }
 
-/// An offset found by its timestamp.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OffsetAndTimestamp {
-    /// Of the record; of the next one to be written where the end was asked for.
+    /// The offset of the record, or of the next record to be written if the log end was requested.
     pub offset: Offset,
-    /// That of the record; none for the beginning and the end.
+    /// The record's timestamp in milliseconds since the Unix epoch. [`Millis::NONE`] for the log start and the log end.
     pub timestamp: Millis,
-    /// Epoch of the leader that appended the record; [`LeaderEpoch::NONE`] where the broker does not tell.
+    /// The epoch of the leader that appended the record, or [`LeaderEpoch::NONE`] if the broker does not report it.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Gives partitions their positions and nodes their fetchers, until the consumer is closed.
+/// Resolves positions and starts fetchers until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut metadata = shared.client.subscribe_metadata();
     while !shared.is_closed() {
-        // Before looking what is due: what becomes due meanwhile is looked at again.
+        // Read the time first, so that anything that becomes due during this pass is handled by the next one.
         let now = shared.now();
         shared.see_leaders();
         shared.drop_stale();
@@ -83,7 +83,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             (positions.lacks_leader(), positions.next_retry(now))
         };
         if leaderless {
-            // Each update leads here again.
+            // Each metadata update runs this loop again.
             shared.client.look_again();
         }
         let retry_at = retry_at.unwrap_or(Millis::MAX);
@@ -91,7 +91,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         tokio::select! {
             () = shared.resolve.notified() => {}
             changed = metadata.changed() => match changed {
-                // A poll that waits looks which topics its pattern means now.
+                // Wake a waiting poll so that it re-evaluates its pattern subscription.
                 Ok(()) => shared.ready.notify_one(),
                 Err(_) => return,
             },
@@ -100,7 +100,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Sends what is due, each kind in one request per node.
+/// Sends the requests that are due, one per kind and node.
 fn resolve(shared: &Arc<Shared>) {
     let group = shared.config.group.is_some();
     let due = shared.core.lock().positions.due(shared.now(), Shared::wall_clock(), group);
@@ -176,8 +176,8 @@ impl Shared {
 
     async fn resolve_offsets(&self, node: NodeId, asked: Vec<(TopicPartition, u64, OffsetSpec)>) {
         let specs: Vec<_> = asked.iter().map(|(partition, _, spec)| (partition.clone(), *spec)).collect();
-        // Where no record is as young as one is sought, reading begins at the end as it was before the search: what is
-        // written meanwhile is younger.
+        // If no record is as recent as the timestamp, start at the log end as it was before the lookup. Records written
+        // meanwhile are newer and must not be skipped.
         let timed = specs.iter().filter(|(_, spec)| matches!(spec, OffsetSpec::At(_)));
         let timed: Vec<_> = timed.map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
         let ends = match timed.is_empty() {
@@ -245,10 +245,12 @@ impl Shared {
 
     fn group_id(&self) -> Result<Str> {
         let group = self.config.group.as_ref();
-        group.map(|group| group.group_id.clone()).ok_or_else(|| Error::invalid("this needs a group.id"))
+        group
+            .map(|group| group.group_id.clone())
+            .ok_or_else(|| Error::invalid("committing and fetching offsets requires a group.id"))
     }
 
-    /// What the group has committed, in one attempt. Partitions without an offset are absent.
+    /// Fetches committed offsets in one attempt. Partitions without one are absent.
     pub async fn committed_once(
         &self,
         partitions: &[TopicPartition],
@@ -308,7 +310,7 @@ impl Shared {
         result
     }
 
-    /// Commits for the group, and waits until it has it.
+    /// Commits offsets, retrying until the coordinator acknowledges them or `timeout` expires.
     pub async fn commit(
         self: &Arc<Self>,
         offsets: &BTreeMap<TopicPartition, Committed>,
@@ -320,8 +322,8 @@ impl Shared {
         self.client.retry(timeout, "committing offsets", |_| self.send_commit(offsets.clone())).await
     }
 
-    /// Commits for the group in one attempt, which goes on whether its outcome is waited for or not: later ones wait
-    /// for it to leave.
+    /// Starts one commit attempt. It runs whether or not the result is awaited, because later commits wait for it to be
+    /// sent.
     pub fn send_commit(
         self: &Arc<Self>,
         offsets: BTreeMap<TopicPartition, Committed>,
@@ -329,10 +331,10 @@ impl Shared {
         let (done, outcome) = oneshot::channel();
         let shared = Arc::clone(self);
         let mut commit = Box::pin(async move {
-            // Nobody may be interested.
+            // The caller may have dropped the receiver.
             let _ = done.send(shared.commit_once(&offsets).await);
         });
-        // It takes its place now: behind a later commit it would take the group back.
+        // Poll once to take a place in the queue now. Sent after a later commit, this one would rewind the group.
         if commit.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             self.client.spawn(commit);
         }
@@ -376,7 +378,7 @@ impl Shared {
         };
         let options = CallOptions { version_max: Some(NAMES_MAX), ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
-        // Its place in the queue is taken with the first poll, however much the caller's task has done already.
+        // Unconstrained, so that the first poll joins the queue even if the caller's task has used up its budget.
         let mut turn = Some(unconstrained(self.commit_turn.lock()).await);
         let node = self.client.coordinator(&key).await?;
         let mut call = pin!(self.client.call_with(Target::Node(node), request, options));
@@ -400,7 +402,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Offsets of partitions that one node leads, in one attempt; `None` where no record is that young.
+    /// Looks up offsets at one leader in one attempt. A result is `None` if no record is as recent as the timestamp.
     async fn list_offsets_once(
         &self,
         node: NodeId,
@@ -441,7 +443,8 @@ impl Shared {
         Ok(found)
     }
 
-    /// Offsets of any partitions, within `default.api.timeout.ms`; absent where no record is that young.
+    /// Looks up offsets at their leaders within `default.api.timeout.ms`. Partitions without a matching record are
+    /// absent.
     pub async fn list_offsets(
         &self,
         asked: &[(TopicPartition, OffsetSpec)],
@@ -477,8 +480,8 @@ impl Shared {
     }
 }
 
-/// Errors of a commit that tell about the membership. REBALANCE_IN_PROGRESS does not: the commit came while its
-/// generation was being assigned, which is no reason for another one.
+/// Returns whether a commit error affects the membership. REBALANCE_IN_PROGRESS does not: the commit arrived while its
+/// generation was being assigned, which is no reason for another rebalance.
 fn concerns_membership(code: ErrorCode) -> bool {
     matches!(
         code,

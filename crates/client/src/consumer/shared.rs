@@ -1,4 +1,4 @@
-//! What a consumer's handle and its tasks share.
+//! The state shared between a consumer and its background tasks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::error::{Error, Result};
 use crate::state::fetched::{FetchBuffer, Fetched};
 use crate::state::positions::{Leader, Positions};
 
-/// Shared by reference counting; locks are held for a few steps only, never across a wait.
+/// Shared through an `Arc`. Locks are held briefly and never across an await.
 pub(super) struct Shared {
     pub client: Client,
-    /// In the topics that are subscribed to or assigned by hand.
+    /// The topics that are subscribed to or manually assigned.
     pub interest: Interest,
     pub config: ConsumerConfig,
     pub core: Mutex<Core>,
@@ -31,22 +31,22 @@ pub(super) struct Shared {
     pub resolve: Notify,
     /// Partitions may be fetched, or no longer.
     pub fetch: Notify,
-    /// Partitions are to be fetched that a request under way may not ask for, or not there.
+    /// Signals partitions that an in-flight fetch may not cover, or not at the right offset.
     pub moved: Notify,
-    /// To the task of the group; absent without a group.
+    /// Commands to the group task; `None` without a group.
     pub group: Option<mpsc::UnboundedSender<Command>>,
     pub closed: AtomicBool,
-    /// Assigned by the group, not by hand; also after it was left, until partitions are assigned by hand.
+    /// Whether the group manages the assignment. Stays set after leaving the group, until a manual assignment.
     pub subscribed: AtomicBool,
     pub poll: PollClock,
-    /// Commits under way.
+    /// The number of commits in flight.
     commits: watch::Sender<usize>,
-    /// Held by a commit until its request is on its way, so that commits leave in the order in which they were made.
+    /// Held by a commit until its request is queued, so that commits are sent in call order.
     pub commit_turn: tokio::sync::Mutex<()>,
     started: Instant,
 }
 
-/// What tasks and handle change.
+/// The mutable state.
 pub(super) struct Core {
     pub positions: Positions,
     pub buffer: FetchBuffer,
@@ -57,25 +57,25 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Waiting does not change this error: the application hears of it when the partition's turn comes, and until then
-    /// the partition is not asked for.
+    /// Buffers a non-retriable error. The application receives it in order, and the partition is not fetched until
+    /// then.
     pub fn refuse(&mut self, partition: TopicPartition, run: u64, error: Error) {
         self.positions.failed(&partition, run, Millis::MAX);
         self.buffer.push(Fetched::refused(partition, run, error));
     }
 }
 
-/// What an application's next poll hears.
+/// A notification for the application's next poll.
 #[derive(Clone)]
 pub(super) enum Notice {
     Revoke(Vec<TopicPartition>),
     Lose(Vec<TopicPartition>),
-    /// What was added, and the whole.
+    /// The added partitions and the full assignment.
     Assign(Vec<TopicPartition>, BTreeSet<TopicPartition>),
     Failed(Error),
 }
 
-/// What commits carry.
+/// The generation and member id that commits carry.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub generation: i32,
@@ -85,16 +85,16 @@ pub(super) struct Identity {
 /// When the application last polled, and whether it is in a poll now.
 #[derive(Default)]
 pub(super) struct PollClock {
-    /// When the poll under way is to end, or 0. Whoever still wants its records looks at it then: it is no sign of life
-    /// for longer.
+    /// The deadline of the current poll, or 0. A future that is still being polled wakes at this time, so the poll
+    /// shows that the application is alive only until then.
     polling_until: AtomicI64,
     last: AtomicI64,
-    /// When the listener was called that has not returned yet, or 0.
+    /// When the running listener callback was called, or 0.
     listening: AtomicI64,
     begun: AtomicU64,
-    /// The membership waits for a poll and has to be told of it.
+    /// Whether the membership is waiting for a poll and must be notified of it.
     wanted: AtomicBool,
-    /// The poll under way is to end without records.
+    /// Whether the current poll must return without records.
     interrupted: AtomicBool,
 }
 
@@ -103,7 +103,7 @@ impl PollClock {
     pub fn last_poll(&self, now: Millis) -> Option<Millis> {
         let listening = self.listening.load(Ordering::Acquire);
         if listening > 0 {
-            // A listener's time is the application's own, in however many polls it passes.
+            // Time in a listener callback counts towards `max.poll.interval.ms`, however many polls it spans.
             return Some(Millis(listening));
         }
         let polling_until = self.polling_until.load(Ordering::Acquire);
@@ -119,13 +119,13 @@ impl PollClock {
         self.begun.load(Ordering::SeqCst)
     }
 
-    /// Whether the poll is to end now; told once.
+    /// Returns whether the poll must return now, and clears the flag.
     pub fn is_interrupted(&self) -> bool {
         self.interrupted.swap(false, Ordering::AcqRel)
     }
 }
 
-/// Marks a poll; its end, even by a panic or because the future was dropped, is the last sign of life.
+/// Marks a poll in progress. Dropping it, also on a panic or cancellation, records the time of the last poll.
 pub(super) struct Polling<'a>(&'a Shared);
 
 impl<'a> Polling<'a> {
@@ -151,7 +151,7 @@ impl Drop for Shared {
     }
 }
 
-/// Counts a commit from before it leaves until it is answered.
+/// Counts a commit as in flight from before it is sent until its response arrives.
 pub(super) struct Committing<'a>(&'a watch::Sender<usize>);
 
 impl Drop for Committing<'_> {
@@ -160,17 +160,23 @@ impl Drop for Committing<'_> {
     }
 }
 
-/// Errors: [`Error::Invalid`] for a negative offset, which no record has.
+/// Returns [`Error::Invalid`] for a negative offset.
 pub(super) fn check_offset(partition: &TopicPartition, offset: Offset) -> Result<()> {
     match offset.0 {
         0.. => Ok(()),
-        negative => Err(Error::invalid(format!("{partition} has no offset {negative}"))),
+        negative => Err(Error::invalid(format!(
+            "invalid offset {negative} for partition {partition}: must not be negative"
+        ))),
     }
 }
 
-/// Errors: [`Error::Invalid`] for a partition that is not assigned.
+/// Returns [`Error::Invalid`] for a partition that is not assigned.
 pub(super) fn check_assigned(partition: &TopicPartition, assigned: bool) -> Result<()> {
-    if assigned { Ok(()) } else { Err(Error::invalid(format!("{partition} is not assigned"))) }
+    if assigned {
+        Ok(())
+    } else {
+        Err(Error::invalid(format!("partition {partition} is not assigned to this consumer")))
+    }
 }
 
 impl Shared {
@@ -205,7 +211,7 @@ impl Shared {
         })
     }
 
-    /// Milliseconds of this consumer's life, from 1 on.
+    /// Returns the milliseconds since the consumer was created, starting at 1.
     pub fn now(&self) -> Millis {
         Millis(self.started.elapsed().as_millis() as i64 + 1)
     }
@@ -218,14 +224,14 @@ impl Shared {
         self.closed.load(Ordering::Acquire) || self.client.is_closed()
     }
 
-    /// What a commit carries now. Who is subscribed commits as a member or not at all: without a generation the group
-    /// would take the offsets for those of an application that needs no membership, and they may be behind.
+    /// Returns the identity for a commit. A subscribed consumer commits as a member or not at all: without a
+    /// generation, the coordinator would accept possibly stale offsets as those of a standalone consumer.
     pub fn committer(&self) -> Result<Identity> {
         let identity = self.core.lock().identity.clone();
         if self.subscribed.load(Ordering::Acquire) && identity.generation < 0 {
             return Err(Error::broker(
                 ErrorCode::UnknownMemberId,
-                Some("not a member of the group at present"),
+                Some("cannot commit because the consumer is not currently a member of its group"),
             ));
         }
         Ok(identity)
@@ -236,13 +242,13 @@ impl Shared {
         Committing(&self.commits)
     }
 
-    /// Waits until no commit is under way, for at most `timeout`.
+    /// Waits up to `timeout` until no commit is in flight.
     pub async fn commits_answered(&self, timeout: Duration) {
         let mut commits = self.commits.subscribe();
         self.client.timeout(timeout, commits.wait_for(|commits| *commits == 0)).await;
     }
 
-    /// What keeps a partition from having a position, as far as metadata tells.
+    /// Returns why a partition has no position, as far as the metadata shows.
     pub fn obstacle(&self, partition: &TopicPartition) -> Option<Error> {
         let failure = self.client.metadata_failure();
         let metadata = self.client.metadata();
@@ -257,7 +263,7 @@ impl Shared {
         failure.or_else(|| code.map(|code| Error::broker(code, Some(partition.to_string()))))
     }
 
-    /// Lets the poll under way end as soon as it has heard what there is to hear.
+    /// Makes the current poll return as soon as it has processed the pending notices.
     pub fn interrupt(&self) {
         self.poll.interrupted.store(true, Ordering::Release);
         self.ready.notify_one();
@@ -272,7 +278,7 @@ impl Shared {
         self.notify(Notice::Failed(error));
     }
 
-    /// The membership goes on when the application polls next. It may have begun to since there were `begun` polls.
+    /// Requests a notification of the next poll, or notifies now if one has started since the count was `begun`.
     pub fn want_poll(&self, begun: u64) {
         self.poll.wanted.store(true, Ordering::SeqCst);
         if self.poll.begun() != begun {
@@ -284,7 +290,7 @@ impl Shared {
         self.poll.listening.store(self.now().0, Ordering::Release);
     }
 
-    /// The poll goes on, as if it began now: the member may have left meanwhile.
+    /// Continues the poll as if it had just started, because the member may have left the group meanwhile.
     pub fn listener_returned(&self) {
         self.poll.listening.store(0, Ordering::Release);
         self.begin_poll();
@@ -303,7 +309,7 @@ impl Shared {
         }
     }
 
-    /// Partitions or positions changed by the application's or the group's doing.
+    /// Wakes the tasks after the application or the group has changed partitions or positions.
     pub fn positions_changed(&self) {
         self.see_leaders();
         self.resolve.notify_one();
@@ -311,7 +317,7 @@ impl Shared {
         self.moved.notify_waiters();
     }
 
-    /// Tells the positions who leads.
+    /// Updates the positions with the leaders in the current metadata.
     pub fn see_leaders(&self) {
         let metadata = self.client.metadata();
         let mut core = self.core.lock();
@@ -330,7 +336,7 @@ impl Shared {
         self.core.lock().positions.partitions().cloned().collect()
     }
 
-    /// Makes the whole assignment known to everybody.
+    /// Replaces the assignment and wakes the tasks.
     pub fn set_assignment(&self, partitions: &BTreeSet<TopicPartition>) {
         {
             let mut core = self.core.lock();
@@ -341,8 +347,8 @@ impl Shared {
         self.positions_changed();
     }
 
-    /// The application hears of an error that a partition brought. What else was refused with it need not be told, and
-    /// all of it is asked for again after a pause.
+    /// Records that a partition's error was returned to the application. Drops the same error for other partitions, and
+    /// retries all of them after a backoff.
     pub fn told(&self, failed: &Fetched, error: &Error) {
         let retry_at = self.now() + self.config.retry_backoff_ms;
         {
@@ -360,20 +366,20 @@ impl Shared {
         self.positions_changed();
     }
 
-    /// What the polls so far gave, as it is committed.
+    /// Returns the current positions in the form in which they are committed.
     pub fn consumed(&self) -> BTreeMap<TopicPartition, Committed> {
         let core = self.core.lock();
         core.positions.consumed().map(|(partition, position)| (partition.clone(), position.into())).collect()
     }
 
-    /// Drops what was buffered for runs that are over.
+    /// Drops buffered data of runs that have ended.
     pub fn drop_stale(&self) {
         let mut core = self.core.lock();
         let Core { positions, buffer, .. } = &mut *core;
         buffer.retain(|fetched| positions.is_current(&fetched.partition, fetched.run));
     }
 
-    /// The coordinator or the group said something about this member of this generation, beside its own requests.
+    /// Passes to the membership an error that the coordinator returned for another request of this generation.
     pub fn coordinator_said(&self, generation: i32, code: ErrorCode) {
         if let Some(group) = &self.group {
             let _ = group.send(Command::CoordinatorSaid(generation, code));

@@ -14,12 +14,12 @@ use crate::error::{Error, Result};
 
 type NextPoll = Pin<Box<dyn Future<Output = (Box<Consumer>, Result<Option<ConsumerRecord>>)> + Send>>;
 
-/// The records of a consumer one by one. An error is an item, after which the stream goes on, or ends if the error is
-/// [fatal](crate::Error::is_fatal).
+/// A [`Stream`] of individual records, created by [`Consumer::into_stream`]. Errors are yielded as items, and the
+/// stream ends only after a [fatal](crate::Error::is_fatal) error.
 ///
-/// Records count as consumed when they are handed out, and are committed by themselves not before the next is asked
-/// for: what was not worked on when the program stops is read again. To commit exactly, stop with
-/// [`Self::into_consumer`].
+/// The position advances as each record is yielded. An automatic commit includes a record only after the next one has
+/// been requested, so an unprocessed record is read again after a restart. To commit at an exact point, use
+/// [`Self::into_consumer`]. A stream that is not polled leaves its group after `max.poll.interval.ms`.
 pub struct RecordStream {
     state: State,
     shared: Arc<Shared>,
@@ -29,7 +29,7 @@ pub struct RecordStream {
 enum State {
     Idle(Box<Consumer>),
     Polling(NextPoll),
-    /// Between the two, for no longer than a call.
+    /// A placeholder while `poll_record` switches between the other two states.
     Taken,
 }
 
@@ -38,24 +38,27 @@ impl RecordStream {
         Self { shared: Arc::clone(&consumer.shared), state: State::Idle(Box::new(consumer)), is_over: false }
     }
 
-    /// The next record, or error; none after a [fatal](crate::Error::is_fatal) one.
+    /// Returns the next record or error, or `None` after a [fatal](crate::Error::is_fatal) error.
+    ///
+    /// # Cancel safety
+    /// Dropping the future loses no records.
     pub async fn next(&mut self) -> Option<Result<ConsumerRecord>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// The consumer again, whose positions are behind the records that were handed out. Waits for no more of them, but
-    /// for a rebalance under way.
+    /// Returns the consumer, positioned after the last record that the stream yielded. Waits for a rebalance callback
+    /// in progress, but not for more records.
     pub async fn into_consumer(self) -> Consumer {
         match self.state {
             State::Idle(consumer) => *consumer,
             State::Polling(poll) => {
                 self.shared.interrupt();
                 let consumer = *poll.await.0;
-                // An error may have ended it before.
+                // Clear the flag, in case an error ended the poll before it was seen.
                 self.shared.poll.is_interrupted();
                 consumer
             }
-            State::Taken => unreachable!("a poll hands the consumer back"),
+            State::Taken => unreachable!("the stream is unusable after a panic during a poll"),
         }
     }
 
@@ -74,7 +77,7 @@ impl RecordStream {
                         (consumer, record)
                     })
                 }
-                State::Taken => unreachable!("a poll hands the consumer back"),
+                State::Taken => unreachable!("the stream is unusable after a panic during a poll"),
             };
             let polled = poll.as_mut().poll(cx);
             if polled.is_pending() {
@@ -103,7 +106,7 @@ impl Stream for RecordStream {
         if stream.is_over {
             return Poll::Ready(None);
         }
-        // As the executor's own channels do: others have their turn while there are records.
+        // Cooperate with Tokio's scheduler, so that other tasks run even while records are always available.
         let budget = ready!(poll_proceed(cx));
         let next = ready!(stream.poll_record(cx));
         budget.made_progress();

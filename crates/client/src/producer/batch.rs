@@ -1,4 +1,4 @@
-//! A batch that is sent: header and body apart, so that a new sequence number changes 61 bytes and copies none.
+//! A closed batch. Header and body are separate, so a new sequence number rewrites 61 bytes and copies no records.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::memory::{Buffer, Memory};
 use crate::state::accumulator::OpenBatch;
 use crate::state::delivery::Decider;
 
-/// What the checksum does not cover.
+/// The length of the header prefix that the checksum does not cover.
 const CRC_END: usize = 21;
 
-/// Compresses what a batch holds, if it is not yet.
+/// Compresses a batch unless it is already compressed.
 pub(super) fn compress(
     mut open: OpenBatch<Buffer>,
     compression: Compression,
@@ -90,8 +90,8 @@ impl Batch {
         Records::Chunks(vec![Bytes::copy_from_slice(&head), self.body.clone()])
     }
 
-    /// Cuts a batch that the broker finds too large into halves, or into pieces of `bytes` if those are smaller. Its
-    /// receipts follow. `None` if the batch cannot be read, which was written here.
+    /// Splits a batch that the broker rejected as too large into halves, or into parts of `bytes` if those are smaller.
+    /// Receipts follow their records. Returns `None` if the batch, which this producer encoded, cannot be decoded.
     pub fn split(&self, bytes: usize, compression: Compression, memory: &Arc<Memory>) -> Option<Vec<Self>> {
         let data = compression::decompress(self.codec, &self.body, usize::MAX >> 1).ok()?;
         let limit = bytes.min(data.len() / 2).max(1);

@@ -1,10 +1,10 @@
-//! `buffer.memory`: the bytes of all records that wait or are under way, and the buffers they lie in.
+//! Accounting and buffer reuse for `buffer.memory`, the limit for all buffered and in-flight records.
 //!
-//! Whoever waits for room is told when an eighth of all was released, or by the sender a few milliseconds later of what
-//! there is: a thread that is woken for each buffer costs more than what it then sends, on both sides.
+//! Waiters are woken when an eighth of the limit has been released, or by the sender a few milliseconds later for any
+//! smaller amount. Waking a thread for each buffer would cost both threads more than sending the records.
 //!
-//! Invariant: buffers in use and unused ones that are kept are together never more than `buffer.memory`, but for one
-//! record that is larger than all of it.
+//! Invariant: buffers in use and pooled buffers together never exceed `buffer.memory`, except for a single record that
+//! is larger than the limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,10 +19,10 @@ pub(crate) struct Memory {
     bytes_max: usize,
     batch_bytes: usize,
     used: AtomicUsize,
-    /// Unused buffers, all of `batch_bytes`, with whatever they held.
+    /// Pooled buffers, all of `batch_bytes`. Their contents are stale.
     unused: Mutex<Vec<Vec<u8>>>,
     released: Notify,
-    /// Bytes that were released while somebody waited who was not told yet.
+    /// Bytes released since the waiters were last woken.
     untold: AtomicUsize,
     waiting: AtomicUsize,
 }
@@ -52,7 +52,7 @@ impl Memory {
         self.bytes_max
     }
 
-    /// A buffer with room for so many bytes, if they are there.
+    /// Returns a buffer with capacity for `bytes`, or `None` if that would exceed the limit.
     pub fn take(self: &Arc<Self>, bytes: usize) -> Option<Buffer> {
         let charge = bytes.max(self.batch_bytes);
         let taken = self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, |used| {
@@ -71,15 +71,15 @@ impl Memory {
         Some(Buffer { bytes, charge, memory: Arc::clone(self) })
     }
 
-    /// Bytes that take the place of others, which are dropped next: never refused.
+    /// Charges for bytes that replace a buffer about to be dropped. Never fails.
     pub fn replace(self: &Arc<Self>, bytes: Vec<u8>) -> Buffer {
         let charge = bytes.capacity();
         self.used.fetch_add(charge, Ordering::AcqRel);
         Buffer { bytes, charge, memory: Arc::clone(self) }
     }
 
-    /// What `write` makes of the buffer's bytes, in another that is no larger than it has to be. `write` replaces
-    /// whatever it finds there.
+    /// Transforms a buffer with `write` into a new one that is no larger than necessary. `write` must overwrite the
+    /// existing contents of its output.
     pub fn rewrite(self: &Arc<Self>, buffer: Buffer, write: impl FnOnce(&[u8], &mut Vec<u8>)) -> Buffer {
         let mut bytes = self.unused.lock().pop().unwrap_or_else(|| Vec::with_capacity(self.batch_bytes));
         write(&buffer.bytes, &mut bytes);
@@ -87,21 +87,21 @@ impl Memory {
         self.replace(bytes)
     }
 
-    /// Tells when memory is released. Register before looking whether there is enough.
+    /// Registers a waiter for released memory. Register before checking whether there is enough.
     pub fn wait(&self) -> MemoryWait<'_> {
         self.waiting.fetch_add(1, Ordering::AcqRel);
         MemoryWait { memory: self }
     }
 
-    /// Tells whoever waits of what was released meanwhile, however little. Called every few milliseconds while somebody
-    /// waits ([`Self::is_waited_for`]).
+    /// Wakes the waiters if any memory has been released. The sender calls this every few milliseconds while
+    /// [`Self::is_waited_for`] is true.
     pub fn tell(&self) {
         if self.untold.swap(0, Ordering::AcqRel) > 0 {
             self.released.notify_waiters();
         }
     }
 
-    /// Whether somebody waits, so that batches should leave without lingering.
+    /// Returns whether a caller is waiting for memory, in which case batches are sent without lingering.
     pub fn is_waited_for(&self) -> bool {
         self.waiting.load(Ordering::Acquire) > 0
     }
@@ -181,12 +181,12 @@ mod tests {
         assert!(memory.unused.lock().is_empty());
         drop((second, large));
         assert_eq!(memory.used.load(Ordering::Relaxed), 0);
-        // Alone, a record may be larger than all.
+        // A single record may exceed the limit.
         assert!(memory.take(1000).is_some());
     }
 
     #[test]
-    fn whoever_waits_is_told_of_much_or_in_time() {
+    fn memory_waiter_wakes_on_large_release_or_sender_tick() {
         let memory = Memory::new(1600, 100);
         let mut taken: Vec<_> = (0..16).map(|_| memory.take(1).unwrap()).collect();
         let wait = memory.wait();
@@ -202,7 +202,7 @@ mod tests {
             }
             assert!(released.as_mut().poll(&mut context).is_ready());
         }
-        // Of the last of it at once: nothing comes after it.
+        // Releasing the last buffer wakes the waiter immediately, because no further release will follow.
         taken.truncate(1);
         memory.tell();
         let mut released = std::pin::pin!(wait.released());
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_rewritten_takes_no_more_than_it_needs() {
+    fn rewritten_buffer_is_charged_only_for_its_size() {
         let memory = Memory::new(1000, 100);
         let rewritten = |bytes: usize, to: usize| {
             let mut buffer = memory.take(bytes).unwrap();
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(rewritten(90, 30), 100);
         assert_eq!(rewritten(500, 100), 100);
         assert_eq!(rewritten(500, 101), 101);
-        // It has grown, as what cannot be compressed does a little.
+        // Incompressible data grows slightly.
         assert_eq!(rewritten(100, 130), 130);
         assert_eq!(memory.used.load(Ordering::Relaxed), 0);
     }

@@ -1,4 +1,4 @@
-//! What a caller holds of a record on its way.
+//! The delivery result of a record, as a future.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,12 +9,16 @@ use crate::error::Result;
 use crate::record::RecordMetadata;
 use crate::state::delivery::Delivery;
 
-/// The future of one record: where it was appended, or why it was not. May be dropped at any time.
+/// A future for the delivery result of one record, returned by [`Producer::send`](crate::Producer::send).
+///
+/// It resolves to the record's partition and offset, or to the error that prevented delivery:
+/// [`TimedOut`](crate::Error::TimedOut) after `delivery.timeout.ms`, a broker's error, or
+/// [`Closed`](crate::Error::Closed). Dropping a receipt does not cancel the send.
 #[derive(Debug)]
 pub struct Receipt {
     delivery: Arc<Delivery>,
     index: u32,
-    /// Of its waker.
+    /// The index of this receipt's waker in the delivery's waiter list.
     place: u32,
 }
 
@@ -23,7 +27,7 @@ impl Receipt {
         Self { delivery, index, place: 0 }
     }
 
-    /// Waits without an executor. Not to be called on an executor's thread.
+    /// Blocks until the delivery result is known. Do not call this on an executor thread.
     pub fn wait(self) -> Result<RecordMetadata> {
         block_on(self)
     }

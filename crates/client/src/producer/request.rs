@@ -1,4 +1,4 @@
-//! A produce request on its way, and its answer on the way back to the sender.
+//! An in-flight produce request, and the result that it returns to the sender.
 
 use bytes::Bytes;
 use ottla_model::{NodeId, Uuid};
@@ -9,7 +9,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::client::{Outgoing, decode};
 use crate::error::Result;
 
-/// A batch in a request: which partition of the sender's, which slot of its window, and the id that its topic had.
+/// A batch in a request: the sender's partition number, the slot in its window, and the topic id at send time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     pub partition: usize,
@@ -17,7 +17,7 @@ pub(super) struct Sent {
     pub topic_id: Uuid,
 }
 
-/// What came of a request. `answer` is `None` where none was asked for.
+/// The result of a request. The response is `None` with `acks=0`.
 pub(super) struct Completed {
     pub node: NodeId,
     /// In the order of the request's partitions.
@@ -29,7 +29,7 @@ pub(super) struct Completed {
 
 pub(super) struct ProduceCall {
     pub request: ProduceRequest,
-    /// 12 where a topic has no id: later versions know topics by their ids only.
+    /// 12 if a topic has no id, because later versions identify topics only by id.
     pub version_max: i16,
     pub timeout: std::time::Duration,
     pub node: NodeId,
@@ -65,7 +65,7 @@ impl Outgoing for ProduceCall {
             Ok(frame) => decode::<ProduceRequest>(frame, version, node).map(Some),
             Err(error) => Err(error),
         };
-        // The sender is gone when the producer is; its batches have said so.
+        // The sender stops with the producer, and has then already failed its batches.
         let has_left = version > 0;
         let _ = self.completed.send(Completed { node: self.node, sent: self.sent, has_left, answer });
     }

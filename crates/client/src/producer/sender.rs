@@ -1,7 +1,7 @@
-//! The task that sends: takes batches whose time has come, gives each node its requests, and settles what comes back.
+//! The sender task: it collects due batches into requests for each node and handles the responses.
 //!
-//! Owns every partition's [`Window`] and what is in flight to each node. Runs on the client's thread; callers meet it
-//! in the queues of partitions, and may borrow it while it waits, to send a record that comes by itself.
+//! Owns every partition's [`Window`] and the in-flight count of each node. Runs on the client's thread. Callers share
+//! the partition queues with it, and may borrow it while it waits in order to send an isolated record.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,14 +29,14 @@ use crate::state::delivery::Appended;
 use crate::state::metadata::{Broker, LeaderHint, Metadata};
 use crate::state::window::{Verdict, WINDOW_MAX, Window};
 
-/// Versions from here on know topics by their ids only.
+/// The first Produce version that identifies topics only by id.
 const TOPIC_IDS_VERSION: i16 = 13;
-/// How often batches are looked at that wait for nothing but their end.
+/// How often blocked batches are checked for expiry.
 const EXPIRY_STEP_MS: u64 = 1000;
-/// So many batches that fill up quickly leave together: a wake-up and a system call for each costs more than all else
-/// that is done for them but compression.
+/// Up to this many quickly filled batches are sent together. A wake-up and a system call per batch would cost more than
+/// all other work on it except compression.
 const GATHERED_MAX: usize = 4;
-/// How long released memory may wait for more before whoever waits is told of it.
+/// The longest delay between a small release of memory and the wake-up of the waiters.
 const TELL_STEP_MS: u64 = 5;
 
 pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
@@ -63,18 +63,18 @@ pub(super) struct Sender {
     client: Client,
     events: UnboundedSender<Result<(ProducerId, ProducerEpoch)>>,
     completed: UnboundedSender<Completed>,
-    /// By their number. Those without a queue and with an empty window stay for their sequence numbers.
+    /// Keyed by partition number. Idle partitions are kept for their sequence numbers.
     partitions: HashMap<usize, Active>,
-    /// Requests without an answer by node.
+    /// The number of in-flight requests per node.
     in_flight: HashMap<NodeId, usize>,
     producer: ProducerIdState,
-    /// Whether something waits for an answer before it can be sent.
+    /// Whether a batch cannot be sent until a response arrives.
     is_held_up: bool,
-    /// Whether the last request had one record and no other before it under way: the next will be like it.
+    /// Whether the last request had one record and was the only one in flight. The next one is expected to be similar.
     is_sparse: bool,
     /// Which partition is first, so that none starves.
     turn: usize,
-    /// When memory that was released is told of next, if somebody waits for it.
+    /// When memory waiters are next woken, if there are any.
     tells_at_ms: u64,
 }
 
@@ -89,15 +89,15 @@ struct Active {
     partition: Arc<Partition>,
     window: Window<Batch>,
     listed: bool,
-    /// Whether it had something since metadata last changed.
+    /// Whether the partition has had batches since the last metadata change.
     used: bool,
-    /// Why the last attempt failed, if nothing was appended since: what expires here waited for that.
+    /// The last error since a successful append. Batches that expire report it as the cause.
     failure: Option<Arc<Error>>,
-    /// Who failed then.
+    /// The node that returned that error.
     refused_by: Option<NodeId>,
 }
 
-/// A node's request in the making.
+/// A request being built for one node.
 #[derive(Default)]
 struct Draft {
     topics: Vec<TopicProduceData>,
@@ -107,7 +107,7 @@ struct Draft {
     lacks_ids: bool,
 }
 
-/// The sender while it waits, and callers may have it. It ends with this.
+/// Lends the sender to callers while it waits. Dropping this guard drops the sender.
 struct Lent<'a>(&'a Shared);
 
 impl<'a> Lent<'a> {
@@ -117,24 +117,24 @@ impl<'a> Lent<'a> {
     }
 
     fn take_back(self) -> Box<Sender> {
-        self.0.sender.lock().take().expect("callers leave the sender where it is")
+        self.0.sender.lock().take().expect("callers borrow the sender but never remove it")
     }
 }
 
 impl Drop for Lent<'_> {
     fn drop(&mut self) {
-        // Not under the lock: functions that hear of the end may send.
+        // Drop outside the lock: the delivery callbacks that this triggers may call `send`.
         let sender = self.0.sender.lock().take();
         drop(sender);
     }
 }
 
-/// What ends the sender's waiting.
+/// An event that wakes the sender.
 enum Event {
     Completed(Completed),
     Producer(Result<(ProducerId, ProducerEpoch)>),
     Metadata,
-    /// It was woken, or its time has come.
+    /// A caller woke the sender, or its timer expired.
     Due,
 }
 
@@ -147,7 +147,7 @@ impl Sender {
     ) {
         let shared = Arc::clone(&self.shared);
         loop {
-            // From here on whoever brings something says so; what was brought before is seen below.
+            // From here on, callers that add work wake the sender. Work added earlier is seen below.
             shared.patience.store(0, Ordering::SeqCst);
             shared.wakes_at_ms.store(u64::MAX, Ordering::SeqCst);
             while let Ok(completed) = completions.try_recv() {
@@ -161,7 +161,7 @@ impl Sender {
             }
             let next_ms = self.pass().await.min(self.tell_of_memory());
             let is_saturated = self.is_saturated();
-            // Where an answer comes first whatever is brought now, nobody has to say anything.
+            // If no request can be sent before a response arrives, callers need not wake the sender.
             let planned = if is_saturated { 0 } else { next_ms };
             shared.patience.store(GATHERED_MAX - 1, Ordering::SeqCst);
             let unseen =
@@ -197,7 +197,7 @@ impl Sender {
                     Some(Event::Due) => break,
                     None => return,
                 }
-                // An answer is no reason to send what still gathers.
+                // A response alone is no reason to send batches that are still being gathered.
                 let is_due = self.is_held_up || shared.memory.is_waited_for() || shared.now_ms() >= next_ms;
                 if is_saturated || is_due || shared.is_closed() {
                     break;
@@ -206,7 +206,7 @@ impl Sender {
         }
     }
 
-    /// Tells who waits for memory, and when to do so again.
+    /// Wakes the memory waiters if that is due. Returns when to do so next.
     fn tell_of_memory(&mut self) -> u64 {
         let memory = &self.shared.memory;
         if !memory.is_waited_for() {
@@ -220,7 +220,7 @@ impl Sender {
         self.tells_at_ms
     }
 
-    /// Takes in what metadata tells of the topics that were sent to, and goes on asking for those that are in use.
+    /// Applies new metadata to the producer's topics, and keeps requesting it for those in use.
     fn learn_partitions(&mut self) {
         let (shared, metadata) = (&self.shared, self.client.metadata());
         for topic in shared.topics.load().values() {
@@ -241,10 +241,10 @@ impl Sender {
         nodes > 0 && full.count() >= nodes
     }
 
-    /// Sends a partition's one batch on the caller's thread, where records come one by one and nothing is under way:
-    /// waking the client's thread takes as long as the sending. No function of the application is called.
+    /// Sends a partition's only batch on the calling thread, if records arrive one at a time and nothing is in flight.
+    /// Waking the client's thread would take as long as the send. Runs no application callback.
     ///
-    /// Whether nothing is left of the partition that the sender has to be woken for.
+    /// Returns whether the partition's queue is now empty, so that the sender need not be woken.
     pub(super) fn send_at_once(&mut self, partition: &Partition) -> bool {
         if !self.is_sparse || !self.is_quiet() {
             return false;
@@ -268,12 +268,12 @@ impl Sender {
         partition.queue.lock().batches() == 0
     }
 
-    /// Whether every request is answered.
+    /// Returns whether no request is in flight.
     fn is_quiet(&self) -> bool {
         self.in_flight.values().all(|count| *count == 0)
     }
 
-    /// Takes in the partitions that callers have listed.
+    /// Activates the partitions that callers have listed.
     fn take_listed(&mut self) {
         for partition in std::mem::take(&mut *self.shared.listed.lock()) {
             let active = self.partitions.entry(partition.number);
@@ -288,13 +288,13 @@ impl Sender {
             let active = active.or_insert_with(new);
             active.listed = true;
             if !std::mem::replace(&mut active.used, true) {
-                // It may have been given up since.
+                // The topic may have been dropped as idle in the meantime.
                 self.shared.interest.want([Arc::clone(&active.partition.topic)]);
             }
         }
     }
 
-    /// Looks at every partition that has something, sends what can be sent, and tells when to look again.
+    /// Sends the due batches of all active partitions. Returns when to run again.
     async fn pass(&mut self) -> u64 {
         self.take_listed();
         let producer = self.producer();
@@ -305,7 +305,7 @@ impl Sender {
         if let ProducerIdState::Refused(error) = &self.producer {
             let error = error.clone();
             self.fail_all(&error, |_| true);
-            // It may be allowed by the time that there is more to send.
+            // Try again with the next record: the request may be allowed by then.
             self.producer = ProducerIdState::Unknown;
         }
         let (ready, mut next_ms) = self.by_leader(producer, &metadata, now_ms);
@@ -323,7 +323,7 @@ impl Sender {
         next_ms
     }
 
-    /// The partitions that have something, by their leaders, where some of it is due; and when to look again.
+    /// Groups the active partitions by leader, keeping the leaders with a due batch. Also returns when to run again.
     fn by_leader(
         &mut self,
         producer: Option<(ProducerId, ProducerEpoch)>,
@@ -342,7 +342,7 @@ impl Sender {
             let leader = metadata.partition(&active.partition.topic, active.partition.index);
             let leader = leader.and_then(|partition| partition.leader);
             if leader.is_some() && active.refused_by.is_some_and(|refused_by| leader != Some(refused_by)) {
-                // Another one may be asked at once.
+                // A new leader can be tried without a backoff.
                 active.window.hurry(now_ms);
             }
             let Some(due) = due_ms(&self.shared, active) else {
@@ -381,7 +381,7 @@ impl Sender {
         (by_node, next_ms)
     }
 
-    /// Sends a node what is due of these partitions, and in the first request what lingers there too.
+    /// Sends the due batches of these partitions to a node. The first request also includes lingering batches.
     async fn send_ready(&mut self, node: NodeId, numbers: &mut [usize], metadata: &Metadata, now_ms: u64) {
         self.turn = self.turn.wrapping_add(1);
         numbers.sort_unstable();
@@ -395,15 +395,15 @@ impl Sender {
             }
             lingering = false;
             self.send(node, draft, Writer::Task);
-            // Where the node is what others wait for, it gets this before the next is made, so that it works meanwhile:
-            // what leaves together comes back together, and one side would wait for the other.
+            // If callers are waiting for memory, the broker is the bottleneck. Let this request go out before building
+            // the next, so that both sides work concurrently: requests sent together complete together.
             if self.shared.memory.is_waited_for() {
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// The producer's id; asked for when there is none. Without idempotence none is needed.
+    /// Returns the producer id, and requests one if it is missing. None is needed without idempotence.
     fn producer(&mut self) -> Option<(ProducerId, ProducerEpoch)> {
         match &self.producer {
             ProducerIdState::Known(producer) => return Some(*producer),
@@ -422,7 +422,7 @@ impl Sender {
             });
             tokio::select! {
                 answer = asked => drop(events.send(answer)),
-                // Nobody needs it any more.
+                // The sender has stopped.
                 () = events.closed() => {}
             }
         });
@@ -433,7 +433,7 @@ impl Sender {
         self.partitions.values().any(|active| active.listed)
     }
 
-    /// Gives up what was not delivered in time, and tells what kept it.
+    /// Fails the batches that have exceeded `delivery.timeout.ms`, with the last error as the cause.
     fn give_up_expired(&mut self, now_ms: u64) {
         let timeout = self.shared.settings.delivery_timeout;
         let is_expired = |created_ms: u64| now_ms.saturating_sub(created_ms) >= timeout.as_millis() as u64;
@@ -454,7 +454,7 @@ impl Sender {
         }
     }
 
-    /// Gives up what waits for these partitions.
+    /// Fails all batches of the matching partitions.
     fn fail_all(&mut self, error: &Error, concerns: impl Fn(&Active) -> bool) {
         let mut failed = Vec::new();
         for active in self.partitions.values_mut().filter(|active| concerns(active)) {
@@ -468,7 +468,7 @@ impl Sender {
         }
     }
 
-    /// One batch of each partition, as many as a request holds.
+    /// Builds a request with at most one batch per partition, up to `max.request.size`.
     fn draft(&mut self, numbers: &[usize], metadata: &Metadata, now_ms: u64, lingering: bool) -> Draft {
         let settings = &self.shared.settings;
         let mut draft = Draft::default();
@@ -534,7 +534,7 @@ impl Sender {
         self.client.send(node, Box::new(call), writer);
     }
 
-    /// Settles the batches of a request.
+    /// Handles the result of a request for each of its batches.
     fn settle(&mut self, completed: Completed) {
         let count = self.in_flight.entry(completed.node).or_default();
         *count = count.saturating_sub(1);
@@ -551,7 +551,7 @@ impl Sender {
             }
             Err(error) => {
                 self.client.refresh_metadata();
-                // What will never work is not tried again.
+                // Map non-retriable failures to a code that the window does not retry.
                 let code = (!error.is_retriable()).then_some(ErrorCode::UnsupportedVersion);
                 for sent in completed.sent {
                     if let Some(active) = self.partitions.get_mut(&sent.partition)
@@ -569,7 +569,7 @@ impl Sender {
         let mut moved = false;
         for topic in &answer.responses {
             for response in &topic.partition_responses {
-                // Named as it was when it was asked for, by id or, of old, by name.
+                // Match the topic as it was identified in the request: by id, or by name in older versions.
                 let is_its = |sent: &Sent, partition: &Partition| match topic.topic_id.is_zero() {
                     true => *partition.topic == *topic.name,
                     false => sent.topic_id == topic.topic_id,
@@ -583,7 +583,7 @@ impl Sender {
                 moved |= self.settle_partition(node, sent.remove(at), response, &answer);
             }
         }
-        // A partition that the answer leaves out may have been appended or not.
+        // A batch that is missing from the response may or may not have been appended.
         for sent in sent {
             self.refuse(node, sent, None, Error::from(ErrorCode::UnknownServerError));
         }
@@ -592,7 +592,7 @@ impl Sender {
         }
     }
 
-    /// Whether metadata is out of date.
+    /// Handles one partition of a response. Returns whether the metadata is stale.
     fn settle_partition(
         &mut self,
         node: NodeId,
@@ -657,7 +657,7 @@ impl Sender {
         let Some(active) = self.partitions.get_mut(&sent.partition) else { return };
         active.refused_by = Some(node);
         let Active { window, failure, .. } = active;
-        // Who did not answer may do so, or have a successor, at any moment.
+        // Without a response the backoff does not grow: the broker may recover or be replaced at any moment.
         let refusals =
             code.and_then(|_| window.slot(sent.slot)).map_or(0, |slot| slot.attempts.saturating_sub(1));
         let backoff = self.client.retry_backoff().delay(refusals, random());
@@ -689,14 +689,14 @@ impl Sender {
         }
     }
 
-    /// Tells whoever waits for a batch.
+    /// Completes a batch and wakes its receipts and any flush.
     fn finish(&self, batch: Batch, result: Result<Appended>) {
         if let Err(error) = &result {
             self.shared.failure.lock().get_or_insert_with(|| error.clone());
         }
         batch.decider.decide(result);
         let flushed = self.shared.outstanding.lock().end(batch.flush_epoch);
-        // Memory first: who was flushed may want to see it free.
+        // Release the memory first, so that it is free when a flush returns.
         drop(batch);
         if flushed {
             self.shared.drained.notify_waiters();
@@ -709,7 +709,7 @@ impl Drop for Sender {
         self.shared.closed.store(true, Ordering::Release);
         self.shared.outstanding.lock().stop();
         self.shared.drained.notify_waiters();
-        // Nobody will send what still waits, and its receipts say so: first those of what is under way, which is older.
+        // Fail the remaining batches in order: first those in flight, which are older, then the queued ones.
         self.partitions.clear();
         for topic in self.shared.topics.load().values() {
             for partition in &topic.seen {
@@ -737,14 +737,14 @@ impl Draft {
     }
 }
 
-/// When a partition wants to be looked at; `None` if it has nothing.
+/// Returns when a partition next needs attention, or `None` if it has no batches.
 fn due_ms(shared: &Shared, active: &Active) -> Option<u64> {
     if let Some(retry_at) = active.window.retry_at() {
         return Some(retry_at);
     }
     let queue = active.partition.queue.lock();
     let Some(created_ms) = queue.first_created_ms() else {
-        // What is under way wakes the sender when it is answered.
+        // The response to an in-flight batch wakes the sender.
         return (!active.window.is_empty()).then_some(u64::MAX);
     };
     if !active.window.takes_new(shared.settings.in_flight_max.min(WINDOW_MAX)) {
@@ -753,11 +753,11 @@ fn due_ms(shared: &Shared, active: &Active) -> Option<u64> {
     Some(first_due(shared, &queue, created_ms))
 }
 
-/// When the first batch of a queue is to be sent: at once if it is full, wanted by a flush, or its memory is.
+/// Returns when the first batch of a queue is due: immediately if it is full, flushed, or its memory is needed.
 fn first_due(shared: &Shared, queue: &PartitionQueue<Buffer>, created_ms: u64) -> u64 {
     let lingers_until = created_ms + shared.settings.linger.as_millis() as u64;
     let Some(first) = queue.first() else {
-        // Whoever has borrowed it says when it is back, unless it gathers then.
+        // The thread that is compressing the batch wakes the sender when it returns it, unless it is being gathered.
         return if lingers_until > shared.now_ms() { lingers_until } else { u64::MAX };
     };
     let flushed = first.flush_epoch < shared.outstanding.lock().epoch();
@@ -767,7 +767,7 @@ fn first_due(shared: &Shared, queue: &PartitionQueue<Buffer>, created_ms: u64) -
     lingers_until
 }
 
-/// Takes a partition off the list, unless something came in the moment before.
+/// Takes a partition off the active list, unless a record has just arrived.
 fn unlist(active: &mut Active) {
     let mut queue = active.partition.queue.lock();
     if queue.batches() == 0 {

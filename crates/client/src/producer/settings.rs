@@ -1,4 +1,4 @@
-//! What a producer reads of the settings.
+//! The producer's configs, validated against each other.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use ottla_record::{Codec, Compression};
 
 use crate::config::{ClientConfig, ConfigError};
 
-/// The settings of a producer, checked against each other.
+/// The parsed configuration of one producer.
 #[derive(Clone, Debug)]
 pub struct ProducerSettings {
-    /// -1: all in-sync replicas, 1: the leader, 0: nobody acknowledges.
+    /// -1: all in-sync replicas, 1: the leader, 0: no acknowledgement.
     pub acks: i16,
     pub batch_bytes: usize,
     pub buffer_bytes: usize,
@@ -25,13 +25,13 @@ pub struct ProducerSettings {
     pub retries: u32,
     pub partitioner: String,
     pub adaptive: bool,
-    /// 0: no broker is passed over.
+    /// 0 disables the availability check.
     pub availability_timeout_ms: u64,
     pub ignore_keys: bool,
 }
 
 impl ProducerSettings {
-    /// Errors: values that contradict each other; which ones, and what would do, stands in the message.
+    /// Parses the configs. If they conflict, the error names them and the valid values.
     pub fn new(config: &ClientConfig) -> Result<Self, ConfigError> {
         let codec = Codec::from_name(config.text("compression.type")).unwrap_or_default();
         let level = match codec {
@@ -49,7 +49,7 @@ impl ProducerSettings {
             buffer_bytes: config.int("buffer.memory") as usize,
             compression: Compression { codec, level },
             delivery_timeout: config.millis("delivery.timeout.ms"),
-            // As in Kafka: a default gives way to settings that it does not go with, a wish does not.
+            // As in Kafka, conflicting configs disable idempotence unless it was enabled explicitly.
             idempotence: config.bool("enable.idempotence")
                 && (config.is_set("enable.idempotence")
                     || acks == -1
@@ -80,14 +80,14 @@ impl ProducerSettings {
         };
         if self.idempotence {
             if self.acks != -1 {
-                return Err(invalid("acks", "all, as enable.idempotence=true"));
+                return Err(invalid("acks", "all when enable.idempotence=true"));
             }
             if self.in_flight_max > 5 {
                 let name = "max.in.flight.requests.per.connection";
-                return Err(invalid(name, "at most 5, as enable.idempotence=true"));
+                return Err(invalid(name, "at most 5 when enable.idempotence=true"));
             }
             if self.retries == 0 {
-                return Err(invalid("retries", "more than 0, as enable.idempotence=true"));
+                return Err(invalid("retries", "greater than 0 when enable.idempotence=true"));
             }
         }
         let least = self.linger + self.request_timeout;
@@ -104,14 +104,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idempotence_gives_way_unless_it_was_asked_for() {
+    fn conflicting_configs_disable_idempotence_unless_it_is_explicit() {
         let settings = |pairs: &[(&str, &str)]| {
             ProducerSettings::new(&ClientConfig::from_pairs(pairs.iter().copied()).unwrap())
         };
         assert!(settings(&[]).unwrap().idempotence);
         assert!(!settings(&[("acks", "1")]).unwrap().idempotence);
         let error = settings(&[("acks", "1"), ("enable.idempotence", "true")]).unwrap_err();
-        assert_eq!(error.to_string(), "acks=1: must be all, as enable.idempotence=true");
+        assert_eq!(error.to_string(), "acks=1: must be all when enable.idempotence=true");
         assert_eq!(settings(&[("linger.ms", "150000")]).unwrap().delivery_timeout.as_secs(), 180);
         let error = settings(&[("delivery.timeout.ms", "10")]).unwrap_err();
         assert!(error.to_string().contains("which is 30005"), "{error}");

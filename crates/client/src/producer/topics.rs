@@ -1,4 +1,4 @@
-//! Topics as the producer sees them: queues of partitions, and which one sticks.
+//! The producer's view of topics: partition queues and the sticky partition.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
@@ -29,9 +29,9 @@ pub(super) struct Topic {
     pub name: Arc<str>,
     id: Uuid,
     pub partitions: Vec<Arc<Partition>>,
-    /// Those too that metadata does not show any more: an old answer may lack one that has its sequence numbers.
+    /// All partitions ever seen. Stale metadata may omit one whose sequence numbers must be kept.
     pub seen: Vec<Arc<Partition>>,
-    /// Whether metadata tells of it. One that was not sent to for long may have changed since it did.
+    /// Whether the topic is in the current metadata. A topic that was dropped as idle may have changed since.
     pub is_known: AtomicBool,
     pub sticky: Arc<Sticky>,
     pub shrinkage: Arc<Shrinkage>,
@@ -49,12 +49,12 @@ pub(super) struct Partition {
     pub shrinkage: Arc<Shrinkage>,
 }
 
-/// How many bytes become one when they are compressed, in parts of [`SHRINKAGE_ONE`].
+/// A topic's compression ratio, in units of 1/[`SHRINKAGE_ONE`].
 pub(super) struct Shrinkage(AtomicUsize);
 
 const SHRINKAGE_ONE: usize = 1024;
 
-/// The partition to which records without a key go until they are as many bytes as a batch has.
+/// The partition that receives records without a key until it has received a batch's worth of bytes.
 pub(super) struct Sticky {
     partition: AtomicUsize,
     turns: AtomicU64,
@@ -69,7 +69,7 @@ impl Topics {
         self.map.load()
     }
 
-    /// Whether the partition is one of its topic still.
+    /// Returns whether the partition still belongs to its topic.
     pub fn has(&self, partition: &Partition) -> bool {
         let topics = self.load();
         let topic = topics.get(&partition.topic);
@@ -77,8 +77,8 @@ impl Topics {
         known.is_some_and(|known| known.number == partition.number)
     }
 
-    /// Takes in a topic, or the partitions that it has got since. One that was deleted and created again has no more
-    /// than it has now; one that is only an error is unknown until it is there again.
+    /// Adds a topic or its new partitions. A recreated topic has only its current partitions. A topic whose metadata is
+    /// only an error is marked unknown until it reappears.
     pub fn update(&self, metadata: &TopicMetadata) {
         if metadata.partitions.is_empty() {
             if let Some(topic) = self.load().get(&metadata.name) {
@@ -154,13 +154,13 @@ impl Shrinkage {
 }
 
 impl Sticky {
-    /// `None` before the first turn, and when the topic has come back with fewer.
+    /// Returns `None` before the first choice, and if the topic was recreated with fewer partitions.
     pub fn partition(&self, topic: &Topic) -> Option<usize> {
         Some(self.partition.load(Ordering::Relaxed)).filter(|partition| *partition < topic.partitions.len())
     }
 
-    /// Goes on to any partition that has a leader, or to any if none has. With `adaptive` those with fewer waiting
-    /// batches are likelier, and a leader counts only while it is available.
+    /// Switches to a random partition that has a leader, or to any if none has. With `adaptive`, partitions with
+    /// shorter queues are more likely, and unavailable leaders are skipped.
     pub fn turn(&self, topic: &Topic, adaptive: bool, is_available: impl Fn(NodeId) -> bool) -> usize {
         let random = mix(self.turns.fetch_add(1, Ordering::Relaxed));
         let is_led = |partition: &&Arc<Partition>| match partition.leader.load(Ordering::Relaxed) {
@@ -191,7 +191,7 @@ mod tests {
     use crate::state::metadata::PartitionMetadata;
 
     #[test]
-    fn a_partition_without_a_leader_is_passed_over_while_others_have_one() {
+    fn sticky_partitioner_skips_leaderless_partitions_unless_all_are() {
         let topics = Topics::new(7);
         let turns = |led: [bool; 3]| {
             let leader = |led: bool| led.then_some(NodeId(1));

@@ -1,7 +1,7 @@
-//! Records on their way into batches: what a partition has collected and nobody has sent yet.
+//! The record accumulator: the batches of a partition that have not been sent yet.
 //!
-//! Records are encoded once, into the buffer from which they are sent. Owns neither memory accounting nor time: buffers
-//! come from outside and return by being dropped.
+//! Records are encoded once, into the buffer from which they are sent. This module owns neither memory accounting nor
+//! time: the caller supplies buffers, and dropping them releases them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ pub struct OpenBatch<B> {
     pub max_timestamp: Millis,
     /// On the producer's clock.
     pub created_ms: u64,
-    /// Flushes asked for up to this number wait for the batch.
+    /// Flushes of this epoch and later wait for the batch.
     pub flush_epoch: u64,
     pub decider: Decider,
-    /// What the records are compressed with; nothing while some are added.
+    /// The codec of the buffer's contents; none while records are being appended.
     pub codec: Codec,
     /// The batch is full when it would grow beyond this.
     limit_bytes: usize,
@@ -78,13 +78,13 @@ impl<B: BatchBuffer> OpenBatch<B> {
     }
 }
 
-/// What a partition has collected: full batches, and one that is not.
+/// The unsent batches of a partition: full ones, and at most one open one.
 #[derive(Debug)]
 pub struct PartitionQueue<B> {
     full: VecDeque<Full<B>>,
     open: Option<OpenBatch<B>>,
     next_place: u64,
-    /// What came because this was the sticky partition, since it became that.
+    /// Bytes received as the sticky partition since it was last chosen.
     pub sticky_bytes: usize,
     /// The sender has this partition on its list.
     pub listed: bool,
@@ -93,7 +93,7 @@ pub struct PartitionQueue<B> {
 #[derive(Debug)]
 enum Full<B> {
     Here(OpenBatch<B>),
-    /// Lent to whoever compresses it; it comes back to this place, and none behind it goes before.
+    /// Lent to the thread that compresses it. It returns to this place, and no later batch is sent before it.
     Lent {
         place: Place,
         created_ms: u64,
@@ -120,8 +120,8 @@ impl<B> Default for PartitionQueue<B> {
 }
 
 impl<B: BatchBuffer> PartitionQueue<B> {
-    /// Appends to the open batch, which `bytes` is the record's largest possible size for, and tells the record's index
-    /// in it. `None`: there is no batch with room for it, and one without room is full from now on.
+    /// Appends a record of at most `bytes` to the open batch and returns its index there. Returns `None` if there is no
+    /// open batch or it has no space; in the latter case the batch is sealed.
     pub fn append(
         &mut self,
         record: &Record<'_>,
@@ -151,10 +151,10 @@ impl<B: BatchBuffer> PartitionQueue<B> {
         self.full.extend(self.open.take().map(Full::Here));
     }
 
-    /// Lends the batch that became full last, if nobody has compressed it yet, so that this is done without a lock.
-    /// [`Self::give_back`] follows, whatever happens.
+    /// Lends out the most recently sealed batch, if uncompressed, so that it can be compressed without the lock. The
+    /// caller must call [`Self::give_back`].
     ///
-    /// Not if it is the next to be sent: whoever sends is then quicker than those who fill, and compresses it.
+    /// The next batch to be sent is never lent: the sender is then keeping up and compresses it itself.
     pub fn lend(&mut self) -> Option<(Place, OpenBatch<B>)> {
         if self.full.len() < 2 {
             return None;
@@ -172,7 +172,8 @@ impl<B: BatchBuffer> PartitionQueue<B> {
         }
     }
 
-    /// Puts a batch back to its place; whether it is the next to be sent. It has none if all was given up meanwhile.
+    /// Returns a lent batch to its place, and reports whether it is the next to be sent. Fails if the queue was cleared
+    /// meanwhile.
     pub fn give_back(&mut self, place: Place, batch: OpenBatch<B>) -> Result<bool, OpenBatch<B>> {
         let is_its = |full: &Full<B>| matches!(full, Full::Lent { place: lent, .. } if *lent == place);
         let Some(at) = self.full.iter().position(is_its) else { return Err(batch) };
@@ -180,8 +181,8 @@ impl<B: BatchBuffer> PartitionQueue<B> {
         Ok(at == 0)
     }
 
-    /// Takes out whatever waits; what is lent is refused when it comes back. To be dropped without a lock, as others
-    /// are called then.
+    /// Removes all batches; lent ones are rejected when they return. Drop the result outside the lock, because that
+    /// runs callbacks.
     pub fn give_up(&mut self) -> Vec<OpenBatch<B>> {
         let here = |full| match full {
             Full::Here(batch) => Some(batch),
@@ -190,8 +191,7 @@ impl<B: BatchBuffer> PartitionQueue<B> {
         self.full.drain(..).filter_map(here).chain(self.open.take()).collect()
     }
 
-    /// Counts what came because this was the sticky partition; whether it has had a batch's worth, and another's turn
-    /// is next.
+    /// Counts bytes received as the sticky partition. Returns whether they fill a batch, so that it is time to switch.
     pub fn takes_turn(&mut self, bytes: usize, batch_bytes: usize) -> bool {
         self.sticky_bytes += bytes;
         let turns = self.sticky_bytes >= batch_bytes;
@@ -298,7 +298,7 @@ mod tests {
         let (later, third) = queue.lend().unwrap();
         assert!(!queue.give_back(later, third).unwrap());
         assert_eq!((queue.batches(), max_timestamp(&mut queue)), (4, Some(5)));
-        // Nothing passes the one that is still away.
+        // No batch overtakes the one that is still lent.
         assert!(queue.first().is_none() && queue.has_full());
         assert_eq!((queue.batches(), max_timestamp(&mut queue)), (3, None));
         second.codec = Codec::Lz4;
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_comes_back_to_what_was_given_up() {
+    fn lent_batch_is_rejected_after_the_queue_is_cleared() {
         let mut queue = PartitionQueue::default();
         let record = Record::to("t").value(&[7; 40]);
         for timestamp in 1..=3 {

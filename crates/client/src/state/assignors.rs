@@ -1,10 +1,10 @@
-//! Who consumes what: the assignors of the classic group protocol, as the leader of a group runs them.
+//! The partition assignors of the classic group protocol, run by the group leader.
 //!
-//! Members of other brands read what we write and the reverse: subscriptions and assignments are
-//! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment` of versions 0 to 3, and the user data of the two
-//! sticky assignors is that of the Java client. Range and round-robin give exactly what the Java client gives,
-//! racks included; the sticky ones are free in their choice, so here it is the simplest that is balanced and moves
-//! little, with no fewer partitions read in a rack of their replicas.
+//! They interoperate with other client implementations: subscriptions and assignments are
+//! `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment` versions 0 to 3, and the two sticky assignors use
+//! the Java client's user data. Range and round-robin produce exactly the Java client's result, including rack
+//! awareness. The sticky assignors may choose freely, so they use a simple algorithm that is balanced, moves few
+//! partitions and achieves at least the Java client's rack locality.
 
 mod range;
 mod round_robin;
@@ -125,8 +125,8 @@ impl Assignor {
         }
     }
 
-    /// Divides the partitions of `topics` among `members`; the answer is in the order of `members`. Topics that are not
-    /// in the map get no assignment.
+    /// Divides the partitions of `topics` among `members`. The result is in the order of `members`. Topics that are not
+    /// in the map are not assigned.
     pub fn assign(self, topics: &Topics, members: &[Member]) -> Vec<Vec<TopicPartition>> {
         match self {
             Self::Range => range::assign(topics, members),

@@ -1,10 +1,10 @@
-//! Which brokers keep a producer waiting, so that records without a key go to others (KIP-794).
+//! Tracks unresponsive brokers, so that records without a key go to others (KIP-794).
 
 use std::collections::BTreeMap;
 
 use ottla_model::NodeId;
 
-/// Since when brokers have owed an answer and given none. Times are milliseconds on any clock that does not go back.
+/// The time since which each broker has had a request without a response, in milliseconds of a monotonic clock.
 #[derive(Debug)]
 pub struct Availability {
     timeout_ms: u64,
@@ -17,14 +17,14 @@ impl Availability {
         Self { timeout_ms, owing_since: BTreeMap::new() }
     }
 
-    /// A request is sent. One that is sent again, as the connection broke, begins no new time.
+    /// Records that a request was sent. A retry after a broken connection does not restart the timer.
     pub fn asked(&mut self, node: NodeId, now_ms: u64) {
         if self.timeout_ms > 0 {
             self.owing_since.entry(node).or_insert(now_ms);
         }
     }
 
-    /// A request is answered; the time of those behind it counts from now.
+    /// Records a response. The timer restarts if more requests are in flight.
     pub fn answered(&mut self, node: NodeId, now_ms: u64, owes_more: bool) {
         self.owing_since.remove(&node);
         if owes_more {
@@ -32,7 +32,7 @@ impl Availability {
         }
     }
 
-    /// Forgives brokers for which nothing waits any more: they would never get the chance to answer.
+    /// Forgets brokers with no pending batches, which would otherwise stay unavailable because nothing is sent to them.
     pub fn retain(&mut self, is_waited_for: impl Fn(NodeId) -> bool) {
         self.owing_since.retain(|node, _| is_waited_for(*node));
     }
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_passed_over_from_the_timeout_until_it_answers_or_nothing_waits() {
+    fn broker_is_unavailable_from_timeout_until_it_responds_or_has_no_batches() {
         let (mut brokers, node) = (Availability::new(100), NodeId(1));
         brokers.asked(node, 0);
         brokers.asked(node, 90);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_timeout_nobody_is() {
+    fn brokers_are_always_available_without_a_timeout() {
         let mut brokers = Availability::new(0);
         brokers.asked(NodeId(1), 0);
         assert!(brokers.is_available(NodeId(1), u64::MAX));

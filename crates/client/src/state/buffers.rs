@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_is_used_again_when_its_last_reader_is_gone() {
+    fn buffer_is_reused_after_its_last_reference_is_dropped() {
         let buffers = Arc::default();
         let first = filled(&buffers, 1000, 1);
         let (address, part) = (first.as_ptr(), first.slice(10..20));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn pooled_memory_is_bounded() {
         let buffers = Arc::default();
         let many: Vec<Bytes> = (0..40).map(|_| filled(&buffers, 128 << 10, 1)).collect();
         drop((many, filled(&buffers, BUFFER_BYTES_MAX + 1, 1)));

@@ -1,4 +1,4 @@
-//! What became of a batch, and who waits to hear of it: one allocation for all its records.
+//! The delivery result of a batch and its waiters, in one allocation for all its records.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
@@ -13,7 +13,7 @@ use crate::record::RecordMetadata;
 /// Where a batch was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// [`Offset::NONE`] where the broker did not tell.
+    /// [`Offset::NONE`] if the broker did not report it.
     pub base_offset: Offset,
     pub log_append_time: Millis,
 }
@@ -21,14 +21,14 @@ pub struct Appended {
 #[derive(Debug)]
 enum Outcome {
     Done(Result<Appended>),
-    /// The batch was too large and went on as these: the index of the first record of each, ascending.
+    /// The batch was too large and was split into these parts, each with the index of its first record, ascending.
     Split(Vec<(u32, Arc<Delivery>)>),
 }
 
-/// What is told of a record, once.
+/// A callback for the delivery result of one record.
 pub type Callback = Box<dyn FnOnce(Result<RecordMetadata>) + Send>;
 
-/// Who waits to hear of a record.
+/// A waiter for the result of one record.
 enum Waiter {
     Receipt(Waker),
     Callback(Callback),
@@ -43,7 +43,7 @@ impl std::fmt::Debug for Waiter {
     }
 }
 
-/// The fate of one batch. It is decided once.
+/// The result of one batch. It is set once.
 #[derive(Debug)]
 pub struct Delivery {
     topic: Arc<str>,
@@ -58,7 +58,7 @@ impl Delivery {
         if self.outcome.set(outcome).is_err() {
             return;
         }
-        // Not under the lock: others are called here.
+        // Run wakers and callbacks outside the lock.
         let waiting = std::mem::take(&mut *self.waiting.lock());
         for (index, waiter) in waiting {
             match waiter {
@@ -68,8 +68,8 @@ impl Delivery {
         }
     }
 
-    /// Has `callback` called when the record at `index` is decided, after those that were given before it. Only while
-    /// nobody can decide the batch.
+    /// Registers a callback for the record at `index`. Callbacks run in registration order. Call this only while the
+    /// batch cannot complete concurrently.
     pub fn call(&self, index: u32, callback: Callback) {
         self.waiting.lock().push((index, Waiter::Callback(callback)));
     }
@@ -83,16 +83,16 @@ impl Delivery {
             },
             None => Err(Error::Closed),
         };
-        // Its panic was reported where it happened, and ends nothing else.
+        // The panic hook has already reported a panic, and it must not affect other callbacks.
         let _ = catch_unwind(AssertUnwindSafe(|| callback(outcome)));
     }
 
-    /// What became of the record at `index`; the waker is kept while that is open. `place` is the caller's from call to
-    /// call, first 0: it tells where its last waker is, so that nobody looks through those of all records.
+    /// Returns the result of the record at `index`, or registers the waker. The caller keeps `place` between calls,
+    /// starting at 0. It locates the previous waker without a search through all waiters.
     pub fn poll(&self, index: u32, place: &mut u32, waker: &Waker) -> Poll<Result<RecordMetadata>> {
         if self.outcome.get().is_none() {
             let mut waiting = self.waiting.lock();
-            // Looked at again under the lock: deciding takes the wakers after it has decided.
+            // Check again under the lock: `decide` sets the outcome before it takes the wakers.
             if self.outcome.get().is_none() {
                 let before = match waiting.get_mut(*place as usize) {
                     Some((of, Waiter::Receipt(known))) if *of == index => {
@@ -142,7 +142,7 @@ fn part_of(parts: &[(u32, Arc<Delivery>)], index: u32) -> Option<(&Delivery, u32
     Some((part, index - first))
 }
 
-/// Decides a [`Delivery`]; dropped without a word it says [`Error::Closed`], so that nobody waits for ever.
+/// Completes a [`Delivery`]. If dropped first, it fails the delivery with [`Error::Closed`], so that no waiter hangs.
 #[derive(Debug)]
 pub struct Decider(Arc<Delivery>);
 
@@ -189,7 +189,7 @@ mod tests {
         Ok(Appended { base_offset: Offset(offset), log_append_time: Millis::NONE })
     }
 
-    /// Also where it asks again and again, and others do between.
+    /// This holds even if receipts are polled repeatedly and interleaved.
     #[test]
     fn a_record_keeps_one_waker() {
         let whole = Decider::new("t".into(), 3);

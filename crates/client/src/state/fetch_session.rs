@@ -16,7 +16,8 @@ pub struct SessionPart {
     pub lacks_ids: bool,
 }
 
-/// The session with one node. One request at a time: [`Self::next`], then [`Self::answered`] or [`Self::failed`].
+/// The fetch session with one node. One request at a time: [`Self::next`], then [`Self::on_response`] or
+/// [`Self::failed`].
 #[derive(Debug, Default)]
 pub struct FetchSession {
     id: i32,
@@ -47,7 +48,7 @@ impl FetchSession {
         }
         if self.epoch != 0 {
             for (partition, (topic_id, _)) in &self.sent {
-                // A topic that was made anew under its name is another one to the session.
+                // A recreated topic with the same name is a different topic to the session.
                 if wanted.get(partition).is_none_or(|(wanted, _)| wanted != topic_id) {
                     match part
                         .forgotten
@@ -68,7 +69,7 @@ impl FetchSession {
         part
     }
 
-    /// A request for `wanted` that makes no session, of one that has none.
+    /// Builds a request for `wanted` that creates no session. Call this only on an unused `FetchSession`.
     pub fn next_without_session(
         &mut self,
         wanted: BTreeMap<TopicPartition, (Uuid, FetchPartition)>,
@@ -81,12 +82,12 @@ impl FetchSession {
         self.sent.iter().find(|(_, (id, _))| *id == topic_id).map(|(partition, _)| partition)
     }
 
-    /// The node answered with this error of the whole and this session; 0: it made none.
+    /// Handles the top-level error and session id of a response. Id 0 means that the broker created no session.
     pub fn answered(&mut self, error: ErrorCode, session_id: i32) {
         match error {
             ErrorCode::None if session_id == 0 => *self = Self::default(),
             ErrorCode::None => {
-                // Epoch 0 asks for a new session; behind the largest comes 1.
+                // Epoch 0 requests a new session, so the epoch wraps around to 1.
                 self.epoch = if self.id == session_id { self.epoch.checked_add(1).unwrap_or(1) } else { 1 };
                 self.epoch = self.epoch.max(1);
                 self.id = session_id;
@@ -104,7 +105,7 @@ impl FetchSession {
         open.then_some(part)
     }
 
-    /// No answer came: the session may be ahead or not. It is closed by the next request, which begins a new one.
+    /// Handles a missing response, after which the broker's epoch is unknown. The next request replaces the session.
     pub fn failed(&mut self) {
         self.epoch = 0;
     }
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_broke_begins_anew_in_full() {
+    fn failed_session_restarts_with_a_full_request() {
         let mut session = FetchSession::default();
         session.next(wanted(&[(0, 0)]));
         session.answered(ErrorCode::None, 7);
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_behind_the_last_is_the_first() {
+    fn session_epoch_wraps_around_to_one() {
         let mut session = FetchSession { id: 7, epoch: i32::MAX, ..Default::default() };
         session.answered(ErrorCode::None, 7);
         assert_eq!(session.epoch, 1);

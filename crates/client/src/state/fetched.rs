@@ -1,9 +1,9 @@
-//! What Fetch answers brought and the application has not had yet: records, and why there are none.
+//! Fetched records and errors that the application has not received yet.
 //!
-//! Batches stay slices of the received frames until the application comes for them; then a batch is checked, unless
-//! it was before, decompressed once, and handed out whole or, at `max.poll.records`, in parts that share its buffer.
-//! Batches of aborted transactions and control batches are passed over; the position moves behind them all the same,
-//! and behind what compaction removed.
+//! Batches remain slices of the received frames until the application polls them. A batch is then verified (unless that
+//! was done ahead), decompressed once, and returned whole or, at `max.poll.records`, in parts that share its buffer.
+//! Control batches and batches of aborted transactions are skipped. The position still advances past them, and past
+//! offsets removed by compaction.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::buffers::Buffers;
 use super::positions::Position;
 use crate::error::{Error, Result};
 
-/// Records of one partition, in order: a run of a batch, decompressed. Clones share the buffer.
+/// Consecutive records of one partition: all or part of a fetched batch, decompressed. Clones share the buffer.
 #[derive(Clone, Debug)]
 pub struct RecordBatch {
     partition: TopicPartition,
@@ -33,7 +33,7 @@ pub struct RecordBatch {
     next: Position,
 }
 
-/// One record in its place; everything borrows from the batch's buffer.
+/// A consumed record that borrows its data from a [`RecordBatch`].
 #[derive(Clone, Copy, Debug)]
 pub struct RecordRef<'a> {
     batch: &'a RecordBatch,
@@ -41,27 +41,27 @@ pub struct RecordRef<'a> {
 }
 
 impl RecordBatch {
-    /// Where the records are from.
+    /// Returns the topic and partition of the records.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
 
-    /// Number of records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is no record; a batch that a poll gave has at least one.
+    /// Returns whether the batch has no records. A batch returned by a poll has at least one.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The records; costs nothing but the reading of their lengths.
+    /// Returns an iterator over the records. It decodes only their lengths and copies no data.
     pub fn iter(&self) -> RecordRefs<'_> {
         RecordRefs { batch: self, at: self.start, left: self.count }
     }
 
-    /// What the application's position is after these records.
+    /// Returns the position after the last record, which is the offset to commit for this batch.
     pub fn next_position(&self) -> Position {
         self.next
     }
@@ -76,7 +76,7 @@ impl<'a> IntoIterator for &'a RecordBatch {
     }
 }
 
-/// The records of a [`RecordBatch`].
+/// An iterator over the records of a [`RecordBatch`].
 #[derive(Clone, Debug)]
 pub struct RecordRefs<'a> {
     batch: &'a RecordBatch,
@@ -103,27 +103,27 @@ impl<'a> Iterator for RecordRefs<'a> {
 impl ExactSizeIterator for RecordRefs<'_> {}
 
 impl<'a> RecordRef<'a> {
-    /// Name of its topic.
+    /// Returns the topic name.
     pub fn topic(&self) -> &'a str {
         &self.batch.partition.topic
     }
 
-    /// Index of its partition.
+    /// Returns the partition number.
     pub fn partition(&self) -> i32 {
         self.batch.partition.partition
     }
 
-    /// Topic and partition, as seeks and commits take them.
+    /// Returns the topic and partition, in the form that seeks and commits take.
     pub fn topic_partition(&self) -> &'a TopicPartition {
         &self.batch.partition
     }
 
-    /// Its place in the partition. Offsets grow, but may have gaps: compaction and transactions leave some.
+    /// Returns the record's offset. Offsets increase, but compaction and transactions leave gaps.
     pub fn offset(&self) -> Offset {
         self.batch.header.base_offset + i64::from(self.view.offset_delta)
     }
 
-    /// When the record was made, or appended to the log, as the topic is configured: [`Self::timestamp_type`].
+    /// Returns the creation or log append time in milliseconds since the Unix epoch; see [`Self::timestamp_type`].
     pub fn timestamp(&self) -> Millis {
         match self.timestamp_type() {
             TimestampType::LogAppendTime => self.batch.header.max_timestamp,
@@ -131,33 +131,34 @@ impl<'a> RecordRef<'a> {
         }
     }
 
-    /// Whose clock [`Self::timestamp`] is of.
+    /// Returns whether [`Self::timestamp`] was set by the producer or by the broker.
     pub fn timestamp_type(&self) -> TimestampType {
         self.batch.header.timestamp_type()
     }
 
-    /// Epoch of the leader that appended the record.
+    /// Returns the epoch of the leader that appended the record.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.batch.header.leader_epoch
     }
 
-    /// The key; `None` where the record has none, which is not an empty one.
+    /// Returns the key. `None` (null) is distinct from an empty key.
     pub fn key(&self) -> Option<&'a [u8]> {
         self.view.key
     }
 
-    /// The payload; none: a tombstone.
+    /// Returns the value, or `None` for a tombstone.
     pub fn value(&self) -> Option<&'a [u8]> {
         self.view.value
     }
 
-    /// Keys and values of the headers. Keys are UTF-8 by convention.
+    /// Returns the keys and values of the headers, in order. Keys are UTF-8 by convention.
     pub fn headers(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         self.view.headers()
     }
 
-    /// A record that outlives the batch: it shares the batch's buffer and keeps it alive. For records that are kept
-    /// for long, copy what is needed instead.
+    /// Returns an owned record that shares the batch's buffer without copying it.
+    ///
+    /// The record keeps the whole buffer alive. To keep data for a long time, copy it instead.
     pub fn to_shared(&self) -> ConsumerRecord {
         let share = |bytes: &[u8]| self.batch.data.slice_ref(bytes);
         ConsumerRecord {
@@ -174,30 +175,30 @@ impl<'a> RecordRef<'a> {
     }
 }
 
-/// A record on its own; see [`RecordRef::to_shared`].
+/// An owned consumed record. Its key, value and headers share a fetch buffer; see [`RecordRef::to_shared`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerRecord {
-    /// Name of its topic.
+    /// The topic name.
     pub topic: Arc<str>,
-    /// Index of its partition.
+    /// The partition number.
     pub partition: i32,
-    /// Its place in the partition.
+    /// The record's offset.
     pub offset: Offset,
-    /// When it was made or appended, in milliseconds since 1970 (UTC).
+    /// The creation or log append time, in milliseconds since the Unix epoch.
     pub timestamp: Millis,
-    /// Which of the two `timestamp` is.
+    /// Whether `timestamp` was set by the producer or by the broker.
     pub timestamp_type: TimestampType,
-    /// Epoch of the leader that appended the record.
+    /// The epoch of the leader that appended the record.
     pub leader_epoch: LeaderEpoch,
-    /// The key; `None` where the record has none.
+    /// The key, or `None` if it is null.
     pub key: Option<Bytes>,
-    /// The payload; none: a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Keys and values of the headers, in their order.
+    /// The keys and values of the headers, in order.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// One partition's part of a Fetch answer, or an error in its place.
+/// One partition's data from a fetch response, or an error instead.
 #[derive(Debug)]
 pub struct Fetched {
     pub partition: TopicPartition,
@@ -208,7 +209,7 @@ pub struct Fetched {
     /// Batches that nothing was taken of.
     rest: Bytes,
     refusal: Option<Error>,
-    /// Where the next record is taken from: what is in front of it in a batch is passed over.
+    /// The offset of the next record to return. Earlier records in a batch are skipped.
     from: Offset,
     epoch: LeaderEpoch,
     /// `None`: read uncommitted, everything is visible.
@@ -222,8 +223,7 @@ pub struct Fetched {
 }
 
 impl Fetched {
-    /// `records` as they were received, asked for from offset `from` on. `aborted` as the answer of a read-committed
-    /// fetch has it.
+    /// Wraps `records` as received for a fetch at offset `from`. `aborted` is the list from a read-committed fetch.
     pub fn new(
         partition: TopicPartition,
         run: u64,
@@ -252,20 +252,19 @@ impl Fetched {
         }
     }
 
-    /// What the application hears of the partition instead of records.
+    /// Creates an entry that returns an error to the application instead of records.
     pub fn refused(partition: TopicPartition, run: u64, refusal: Error) -> Self {
         let nothing = Self::new(partition, run, Offset::NONE, Bytes::new(), None, false);
         Self { refusal: Some(refusal), ..nothing }
     }
 
-    /// The error in the records' place.
+    /// Returns the error, if this entry has one instead of records.
     pub fn refusal(&self) -> Option<&Error> {
         self.refusal.as_ref()
     }
 
-    /// The offset behind the last whole batch of `records`; `None` if there is none. The walk costs a header each.
-    ///
-    /// Errors: those of bytes that begin with no batch.
+    /// Returns the offset after the last complete batch of `records`, or `None` if there is none. Reads only batch
+    /// headers. Fails if the data does not start with a valid batch.
     pub fn end_of(records: &Bytes) -> Result<Option<Offset>, BatchError> {
         let (mut rest, mut end) = (records.clone(), None);
         loop {
@@ -277,8 +276,8 @@ impl Fetched {
         }
     }
 
-    /// Work for another thread that spares [`Self::take`] the checksums, if all of them hold. It may run at any time or
-    /// never: a batch that does not hold is found in its turn either way.
+    /// Returns a closure that verifies the checksums on another thread, so that [`Self::take`] can skip them if all
+    /// match. It may run at any time or never: `take` detects a corrupt batch either way.
     pub fn check_ahead(&self) -> impl FnOnce() + use<> {
         let (mut rest, is_needed) = (self.rest.clone(), Arc::clone(&self.check_crcs));
         move || {
@@ -292,10 +291,8 @@ impl Fetched {
         }
     }
 
-    /// The next records, at most `max` (not zero); `None` at the end. The position after an end that had no records
-    /// for the application is [`Self::position`].
-    ///
-    /// Errors: again and again, what stands in the way of more.
+    /// Returns up to `max` (not zero) records, or `None` at the end. [`Self::position`] then gives the position after
+    /// any trailing skipped batches. After an error, every further call returns the same error.
     pub fn take(&mut self, max: usize) -> Result<Option<RecordBatch>> {
         match &self.refusal {
             Some(refusal) => Err(refusal.clone()),
@@ -399,8 +396,8 @@ impl Fetched {
     }
 }
 
-/// The first batch, and what is behind it; `None` if only a part of it is there. A message of the formats before Kafka
-/// 0.11 is checked, and comes as a batch too.
+/// Splits off the first batch, or returns `None` if it is incomplete. A message in a format before Kafka 0.11 is
+/// verified and converted to a batch.
 fn split_first(bytes: &Bytes) -> Result<Option<(Batch, Bytes)>, BatchError> {
     match Batch::split_first(bytes) {
         Err(BatchError::Magic(0 | 1)) => {
@@ -418,7 +415,7 @@ fn is_abort(batch: &Batch) -> Result<bool, BatchError> {
     Ok(marker.is_some_and(|marker| marker.result == TransactionResult::Abort))
 }
 
-/// Answers in the order in which they came, bounded by whoever fetches.
+/// Fetched data in arrival order. The fetchers enforce the size limits.
 #[derive(Debug, Default)]
 pub struct FetchBuffer {
     queue: VecDeque<Fetched>,
@@ -428,8 +425,8 @@ pub struct FetchBuffer {
 }
 
 impl FetchBuffer {
-    /// An answer that the application waits for is as good as taken, and takes no room: else the next request would
-    /// leave only when the application has been woken and has woken the fetcher.
+    /// Appends fetched data. Data that the application is already waiting for is not counted against the limits.
+    /// Otherwise the next request would be sent only after the application had woken up and woken the fetcher.
     pub fn push(&mut self, mut fetched: Fetched) {
         if std::mem::take(&mut self.is_awaited) {
             fetched.bytes = 0;
@@ -448,7 +445,7 @@ impl FetchBuffer {
         self.queue.retain(keep);
     }
 
-    /// Takes the first answer that `wanted` accepts.
+    /// Removes and returns the first entry that `wanted` accepts.
     pub fn take_first(&mut self, wanted: impl Fn(&Fetched) -> bool) -> Option<Fetched> {
         self.is_awaited = self.queue.is_empty();
         let index = self.queue.iter().position(wanted)?;

@@ -1,15 +1,16 @@
-//! Membership in a group of the classic protocol, as a step machine: join, sync, heartbeat, rejoin, leave.
+//! Membership in a classic consumer group, as a state machine: join, sync, heartbeat, rejoin, leave.
 //!
-//! Owns member id, generation and the assignment. Must not know sockets, threads or clocks: the shell sends what
-//! [`Action`]s ask for and brings the answers back as [`Event`]s, in any order; answers to requests of an attempt
-//! that has been given up are told apart by its number.
+//! Owns the member id, the generation and the assignment. It uses no sockets, threads or clocks: the caller performs
+//! the [`Action`]s and passes responses back as [`Event`]s, in any order. Responses to an abandoned attempt are
+//! recognized by the attempt number.
 //!
 //! Invariants:
-//! - What the group may give to others is out of `owned` before JoinGroup (eager) or before the next JoinGroup
-//!   (cooperative) says so, and the application has been told and has answered ([`Event::Released`]).
-//! - After an error that ends the membership everything owned is lost, never revoked: offsets can no longer be
-//!   committed.
-//! - An application that has not polled for `max.poll.interval.ms` leaves the group, and joins again when it polls.
+//! - A partition that the group may reassign is removed from `owned`, and the application has released it
+//!   ([`Event::Released`]), before a JoinGroup says so: the first one (eager) or the next one (cooperative).
+//! - After an error that ends the membership, all owned partitions are lost, never revoked, because offsets can no
+//!   longer be committed.
+//! - If the application does not poll for `max.poll.interval.ms`, the member leaves the group. It rejoins at the next
+//!   poll.
 
 mod requests;
 
@@ -42,22 +43,21 @@ pub struct MembershipConfig {
     pub rack: Option<Str>,
 }
 
-/// What happens to a membership. Answers carry the number of the attempt that asked; `Err` is a request that got no
-/// answer, as [`ErrorCode::NetworkException`] or what the codec said.
+/// An input to the membership. A response carries the number of its attempt. `Err` means that there was no response:
+/// [`ErrorCode::NetworkException`], or an error from the codec.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The topics that the application wants; none: it unsubscribed.
     Subscribe(Vec<Arc<str>>),
-    /// The partitions of all topics the shell knows of those asked for; topics that do not exist are absent.
+    /// The partitions of the watched topics. Topics that do not exist are absent.
     Topics(Topics),
     Coordinator(Result<NodeId, ErrorCode>),
     Joined(u64, Result<JoinGroupResponse, ErrorCode>),
     Synced(u64, Result<SyncGroupResponse, ErrorCode>),
     Heartbeat(u64, Result<HeartbeatResponse, ErrorCode>),
-    /// Another request to the coordinator, such as a commit, which carried this generation, was answered with this
-    /// error.
+    /// Another request of this generation to the coordinator, such as a commit, failed with this error.
     CoordinatorSaid(i32, ErrorCode),
-    /// The application has seen to one [`Action::Revoke`] or [`Action::Lose`].
+    /// The application has completed one [`Action::Revoke`] or [`Action::Lose`].
     Released,
     /// The application closes its consumer.
     Close,
@@ -71,25 +71,25 @@ pub enum Action {
     Join(u64, JoinGroupRequest),
     Sync(u64, SyncGroupRequest),
     Heartbeat(u64, HeartbeatRequest),
-    /// No answer is waited for.
+    /// The response is ignored.
     Leave(LeaveGroupRequest),
     /// This member leads: it needs the partitions of these topics, now and whenever they change.
     WatchTopics(Vec<Arc<str>>),
-    /// Stop fetching these, commit if configured, tell the application, then [`Event::Released`].
+    /// Stop fetching these partitions, commit if configured, call the listener, then send [`Event::Released`].
     Revoke(Vec<TopicPartition>),
     /// As `Revoke`, but they belong to others already: nothing can be committed.
     Lose(Vec<TopicPartition>),
     /// These were added; the whole assignment is [`Membership::owned`].
     Assign(Vec<TopicPartition>),
-    /// The group refuses this member; the application is told. Its next poll tries again, unless it was fenced.
+    /// The coordinator rejected this member; report the error. The next poll retries, unless the member was fenced.
     Fail(ErrorCode),
 }
 
 #[derive(Clone, PartialEq, Debug)]
 enum State {
-    /// Not in a rebalance, and not (or no longer) content with the generation.
+    /// The member needs to join or rejoin, and has not started to.
     Unjoined,
-    /// About to join: the application gives up partitions, the coordinator is looked for.
+    /// About to join: the application is releasing partitions, or the coordinator is being discovered.
     Preparing,
     Joining,
     /// The leader waits for the topics of the group.
@@ -118,7 +118,7 @@ pub struct Membership {
     assignor: Option<Assignor>,
     topics: Vec<Arc<str>>,
     owned: BTreeSet<TopicPartition>,
-    /// The last assignment even after it was revoked: what the sticky assignor is told.
+    /// The last assignment, kept after revocation as input for the sticky assignor.
     last_assigned: Vec<TopicPartition>,
     /// What the leader assigned.
     assigned_topics: Option<Topics>,
@@ -127,7 +127,7 @@ pub struct Membership {
     reason: Option<&'static str>,
     callbacks: u32,
     last_poll: Millis,
-    /// Whether the application has polled since the membership ended or was refused.
+    /// Whether the application has polled since the membership ended or was rejected.
     polled: bool,
     retry_at: Millis,
     next_heartbeat: Millis,
@@ -183,7 +183,7 @@ impl Membership {
         self.coordinator
     }
 
-    /// The application polled, for which a member that left or was refused has waited.
+    /// Records a poll, which lets a member that left or was rejected join again.
     pub fn polled(&mut self, at: Millis) {
         self.polled_at(at);
         self.polled = true;
@@ -194,7 +194,7 @@ impl Membership {
         self.last_poll = self.last_poll.max(at);
     }
 
-    /// Whether nothing goes on before the application polls.
+    /// Returns whether the membership is blocked until the application polls.
     pub fn waits_for_poll(&self) -> bool {
         !self.polled && self.state != State::Over
     }
@@ -269,7 +269,7 @@ impl Membership {
                 }
                 self.told(now, error, actions);
             }
-            // Of an earlier generation, or of one that ends by the JoinGroup under way, it says nothing new.
+            // The error is stale if it is for an earlier generation, or for one that the in-flight JoinGroup is ending.
             Event::CoordinatorSaid(generation, error)
                 if generation == self.generation && self.state != State::Joining =>
             {
@@ -299,7 +299,7 @@ impl Membership {
             self.owned.extend(added.iter().cloned());
             actions.push(Action::Assign(added));
             if rejoin {
-                self.want_rejoin("partitions were given up for others");
+                self.want_rejoin("partitions were revoked for assignment to other members");
             }
         }
         if self.state == State::Stable && self.rejoin {
@@ -336,7 +336,7 @@ impl Membership {
             return;
         }
         if now - self.last_heard >= i64::from(self.config.session_timeout_ms) {
-            // Whether the coordinator or the way to it is gone: look for it anew.
+            // The coordinator or the network path to it has failed, so rediscover it.
             self.lose_coordinator();
         } else if !self.heartbeat_sent && now >= self.next_heartbeat {
             self.heartbeat_sent = true;
@@ -432,14 +432,15 @@ impl Membership {
 
     fn see_topics(&mut self, now: Millis, mut topics: Topics, actions: &mut Vec<Action>) {
         topics.retain(|topic, _| self.watched.contains(topic));
-        // As in Kafka's client, a leader without a rack counts with racks, but assigns anew only for partitions.
+        // As in the Java client, a leader without a rack assigns with rack awareness but rebalances only when
+        // partitions change.
         let mut seen = topics.clone();
         if self.config.rack.is_none() {
             seen.values_mut().flatten().for_each(BTreeSet::clear);
         }
         if let State::Leading(members) = &self.state {
             if self.coordinator.is_none() {
-                // It has moved since the answer to JoinGroup: there is nobody to tell.
+                // The coordinator has moved since the JoinGroup response, so SyncGroup cannot be sent.
                 return self.attempt_failed(now, ErrorCode::NotCoordinator, actions);
             }
             let members = members.clone();
@@ -478,10 +479,10 @@ impl Membership {
             return self.fail(ErrorCode::InconsistentGroupProtocol, actions);
         };
         let all = assigned.len();
-        // The subscription may have changed since the leader heard of it.
+        // The subscription may have changed since the leader received it.
         let assigned: BTreeSet<_> = assigned.into_iter().filter(|p| self.topics.contains(&p.topic)).collect();
         if assigned.len() < all {
-            self.want_rejoin("the subscription changed while the group was assigned");
+            self.want_rejoin("the subscription changed during the rebalance");
         }
         self.last_assigned = assigned.iter().cloned().collect();
         let gone: Vec<_> = self.owned.extract_if(.., |partition| !assigned.contains(partition)).collect();
@@ -495,7 +496,7 @@ impl Membership {
         self.state = State::Unjoined;
         self.back_off(now);
         match error {
-            // Somebody else made the group rebalance: no reason to wait.
+            // Another member started a rebalance, so rejoin without a backoff.
             ErrorCode::RebalanceInProgress => self.retry_at = now,
             _ => self.told(now, error, actions),
         }
@@ -504,8 +505,8 @@ impl Membership {
         }
     }
 
-    /// Looks for another one. It may know the assignment that is asked for: it is asked by a new JoinGroup, and not
-    /// when the SyncGroup that waits at a host that has vanished is given up.
+    /// Forgets the coordinator. A pending SyncGroup is abandoned at once, instead of timing out on a vanished host: the
+    /// new coordinator may know the assignment, and a new JoinGroup obtains it.
     fn lose_coordinator(&mut self) {
         self.coordinator = None;
         self.heartbeat_sent = false;
@@ -516,13 +517,13 @@ impl Membership {
         }
     }
 
-    /// What an error of the coordinator means for the membership, whatever was asked.
+    /// Handles an error from the coordinator, whichever request it was for.
     fn told(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
         match error {
             ErrorCode::None | ErrorCode::CoordinatorLoadInProgress => {}
             ErrorCode::RebalanceInProgress => self.want_rejoin("the group is rebalancing"),
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => {
-                // An illegal generation leaves the member known: it goes on under its id.
+                // After ILLEGAL_GENERATION the coordinator still knows the member, so it keeps its id.
                 self.end_generation(error == ErrorCode::UnknownMemberId);
                 self.reason = Some(error.name());
                 self.lose_all(actions);

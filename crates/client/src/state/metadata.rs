@@ -1,7 +1,7 @@
-//! What is known of the cluster: brokers, topics, leaders. Immutable snapshots; an update makes the next one.
+//! Cluster metadata: brokers, topics and partition leaders. Each update produces a new immutable snapshot.
 //!
-//! Invariant: within one incarnation of a topic (one topic id) a partition's leader epoch never goes back, whichever
-//! broker answered (KIP-320, KIP-516, KIP-951).
+//! For a given topic id, a partition's leader epoch never decreases, whichever broker responded (KIP-320, KIP-516,
+//! KIP-951).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,48 +11,48 @@ use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_protocol::api::describe_cluster::DescribeClusterResponse;
 use ottla_protocol::api::metadata::{MetadataResponse, MetadataResponsePartition, MetadataResponseTopic};
 
-/// Where a broker listens.
+/// A broker and its advertised address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// `node.id`
+    /// The broker's `node.id`.
     pub id: NodeId,
-    /// Name or address, as the broker advertises it.
+    /// The advertised host name or IP address.
     pub host: Arc<str>,
-    /// The port of the listener through which the metadata came.
+    /// The advertised port of the listener from which the metadata was fetched.
     pub port: u16,
-    /// `broker.rack`
+    /// The broker's `broker.rack`, if set.
     pub rack: Option<Arc<str>>,
 }
 
-/// A topic as the cluster last described it.
+/// The last known metadata of a topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicMetadata {
-    /// Its name.
+    /// The topic name.
     pub name: Arc<str>,
-    /// [`Uuid::ZERO`] from brokers that know no ids.
+    /// The topic id, or [`Uuid::ZERO`] if the broker does not support topic ids.
     pub id: Uuid,
-    /// Whether it is the cluster's own, as `__consumer_offsets` is.
+    /// Whether the topic is internal, like `__consumer_offsets`.
     pub is_internal: bool,
-    /// Why the topic cannot be used; `partitions` may be empty then.
+    /// The topic-level error, if any. `partitions` may then be empty.
     pub error: Option<ErrorCode>,
-    /// By index.
+    /// The partitions, indexed by partition number.
     pub partitions: Vec<PartitionMetadata>,
 }
 
-/// A partition as the cluster last described it. The default is one that is not there.
+/// The last known metadata of a partition. The default value describes a partition that does not exist.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PartitionMetadata {
-    /// Who takes and serves its records; `None` while there is nobody.
+    /// The leader, or `None` if the partition has none.
     pub leader: Option<NodeId>,
-    /// Grows with each change of the leader.
+    /// The leader epoch, which increases with each leader change.
     pub leader_epoch: LeaderEpoch,
-    /// Who keeps it, the preferred leader first.
+    /// All replicas. The first is the preferred leader.
     pub replicas: Vec<NodeId>,
-    /// The replicas that are in sync with the leader.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
-    /// The replicas that are on no live broker or whose disk has failed.
+    /// The replicas whose broker is down or whose log directory has failed.
     pub offline: Vec<NodeId>,
-    /// Why the partition cannot be used, such as LEADER_NOT_AVAILABLE.
+    /// The partition-level error, if any, such as LEADER_NOT_AVAILABLE.
     pub error: Option<ErrorCode>,
 }
 
@@ -64,53 +64,53 @@ impl Default for PartitionMetadata {
     }
 }
 
-/// What an answer said of a partition's new leader (KIP-951).
+/// A partition's new leader, as reported in a produce or fetch response (KIP-951).
 #[derive(Clone, Debug)]
 pub(crate) struct LeaderHint<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub leader: NodeId,
     pub epoch: LeaderEpoch,
-    /// Where it listens, if the answer said so.
+    /// The leader's address, if the response included it.
     pub endpoint: Option<Broker>,
 }
 
-/// A snapshot of the cluster.
+/// A snapshot of the cluster's metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metadata {
-    /// `None` before the first answer.
+    /// The cluster id, or `None` before the first response.
     pub cluster_id: Option<Arc<str>>,
-    /// The broker to ask for what the controller decides.
+    /// The node to which requests for the controller are sent. A broker forwards them to the active controller.
     pub controller: Option<NodeId>,
-    /// The brokers that are alive; of a client that asks controllers, the controllers.
+    /// The live brokers. With `bootstrap.controllers`, the controllers instead.
     pub brokers: BTreeMap<NodeId, Broker>,
-    /// The topics that were asked for, with those that the cluster refuses to describe.
+    /// The requested topics by name, including those for which the cluster returned an error.
     pub topics: HashMap<Arc<str>, Arc<TopicMetadata>, foldhash::fast::RandomState>,
 }
 
 impl Metadata {
-    /// A topic by its name, if it was asked for and answered.
+    /// Returns a topic by name, or `None` if it is not in this snapshot.
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicMetadata>> {
         self.topics.get(name)
     }
 
-    /// A topic by its id. Looks at all topics.
+    /// Returns a topic by id. This is a linear search.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicMetadata>> {
         self.topics.values().find(|topic| topic.id == id && !id.is_zero())
     }
 
-    /// A partition, if its topic has so many.
+    /// Returns a partition, or `None` if the topic or the partition is unknown.
     pub fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionMetadata> {
         self.topic(topic)?.partitions.get(usize::try_from(partition).ok()?)
     }
 
-    /// A live broker by its id.
+    /// Returns a live broker by id.
     pub fn broker(&self, id: NodeId) -> Option<&Broker> {
         self.brokers.get(&id)
     }
 
-    /// The snapshot after an answer. Brokers are replaced. Of topics those in `wanted` are kept, and stay as they were
-    /// where the answer does not name them; `None`: the answer is about all topics, and there are no others.
+    /// Returns the snapshot after a response. Brokers are replaced. Only the topics in `wanted` are kept, unchanged if
+    /// the response omits them. `None` means that the response covers all topics.
     #[must_use]
     pub(crate) fn updated(&self, answer: &MetadataResponse, wanted: Option<&HashSet<Arc<str>>>) -> Self {
         let is_wanted = |name: &str| wanted.is_none_or(|wanted| wanted.contains(name));
@@ -152,7 +152,7 @@ impl Metadata {
         }
     }
 
-    /// The snapshot after a broker has named the new leader of a partition (KIP-951); `None` if that is no news.
+    /// Returns the snapshot with a partition's new leader (KIP-951), or `None` if the hint is stale or unusable.
     #[must_use]
     pub(crate) fn with_leader(&self, hint: &LeaderHint<'_>) -> Option<Self> {
         let LeaderHint { topic, partition, leader, epoch, ref endpoint } = *hint;
@@ -180,12 +180,12 @@ fn clone_pair((name, topic): (&Arc<str>, &Arc<TopicMetadata>)) -> (Arc<str>, Arc
 
 fn merge(name: Arc<str>, known: Option<&TopicMetadata>, topic: &MetadataResponseTopic) -> TopicMetadata {
     let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-    // A topic deleted and made anew counts from the beginning.
+    // The epochs of a recreated topic start from the beginning.
     let known = known.filter(|known| known.id == topic.topic_id);
     let mut partitions: Vec<PartitionMetadata> = Vec::new();
     for partition in &topic.partitions {
         let Ok(index) = usize::try_from(partition.partition_index) else { continue };
-        // Indexes are dense; one far beyond the answer's length is no partition.
+        // Partition numbers are dense, so one beyond the length of the list is invalid.
         if index >= topic.partitions.len() {
             continue;
         }
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_stay_while_they_are_wanted_and_not_known_to_be_gone() {
+    fn topics_are_kept_while_wanted_and_not_known_to_be_deleted() {
         let metadata = Metadata::default().updated(&answer(7, 5, 1), None);
         let nothing = MetadataResponse::default();
         assert!(metadata.updated(&nothing, Some(&HashSet::from_iter(["t".into()]))).topic("t").is_some());
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_leader_counts_if_it_is_newer_and_reachable() {
+    fn leader_hint_applies_only_if_newer_and_reachable() {
         let metadata = Metadata::default().updated(&answer(7, 5, 1), None);
         let hint = |partition, leader, epoch, endpoint| LeaderHint {
             topic: "t",
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_with_absurd_indexes_allocates_nothing() {
+    fn response_with_huge_partition_index_allocates_nothing() {
         let mut absurd = answer(7, 5, 1);
         absurd.topics[0].partitions[0].partition_index = i32::MAX;
         assert!(Metadata::default().updated(&absurd, None).topic("t").unwrap().partitions.is_empty());

@@ -1,4 +1,4 @@
-//! Batches that are not decided, by the flush that would wait for them.
+//! Counts incomplete batches by the flush that would wait for them.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Outstanding {
         epoch < self.epoch
     }
 
-    /// Asks for all that began until now: the number to ask [`Self::is_drained`] for.
+    /// Starts a flush of all batches begun so far. Returns the epoch to pass to [`Self::is_drained`].
     pub fn flush(&mut self) -> u64 {
         self.epoch += 1;
         self.epoch - 1
@@ -53,7 +53,7 @@ impl Outstanding {
         self.counts.first_key_value().is_some_and(|(epoch, _)| *epoch <= flushed)
     }
 
-    /// Nothing will be decided any more: nobody has to wait.
+    /// Marks the producer as stopped. No more batches will complete, so flushes stop waiting.
     pub fn stop(&mut self) {
         self.stopped = true;
     }

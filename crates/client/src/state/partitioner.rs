@@ -1,21 +1,25 @@
-//! Who gets which record: hashes that agree with other clients, and what spreads records without a key.
+//! Partitioners: key hashes that are compatible with other clients, and the distribution of records without a key.
 //!
-//! Random numbers are told; counters are the only state.
+//! The caller supplies random numbers; counters are the only state.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a partitioner says of a record.
+/// A [`Partitioner`]'s choice for one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// This one, counted from 0.
+    /// The partition with this number, starting at 0.
     Partition(usize),
-    /// Wherever such records go at present: partitions change after `batch.size` bytes (KIP-480, KIP-794).
+    /// The topic's current sticky partition, which changes after about `batch.size` bytes (KIP-480, KIP-794).
     Sticky,
 }
 
-/// Chooses the partition of records that name none.
+/// A strategy for choosing the partition of records that do not specify one. Install it with
+/// [`Producer::with_partitioner`](crate::Producer::with_partitioner).
 pub trait Partitioner: Send + Sync {
-    /// `partitions` is at least 1; a choice beyond it is an error of the call that sends.
+    /// Chooses a partition for a record. Runs on the thread that sends the record.
+    ///
+    /// `partitions` is the topic's partition count, at least 1. If the choice is out of range, `send` fails with
+    /// [`Error::Invalid`](crate::Error::Invalid).
     fn choose(&self, topic: &str, key: Option<&[u8]>, value: Option<&[u8]>, partitions: usize) -> Choice;
 }
 
@@ -68,7 +72,7 @@ impl Partitioner for NamedPartitioner {
     }
 }
 
-/// A number that looks random, made of one that counts (splitmix64).
+/// Derives a pseudo-random number from a counter (splitmix64).
 pub fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

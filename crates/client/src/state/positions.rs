@@ -1,12 +1,11 @@
-//! Where a consumer is in each of its partitions: positions with their leader epochs, resets, validation, pauses.
+//! The consumer's state for each partition: position and leader epoch, reset, validation and pausing.
 //!
-//! A position is the offset of the next record for the application, and the epoch of the record before it. In front
-//! of it runs the fetch offset: what is between the two lies in the buffer. Every seek, reset and assignment begins a
-//! new *run* of the partition; answers and buffered records of older runs are worth nothing and are told apart by the
-//! run's number.
+//! A position is the offset of the application's next record and the epoch of the record before it. The fetch offset
+//! runs ahead of it; the records between the two are buffered. Every seek, reset and assignment starts a new *run* of
+//! the partition. Responses and buffered records of older runs are recognized by the run number and discarded.
 //!
 //! Invariants:
-//! - Positions only go back by a seek, a reset or a truncation that was found by comparing epochs (KIP-320).
+//! - A position moves backwards only on a seek, a reset or a truncation detected by comparing epochs (KIP-320).
 //! - A partition is fetched only with a position that is valid in the leader's epoch.
 
 use std::collections::BTreeMap;
@@ -15,12 +14,12 @@ use ottla_model::{LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 
 use super::reset_policy::{OffsetSpec, ResetPolicy};
 
-/// An offset, and the leader epoch of the record in front of it if it is known.
+/// A consumer's position in a partition: an offset, and the leader epoch that is used to detect log truncation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// That of the next record.
+    /// The offset of the next record to be consumed.
     pub offset: Offset,
-    /// Epoch of the record before it; [`LeaderEpoch::NONE`] if that is not known.
+    /// The leader epoch of the preceding record, or [`LeaderEpoch::NONE`] if it is unknown.
     pub epoch: LeaderEpoch,
 }
 
@@ -30,7 +29,7 @@ impl From<Offset> for Position {
     }
 }
 
-/// A partition's leader, as the metadata tells.
+/// A partition's leader according to the metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leader {
     /// The topic's id: epochs count within it. Zero where brokers have none.
@@ -41,17 +40,17 @@ pub struct Leader {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
-    /// Without a position: the committed offset is asked for, if there is a group.
+    /// No position yet. The committed offset is fetched if the consumer has a group.
     New,
     Reset(OffsetSpec),
     /// The leader's epoch changed: has the log been truncated below the position?
     Validating,
     Fetching,
-    /// An error that the application has to hear, again and again until it seeks.
+    /// An error that is reported to the application repeatedly until it seeks.
     Failed(PositionError),
 }
 
-/// Why a partition has no position, and gets none without the application's doing.
+/// The reason why a partition has no position until the application intervenes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PositionError {
     #[error("no offset is committed and auto.offset.reset is none")]
@@ -63,16 +62,16 @@ pub enum PositionError {
     Truncated { offset: Offset, diverges: Option<Position> },
 }
 
-/// What is due for a partition: a request, or a word to the application.
+/// The next step for a partition: a request, or an error to report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Due {
-    /// Ask the group for the committed offset.
+    /// Fetch the committed offset.
     Committed,
-    /// Ask the leader for an offset.
+    /// Look up an offset at the leader.
     Offset(OffsetSpec),
-    /// Ask the leader where `epoch` ends.
+    /// Query the leader for the end offset of `epoch`.
     Validate { leader: Leader, epoch: LeaderEpoch },
-    /// Tell the application, then [`Positions::told`].
+    /// Report the error to the application, then call [`Positions::error_reported`].
     Tell(PositionError),
 }
 
@@ -176,7 +175,7 @@ impl Positions {
         self.begin(partition, State::Fetching).map(|state| state.go_to(to)).is_some()
     }
 
-    /// Goes to an offset that the leader is asked for. Whether it is assigned.
+    /// Seeks to an offset that the leader has to look up. Returns whether the partition is assigned.
     pub fn seek_to(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> bool {
         self.begin(partition, State::Reset(spec)).is_some()
     }
@@ -218,7 +217,7 @@ impl Positions {
         }
         state.leader = leader;
         state.preferred = None;
-        // An answer that the old leader still gives says nothing of the new one.
+        // A late response from the old leader says nothing about the new leader's log.
         let is_in_use = matches!(state.state, State::Fetching | State::Validating);
         if is_in_use && new.epoch > old.epoch && state.fetch_epoch_known() {
             // What is buffered may be of a part that the new leader lacks; it is fetched again.
@@ -230,7 +229,8 @@ impl Positions {
         }
     }
 
-    /// What is due at `now`, each once until it is answered or failed. Without a group nothing is committed.
+    /// Returns the steps that are due at `now`, each only once until it completes or fails. Without a group there are
+    /// no committed offsets to fetch.
     pub fn due(&mut self, now: Millis, wall_clock: Millis, group: bool) -> Vec<(TopicPartition, u64, Due)> {
         let policy = self.policy;
         let mut due = Vec::new();
@@ -281,8 +281,8 @@ impl Positions {
         }
     }
 
-    /// The application has heard why there is no more of the partition. It is asked for again at `retry_at`, from the
-    /// application's position on: it may have been the way that was wrong.
+    /// Records that the partition's error was reported. Fetching restarts from the application's position at
+    /// `retry_at`, because the data may have been corrupted in transit.
     pub fn told(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
         let next_run = self.runs + 1;
         let Some(state) = self.current(partition, run) else { return };
@@ -312,7 +312,7 @@ impl Positions {
         }
     }
 
-    /// The offset a reset asked for; `None` when no record is that young: then it is the end.
+    /// Applies the result of a reset's offset lookup. `None` means that no record is that recent; the log end is used.
     pub fn offset_found(&mut self, partition: &TopicPartition, run: u64, offset: Option<Position>) {
         let Some(state) = self.current(partition, run) else { return };
         let State::Reset(_) = state.state else { return };
@@ -362,7 +362,7 @@ impl Positions {
         }
     }
 
-    /// The leader says that the offset asked for does not exist.
+    /// Handles OFFSET_OUT_OF_RANGE from the leader.
     pub fn out_of_range(&mut self, partition: &TopicPartition, run: u64, offset: Offset, wall_clock: Millis) {
         let policy = self.policy;
         let Some(state) = self.current(partition, run).filter(|state| state.fetch == offset) else { return };
@@ -380,14 +380,14 @@ impl Positions {
         Some(FetchFrom { node, leader_epoch: leader.epoch, offset: state.fetch, run: state.run })
     }
 
-    /// Fetch answered for the partition: everything below `next` is in the buffer.
+    /// Records that everything below `next` has been fetched and buffered.
     pub fn fetched(&mut self, partition: &TopicPartition, run: u64, next: Offset) {
         if let Some(state) = self.current(partition, run) {
             state.fetch = state.fetch.max(next);
         }
     }
 
-    /// What a Fetch answer tells about the ends of the log; negative offsets tell nothing.
+    /// Records the log offsets from a fetch response. Negative values are ignored.
     pub fn see_ends(
         &mut self,
         partition: &TopicPartition,
@@ -402,7 +402,7 @@ impl Positions {
         state.log_start_offset = known(start).or(state.log_start_offset);
     }
 
-    /// A replica near the consumer's rack serves the partition until `until` (KIP-392); `None`: the leader again.
+    /// Fetches from a preferred read replica until `until` (KIP-392), or from the leader again if `None`.
     pub fn prefer(&mut self, partition: &TopicPartition, replica: Option<(NodeId, Millis)>) {
         if let Some(state) = self.partitions.get_mut(partition) {
             state.preferred = replica;
@@ -414,7 +414,7 @@ impl Positions {
         partitions.into_iter().for_each(|partition| self.prefer(partition, None));
     }
 
-    /// Records between the position and the end that readers see, as far as the last Fetch answer told.
+    /// Returns the distance from the position to the visible log end in the last fetch response.
     pub fn lag(&self, partition: &TopicPartition, read_committed: bool) -> Option<i64> {
         let state = self.partitions.get(partition)?;
         let end = if read_committed { state.last_stable_offset } else { state.high_watermark };

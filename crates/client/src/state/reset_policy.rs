@@ -1,45 +1,46 @@
-//! Where a consumer begins that has no position: `auto.offset.reset`.
+//! Offset reset policies (`auto.offset.reset`) and offset lookups.
 
 use ottla_model::Millis;
 
-/// What to do without a committed offset, or when the offset is out of range.
+/// Where a consumer starts if it has no committed offset or its offset is out of range. This is the parsed value of
+/// `auto.offset.reset`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ResetPolicy {
-    /// At the first record that is there.
+    /// Starts at the log start offset.
     Earliest,
-    /// Behind the last record: only what comes later is read.
+    /// Starts after the last record, so that only new records are read.
     #[default]
     Latest,
-    /// It is an error.
+    /// Returns an error instead of choosing an offset.
     None,
-    /// At the first record that is not older than this.
+    /// Starts at the first record that is not older than a given age.
     ByDuration {
-        /// How old it may be, in milliseconds.
+        /// The maximum age in milliseconds.
         ms: i64,
     },
 }
 
-/// The offset a ListOffsets request asks for.
+/// An offset to look up with a ListOffsets request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
-    /// Where the first record is.
+    /// The log start offset.
     Earliest,
-    /// Where the next record will be: the high watermark, or the last stable offset with `read_committed`.
+    /// The end offset: the high watermark, or the last stable offset with `read_committed`.
     Latest,
-    /// The first record with this timestamp or a later one.
+    /// The first record whose timestamp is at or after this one, in milliseconds since the Unix epoch.
     At(Millis),
     /// The record with the highest timestamp.
     MaxTimestamp,
-    /// Where the part begins that is on the leader's disk.
+    /// The first offset that is stored on the leader's local disk.
     EarliestLocal,
-    /// Where the part ends that is in tiered storage.
+    /// The last offset that is in tiered storage.
     LatestTiered,
-    /// Where the part begins that is to be moved to tiered storage.
+    /// The first offset that is waiting to be uploaded to tiered storage.
     EarliestPendingUpload,
 }
 
 impl OffsetSpec {
-    /// The timestamp on the wire.
+    /// Returns the value of the `timestamp` field in a ListOffsets request.
     pub const fn timestamp(self) -> i64 {
         match self {
             Self::Latest => -1,
@@ -54,7 +55,8 @@ impl OffsetSpec {
 }
 
 impl ResetPolicy {
-    /// Reads `earliest`, `latest`, `none` or `by_duration:` with a duration of ISO 8601 such as `PT1H` or `P2DT3.5S`.
+    /// Parses `earliest`, `latest`, `none`, or `by_duration:` followed by an ISO 8601 duration such as `PT1H` or
+    /// `P2DT3.5S`. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "earliest" => Some(Self::Earliest),
@@ -64,7 +66,8 @@ impl ResetPolicy {
         }
     }
 
-    /// The offset to ask for; `None` when the policy is `none`. `wall_clock`: now, as records are stamped.
+    /// Returns the offset to look up, or `None` for [`Self::None`]. `wall_clock` is the current time in milliseconds
+    /// since the Unix epoch.
     pub fn spec(self, wall_clock: Millis) -> Option<OffsetSpec> {
         match self {
             Self::Earliest => Some(OffsetSpec::Earliest),

@@ -1,23 +1,23 @@
-//! What a partition has under way: batches with their sequence numbers, in order, until each is acknowledged or given
-//! up. This is where retries neither double nor reorder.
+//! The in-flight batches of a partition with their sequence numbers, in order, until each is acknowledged or fails.
+//! This is what keeps retries from duplicating or reordering records.
 //!
-//! Rules, which are Apache Kafka's where they show (KIP-98, KIP-360):
-//! - Batches get consecutive sequence numbers when they are sent first, and keep them when they are sent again.
-//! - While a batch waits to be sent again, only the oldest one under way may be sent, and no new one.
-//! - A refusal as out of order means nothing for a batch that is not the oldest: it waits for its turn. For the oldest
-//!   it means that the broker does not have what came before, so that nothing behind it was appended either: the
-//!   partition goes on in the next epoch from sequence 0.
-//! - No number is given twice in an epoch, not that of a batch that the broker refused for good either: the next batch
-//!   is out of order then.
-//! - A log that knows nothing of the producer takes whatever number comes first. So the first batch is under way alone:
-//!   none can be appended in front of it.
+//! The rules match Apache Kafka's observable behaviour (KIP-98, KIP-360):
+//! - Batches get consecutive sequence numbers when first sent, and keep them on retries.
+//! - While a batch awaits a retry, only the oldest in-flight batch may be sent, and no new one.
+//! - An out-of-order error for any batch but the oldest only makes it wait for its turn. For the oldest, it means that
+//!   the broker lacks the preceding batch, so no later batch was appended either: the partition continues in the next
+//!   epoch from sequence 0.
+//! - A sequence number is never reused within an epoch, even if the broker permanently rejected its batch. The next
+//!   batch is then out of order.
+//! - A log that does not know the producer accepts any first sequence number. The first batch is therefore sent alone,
+//!   so that no later batch can be appended before it.
 
 use std::collections::VecDeque;
 
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use ottla_record::last_sequence;
 
-/// Batches of one partition that may be under way at once; a broker knows the last five to tell repetitions.
+/// The maximum number of in-flight batches per partition. A broker remembers the last five to detect duplicates.
 pub const WINDOW_MAX: usize = 5;
 
 /// A batch that has been sent at least once.
@@ -32,7 +32,7 @@ pub struct Slot<B> {
     /// How many batches of the partition were sent before it.
     ordinal: u64,
     status: Status,
-    /// Its numbers were changed since it was sent: what the broker says of the old ones is void.
+    /// Whether it was renumbered after it was sent. Errors about the old numbers then no longer apply.
     renumbered: bool,
 }
 
@@ -45,22 +45,22 @@ enum Status {
     },
 }
 
-/// What to do after a batch was refused.
+/// The next step after a batch has failed.
 #[derive(Debug, PartialEq)]
 pub enum Verdict<B> {
     /// It will be sent again.
     Retry,
     /// It was appended by an earlier attempt.
     Duplicate(B),
-    /// It is to be cut into smaller ones, handed back by [`Window::replace`].
+    /// It must be split, and the parts passed to [`Window::replace`].
     Split,
     /// It is lost.
     Failed(B),
-    /// An answer to a batch that was given up meanwhile.
+    /// The response is for a batch that has already expired or failed.
     Unknown,
 }
 
-/// The batches of a partition under way.
+/// The in-flight batches of a partition.
 #[derive(Debug)]
 pub struct Window<B> {
     slots: VecDeque<Slot<B>>,
@@ -113,8 +113,8 @@ impl<B> Window<B> {
         self.slots.iter().any(|slot| slot.status != Status::Sent)
     }
 
-    /// Whether a new batch may be sent. Counted from the oldest one under way, also over those that were acknowledged
-    /// since: a broker that has appended five behind it does not tell its repetition any more.
+    /// Returns whether a new batch may be sent. Counts from the oldest in-flight batch, including later ones that were
+    /// acknowledged: after five more appends the broker no longer recognizes a duplicate of the oldest.
     pub fn takes_new(&self, in_flight_max: usize) -> bool {
         let since_oldest = self.slots.front().map_or(0, |oldest| self.next_ordinal - oldest.ordinal);
         let alone = self.producer.is_some() && !self.known;
@@ -139,7 +139,7 @@ impl<B> Window<B> {
         }
     }
 
-    /// Takes a new batch in: the slot to be sent.
+    /// Adds a new batch and returns its slot for sending.
     pub fn send_new(&mut self, batch: B, records: u32) -> &mut Slot<B> {
         let base_sequence = if self.producer.is_some() { self.next_sequence } else { -1 };
         self.next_sequence = sequence_after(self.next_sequence, records);
@@ -184,7 +184,7 @@ impl<B> Window<B> {
         self.slots.front()
     }
 
-    /// A batch under way.
+    /// Returns an in-flight batch.
     pub fn slot(&self, id: u64) -> Option<&Slot<B>> {
         self.slots.iter().find(|slot| slot.id == id)
     }
@@ -204,7 +204,7 @@ impl<B> Window<B> {
         }
     }
 
-    /// A batch was refused, or nobody knows what became of it (`None`).
+    /// Handles a batch that the broker rejected, or whose result is unknown (`None`).
     pub fn refused(
         &mut self,
         id: u64,
@@ -274,8 +274,8 @@ impl<B> Window<B> {
         expired
     }
 
-    /// Goes on in the next epoch, all that is under way renumbered from 0. Behind the last epoch there is no producer
-    /// until [`Self::set_producer`] gives the next id, of which the log knows nothing.
+    /// Continues in the next epoch and renumbers all in-flight batches from 0. After the last epoch there is no
+    /// producer until [`Self::set_producer`] supplies a new id, which the log does not know.
     fn next_epoch(&mut self) {
         let next = |(id, epoch): (_, ProducerEpoch)| Some((id, ProducerEpoch(epoch.0.checked_add(1)?)));
         self.producer = self.producer.and_then(next);
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_numbers_that_were_changed_are_void() {
+    fn errors_for_renumbered_batches_are_ignored() {
         let mut window = window();
         let ids: Vec<u64> = (0..3).map(|batch| window.send_new(batch, 2).id).collect();
         let code = Some(ErrorCode::OutOfOrderSequenceNumber);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_batch_of_a_log_is_under_way_alone() {
+    fn first_batch_for_a_log_is_sent_alone() {
         let mut window = Window::default();
         window.set_producer((ProducerId(7), ProducerEpoch(i16::MAX)));
         let first = |window: &mut Window<u32>| {
@@ -384,7 +384,7 @@ mod tests {
         first(&mut window);
         window.set_topic(Uuid::from_u128(1));
         first(&mut window);
-        // Behind the last epoch comes another producer, whom no log knows.
+        // After the last epoch comes a new producer id, which no log knows.
         let id = window.send_new(1, 1).id;
         assert_eq!(window.refused(id, Some(ErrorCode::OutOfOrderSequenceNumber), 0, 0), Verdict::Retry);
         assert_eq!(window.producer(), None);
@@ -441,8 +441,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is lost on the way there or back, or refused: every batch that can be appended is, once, in order.
-        /// Of each ten batches one never can, or none where `invalid` is beyond.
+        /// Whichever requests or responses are lost or rejected, every valid batch is appended once and in order. One
+        /// batch in ten is invalid, or none if `invalid` is out of range.
         #[test]
         fn nothing_is_doubled_lost_or_reordered(
             invalid in 0..20u32,
@@ -466,7 +466,7 @@ mod tests {
                 }
                 let Some((id, batch, sequence, records, epoch)) = wire.pop_front() else { break };
                 let answer = match fate {
-                    // The request is lost, or the answer; the broker does not lead yet; or all is well.
+                    // The request or the response is lost, the broker is not the leader yet, or the append succeeds.
                     Some(0) => Err(()),
                     Some(2) => Ok(Some(ErrorCode::NotLeaderOrFollower)),
                     _ if batch % 10 == invalid => Ok(Some(ErrorCode::InvalidRecord)),

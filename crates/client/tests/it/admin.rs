@@ -1,4 +1,4 @@
-//! What operators ask, of a node in this process.
+//! The admin client against an in-process node.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -47,7 +47,7 @@ fn topics_are_created_grown_and_deleted() {
 
 /// KIP-919: an admin client that knows controllers only, as when no broker runs.
 #[test]
-fn controllers_are_asked_past_brokers() {
+fn admin_client_reaches_controllers_without_brokers() {
     let node = start("");
     let at = |address: std::net::SocketAddr| {
         let config = ClientConfig::default().with("bootstrap.controllers", address).unwrap();
@@ -78,7 +78,7 @@ fn controllers_are_asked_past_brokers() {
 }
 
 #[test]
-fn configs_are_described_set_and_taken_back() {
+fn configs_are_described_set_and_deleted() {
     let node = start("");
     let admin = Admin::new(&node.config()).unwrap();
     block_on(admin.create_topic(&topic("t", 1))).unwrap();
@@ -144,7 +144,7 @@ fn offsets_are_found_and_records_deleted() {
     assert_eq!(deleted(None).unwrap(), Offset(3));
     assert_eq!(code(deleted(Some(9))), Some(ErrorCode::OffsetOutOfRange));
 
-    // What is not there keeps nobody waiting, nor the others from their offsets.
+    // A missing partition fails immediately and does not affect the others.
     let some = [("none", 0), ("t", 0), ("t", 7)].map(|(topic, number)| TopicPartition::new(topic, number));
     let mut found = block_on(admin.list_offsets(&some, OffsetSpec::Latest));
     assert_eq!(found.remove(&some[1]).unwrap().unwrap().unwrap().offset, Offset(3));
@@ -153,7 +153,7 @@ fn offsets_are_found_and_records_deleted() {
 }
 
 #[test]
-fn a_leader_that_hangs_uses_up_nobody_elses_time() {
+fn list_offsets_succeeds_for_other_partitions_when_one_leader_hangs() {
     let mut cluster = block_on(TestCluster::start());
     let config =
         ClientConfig::new(&cluster.bootstrap_servers()).with("default.api.timeout.ms", 3000).unwrap();
@@ -163,7 +163,7 @@ fn a_leader_that_hangs_uses_up_nobody_elses_time() {
     let all = [0, 1, 2].map(|partition| TopicPartition::new("t", partition));
     let ends =
         || block_on(admin.list_offsets(&all, OffsetSpec::Latest)).into_values().map(|found| found.is_ok());
-    assert!(ends().all(|found| found), "all leaders answer");
+    assert!(ends().all(|found| found), "all leaders respond");
     cluster.broker(1).inject(Fault::on(ApiKey::ListOffsets).delay(Duration::from_secs(3600)));
     assert_eq!(ends().collect::<Vec<_>>(), [false, true, true]);
 }
@@ -184,7 +184,7 @@ fn groups_are_listed_without_a_broker_that_has_left() {
 }
 
 #[test]
-fn a_coordinator_that_is_none_any_more_is_looked_for_again() {
+fn admin_client_rediscovers_a_coordinator_that_has_moved() {
     let node = start("");
     let admin = Admin::new(&node.config()).unwrap();
     block_on(admin.create_topic(&topic("t", 1))).unwrap();
@@ -236,7 +236,7 @@ fn groups_are_listed_described_and_deleted() {
 }
 
 #[test]
-fn the_cluster_tells_of_itself() {
+fn cluster_quorum_and_log_dirs_are_described() {
     let node = start("");
     let admin = Admin::new(&node.config()).unwrap();
     block_on(admin.create_topic(&topic("t", 1))).unwrap();
@@ -250,7 +250,7 @@ fn the_cluster_tells_of_itself() {
 }
 
 #[test]
-fn partitions_are_moved_and_led_by_whom_they_should() {
+fn partitions_are_reassigned_and_leaders_elected() {
     let node = start("");
     let admin = Admin::new(&node.config()).unwrap();
     block_on(admin.create_topic(&topic("t", 2))).unwrap();

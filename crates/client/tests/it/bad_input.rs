@@ -1,4 +1,4 @@
-//! What applications and peers do wrong: the error names it, nothing hangs, and what was taken is not lost.
+//! Bad input from applications and peers: the error names the cause, nothing hangs, and no accepted record is lost.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -30,7 +30,7 @@ fn set(mut config: ClientConfig, pairs: &[(&str, &str)]) -> ClientConfig {
 fn poll_error(consumer: &mut Consumer) -> Error {
     let begun = Instant::now();
     loop {
-        assert!(begun.elapsed() < SOON, "nobody says what is wrong");
+        assert!(begun.elapsed() < SOON, "no poll returned an error");
         if let Err(error) = block_on(consumer.poll(Duration::from_millis(100))) {
             return error;
         }
@@ -82,7 +82,7 @@ fn brokers_that_cannot_be_reached_are_named_by_every_client() {
     assert!(begun.elapsed() < 2 * SOON, "{:?}", begun.elapsed());
 }
 
-/// Whoever has not even refused has not said why.
+/// A peer that stays silent has produced no error to report.
 #[test]
 fn a_wait_that_ends_before_anything_has_failed_names_no_failure() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -93,7 +93,7 @@ fn a_wait_that_ends_before_anything_has_failed_names_no_failure() {
 }
 
 #[test]
-fn a_record_that_no_request_holds_is_refused_and_others_arrive() {
+fn oversized_record_is_rejected_and_others_are_delivered() {
     let node = start("");
     let pairs = [("max.request.size", "2000"), ("linger.ms", "200"), ("auto.offset.reset", "earliest")];
     let config = set(node.config(), &pairs);
@@ -101,7 +101,7 @@ fn a_record_that_no_request_holds_is_refused_and_others_arrive() {
     let before = block_on(producer.send(Record::to("t").value("before"))).unwrap();
     let error = block_on(producer.send(Record::to("t").value(&[0; 2000]))).unwrap_err();
     assert_eq!(error, Error::RecordTooLarge { bytes: 2036, limit: 2000, setting: "max.request.size" });
-    assert_eq!(error.to_string(), "a record of 2036 bytes is larger than 2000 (max.request.size)");
+    assert_eq!(error.to_string(), "a record of 2036 bytes exceeds max.request.size (2000 bytes)");
     let after = block_on(producer.send(Record::to("t").value("after"))).unwrap();
     assert_eq!((before.wait().unwrap().offset, after.wait().unwrap().offset), (Offset(0), Offset(1)));
 }
@@ -119,7 +119,7 @@ fn topics_that_are_not_there_are_named() {
     let error = block_on(consumer.end_offsets(&[missing])).unwrap_err().to_string();
     assert!(error.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{error}");
 
-    // What will never be a topic is an error at once, for members too, who go on with the others.
+    // An invalid topic name fails immediately, also for a group member, which continues with its other topics.
     let named = |error: Error| {
         assert_eq!(error.code(), Some(ErrorCode::InvalidTopicException), "{error}");
         assert!(error.to_string().starts_with("no such name!: "), "{error}");
@@ -136,7 +136,7 @@ fn topics_that_are_not_there_are_named() {
     assert_eq!(read(&mut member, 1), ["a"]);
 }
 
-/// Answers every connection as an HTTP server does, and counts them, until it is dropped.
+/// Responds to every connection like an HTTP server and counts the connections, until it is dropped.
 struct HttpServer {
     address: SocketAddr,
     asked: Arc<AtomicUsize>,
@@ -172,7 +172,7 @@ impl Drop for HttpServer {
     }
 }
 
-/// A port may be another's for a while: records that were taken wait for the broker as they would if nobody answered.
+/// Another server may use the port for a while. Accepted records wait for the broker as if it were unreachable.
 #[test]
 fn records_outlive_an_http_server_in_the_brokers_place() {
     let mut node = start("");
@@ -185,7 +185,7 @@ fn records_outlive_an_http_server_in_the_brokers_place() {
     let taken = ["second", "third"].map(|v| block_on(producer.send(Record::to("t").value(v))).unwrap());
     let begun = Instant::now();
     while imposter.asked.load(Ordering::Acquire) < 5 {
-        assert!(begun.elapsed() < SOON, "the client has stopped asking");
+        assert!(begun.elapsed() < SOON, "the client has stopped reconnecting");
         std::thread::yield_now();
     }
     drop(imposter);
@@ -194,7 +194,7 @@ fn records_outlive_an_http_server_in_the_brokers_place() {
     assert_eq!(offsets, [1, 2]);
 }
 
-/// Kafka replaces what is no UTF-8 in names and goes on, and so does this client: records are bytes, names are text.
+/// Kafka replaces invalid UTF-8 in names and continues, and so does this client: records are bytes, names are text.
 #[test]
 fn names_that_are_no_text_are_read_as_kafka_reads_them() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -226,7 +226,7 @@ fn names_that_are_no_text_are_read_as_kafka_reads_them() {
         }
     });
     let client = Client::new(&ClientConfig::new(&address.to_string())).unwrap();
-    // An old broker creates topics, whatever it is asked.
+    // An old broker creates topics automatically regardless of the request.
     let interest = client.interest(true);
     interest.want_all();
     let metadata = block_on(client.updated_metadata_within(SOON)).unwrap();
@@ -268,7 +268,7 @@ fn a_partitioner_that_panics_takes_only_its_record_with_it() {
     block_on(producer.close(Duration::from_secs(5))).unwrap();
 }
 
-/// Panics as often as it is told to.
+/// Panics a given number of times.
 struct MoodyListener(usize);
 
 impl RebalanceListener for MoodyListener {
@@ -300,7 +300,7 @@ fn a_listener_a_pattern_and_a_reader_of_a_stream_may_panic() {
     consumer.subscribe_matching(is_wanted).unwrap();
     let mut panics = 0;
     let begun = Instant::now();
-    // The consumer is as it was before the poll: the next one goes on.
+    // The consumer is unchanged by the failed poll, and the next poll continues.
     let first = loop {
         assert!(begun.elapsed() < SOON, "{panics} panics, and no record");
         let poll = AssertUnwindSafe(|| block_on(consumer.poll(Duration::from_millis(100))));
@@ -313,7 +313,7 @@ fn a_listener_a_pattern_and_a_reader_of_a_stream_may_panic() {
         }
     };
     assert_eq!((panics, first), (2, Offset(0)));
-    // What the stream gave to a reader that panics is not committed: whoever comes next reads it.
+    // A record whose handler panicked is not committed, so the next consumer reads it.
     let mut stream = consumer.into_stream();
     let reader = AssertUnwindSafe(move || {
         assert_eq!(block_on(stream.next()).unwrap().unwrap().offset, Offset(1));
@@ -326,9 +326,9 @@ fn a_listener_a_pattern_and_a_reader_of_a_stream_may_panic() {
     assert!(values == ["a"] || values == ["b"], "{values:?}");
 }
 
-/// Also where the consumer has a fetch session by then, whose requests name no partition that could be refused.
+/// This also holds once the consumer has a fetch session, whose incremental requests list no partitions.
 #[test]
-fn a_fetch_that_is_refused_once_is_told_of() {
+fn poll_reports_a_fetch_error_that_occurs_once() {
     let node = start("");
     let producer = Producer::new(&node.config()).unwrap();
     send(&producer, "t", &["one"]);
@@ -346,7 +346,7 @@ fn a_fetch_that_is_refused_once_is_told_of() {
 
 /// The requests take twice `request.timeout.ms` together, and each of them an eighth of it.
 #[test]
-fn a_slow_line_is_no_dead_peer() {
+fn slow_connection_is_not_treated_as_a_dead_peer() {
     const REQUESTS: i32 = 16;
     const BYTES_A_MS: usize = 2000;
     let line = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -363,7 +363,7 @@ fn a_slow_line_is_no_dead_peer() {
                 while let Ok(bytes @ 1..) = client.read(&mut piece)
                     && broker.write_all(&piece[..bytes]).is_ok()
                 {
-                    // tidy: thread::sleep, as that is what makes the line slow.
+                    // tidy: thread::sleep, as that is what makes the connection slow.
                     std::thread::sleep(Duration::from_millis((bytes / BYTES_A_MS) as u64));
                 }
             });

@@ -150,7 +150,7 @@ fn positions_follow_seeks_pauses_and_times() {
 }
 
 #[test]
-fn an_offset_out_of_range_is_an_error_where_nothing_else_is_said() {
+fn offset_out_of_range_is_an_error_without_a_reset_policy() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     topic.fill(0, 0, 10, Codec::None);
@@ -190,9 +190,9 @@ fn an_offset_out_of_range_is_an_error_where_nothing_else_is_said() {
     assert!(error.to_string().contains("no offset is committed"), "{error}");
 }
 
-/// Each has its turn to be told, and they are told again after a pause.
+/// Each partition's error is reported in turn, and again after a backoff.
 #[test]
-fn partitions_without_an_offset_keep_nothing_back_of_others() {
+fn partitions_without_an_offset_do_not_block_others() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 3);
     topic.fill(1, 0, 5, Codec::None);
@@ -217,7 +217,7 @@ fn partitions_without_an_offset_keep_nothing_back_of_others() {
     while begun.elapsed() < POLL / 2 {
         times += u32::from(block_on(consumer.poll(POLL / 20)).is_err());
     }
-    assert!((1..20).contains(&times), "told {times} times in half a second");
+    assert!((1..20).contains(&times), "reported {times} times in half a second");
 }
 
 /// As by an application that keeps positions beside its results.
@@ -235,7 +235,7 @@ fn a_position_that_is_sought_with_its_epoch_is_checked() {
         consumer
     });
     let error = block_on(strict.position(&partition)).and_then(|_| block_on(strict.poll(POLL))).unwrap_err();
-    assert!(error.to_string().ends_with("it differs from offset 10 on"), "{error}");
+    assert!(error.to_string().ends_with("the log diverges at offset 10"), "{error}");
     assert_eq!(
         error,
         Error::Truncated { partition: partition.clone(), offset: lost.offset, diverges: Some(end) }
@@ -248,7 +248,8 @@ fn a_position_that_is_sought_with_its_epoch_is_checked() {
     assert_eq!((read(&mut strict, 1), read(&mut lenient, 1)), (vec![(0, 10)], vec![(0, 10)]));
 }
 
-/// What waits for whoever takes records one by one is not consumed: it is read next, by this consumer or another.
+/// Buffered records that the iterator or stream has not returned are not consumed: this or another consumer reads them
+/// next.
 #[test]
 fn positions_follow_records_that_are_taken_one_by_one() {
     let node = start(GROUPS);
@@ -304,7 +305,7 @@ fn records_end_with_the_client() {
 
 /// On the one thread that it shares with them.
 #[test]
-fn a_consumer_that_is_behind_lets_other_tasks_run() {
+fn lagging_consumer_lets_other_tasks_run() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     topic.fill(0, 0, 2000, Codec::None);
@@ -336,7 +337,7 @@ fn a_consumer_that_is_behind_lets_other_tasks_run() {
 
 /// What the replica in its rack does not give any more, a consumer gets from the leader.
 #[test]
-fn a_replica_nearby_that_dies_holds_up_nobody() {
+fn consumer_falls_back_to_the_leader_when_its_read_replica_dies() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let mut cluster = block_on(TestCluster::of(3, |id, broker| {
         broker.property("broker.rack", id).property("replica.selector.class", selector)
@@ -355,13 +356,13 @@ fn a_replica_nearby_that_dies_holds_up_nobody() {
     let begun = Instant::now();
     // Until the dead one is fenced the leader refers to it.
     while block_on(consumer.poll(Duration::from_millis(50))).unwrap().is_empty() {
-        assert!(begun.elapsed() < 20 * POLL, "the leader is not asked");
+        assert!(begun.elapsed() < 20 * POLL, "the consumer does not fetch from the leader");
         block_on(cluster.advance(Duration::from_millis(500)));
     }
     receipt.wait().unwrap();
 }
 
-/// With each new leader a consumer begins anew at its position, also while it unpacks a batch.
+/// After each leader change the consumer refetches from its position, even while it is decompressing a batch.
 #[test]
 fn no_record_comes_twice_when_leaders_change() {
     let mut cluster = block_on(TestCluster::start());
@@ -391,7 +392,7 @@ fn no_record_comes_twice_when_leaders_change() {
         });
         for _ in 0..8 {
             let metadata = block_on(producer.client().updated_metadata());
-            // Nobody leads for a moment, perhaps.
+            // The partition may briefly have no leader.
             let leader = metadata.ok().and_then(|metadata| metadata.partition("t", 0)?.leader);
             let Some(leader) = leader else { continue };
             block_on(cluster.broker(leader.0).stop());
@@ -404,9 +405,10 @@ fn no_record_comes_twice_when_leaders_change() {
     });
 }
 
-/// It is told of in its turn, once, and asked for again after that, however long the application takes between polls.
+/// The error is reported once and in order, and the partition is fetched again afterwards, however slowly the
+/// application polls.
 #[test]
-fn a_damaged_partition_keeps_nothing_back_of_others() {
+fn corrupt_partition_does_not_block_others() {
     let mut cluster = block_on(TestCluster::start());
     let config =
         ClientConfig::new(&cluster.bootstrap_servers()).with("auto.offset.reset", "earliest").unwrap();
@@ -431,12 +433,12 @@ fn a_damaged_partition_keeps_nothing_back_of_others() {
         }
         assert!(failures < 10, "{records} records between {failures} failures");
     }
-    assert!(damaged.hits() <= failures + 1, "asked {} times for {failures} failures", damaged.hits());
+    assert!(damaged.hits() <= failures + 1, "fetched {} times for {failures} failures", damaged.hits());
 }
 
-/// Whichever call hears of it.
+/// This holds whichever call receives the error.
 #[test]
-fn what_a_group_refuses_for_all_partitions_is_told_once() {
+fn group_error_for_all_partitions_is_reported_once() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 3);
     (0..3).for_each(|partition| topic.fill(partition, 0, 1, Codec::None));
@@ -450,7 +452,7 @@ fn what_a_group_refuses_for_all_partitions_is_told_once() {
 }
 
 #[test]
-fn whoever_wants_to_may_wait_for_ever() {
+fn calls_accept_duration_max_as_timeout() {
     let node = start(GROUPS);
     let producer = Producer::new(&node.config()).unwrap();
     block_on(producer.send(Record::to("t"))).unwrap().wait().unwrap();
@@ -481,12 +483,12 @@ fn a_topic_that_is_deleted_and_created_again_is_read_from_its_beginning() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_a_reason() {
+fn invalid_consumer_calls_are_rejected_with_a_reason() {
     let node = start(GROUPS);
     let new = |pairs: &[(&str, &str)]| Consumer::new(&config(&node, pairs));
     for (pairs, reason) in [
         (&[("auto.offset.reset", "first")][..], "earliest, latest, none"),
-        (&[("enable.auto.commit", "true")], "without a group.id"),
+        (&[("enable.auto.commit", "true")], "false when group.id is not set"),
         (&[("group.id", "g"), ("partition.assignment.strategy", "fair")], "cooperative-sticky"),
     ] {
         let error = new(pairs).unwrap_err().to_string();
@@ -499,13 +501,16 @@ fn what_makes_no_sense_is_refused_with_a_reason() {
     assert!(assigned.subscribe(["t"]).is_err());
     let none = [(partition.clone(), Committed::from(Offset(-1)))];
     for refused in [assigned.seek(&partition, Offset(-1)), block_on(assigned.commit_offsets(none.into()))] {
-        assert_eq!(refused.unwrap_err().to_string(), "t-0 has no offset -1");
+        assert_eq!(
+            refused.unwrap_err().to_string(),
+            "invalid offset -1 for partition t-0: must not be negative"
+        );
     }
 }
 
 /// The request at the log's end goes on waiting; what is sought, resumed or assigned meanwhile does not wait with it.
 #[test]
-fn nothing_waits_behind_a_request_that_waits_at_the_end() {
+fn seek_resume_and_assign_do_not_wait_for_a_long_poll() {
     const WAIT: Duration = Duration::from_secs(10);
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 3);
@@ -542,10 +547,10 @@ fn nothing_waits_behind_a_request_that_waits_at_the_end() {
     at_the_end(&mut consumer);
 }
 
-/// A request at the end of an idle partition holds up neither another that is behind by many fetches, nor that one when
-/// it is read from the beginning again.
+/// A long poll on an idle partition does not delay another partition that lags by many fetches, even after a seek back
+/// to its start.
 #[test]
-fn what_is_behind_is_read_beside_a_request_that_waits() {
+fn lagging_partition_is_read_during_a_long_poll_on_another() {
     const WAIT: Duration = Duration::from_secs(10);
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 2);
@@ -569,7 +574,7 @@ fn what_is_behind_is_read_beside_a_request_that_waits() {
 }
 
 #[test]
-fn a_large_answer_ends_the_poll_that_waits_for_it() {
+fn large_fetch_response_wakes_a_waiting_poll() {
     let node = start("");
     let topic = Topic::create(&node, "large", 1);
     let mut consumer = Consumer::new(&config(&node, &[("fetch.max.wait.ms", "20000")])).unwrap();
@@ -603,7 +608,7 @@ fn records_may_be_kept_however_many_they_are() {
 }
 
 #[test]
-fn what_waits_of_a_paused_partition_keeps_no_room_from_others() {
+fn buffered_data_of_a_paused_partition_does_not_block_others() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 2);
     (0..2).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
@@ -619,7 +624,7 @@ fn what_waits_of_a_paused_partition_keeps_no_room_from_others() {
     assert_eq!(read(&mut consumer, 1), [(0, 1)]);
 }
 
-/// Nobody is told when it is there.
+/// The broker does not notify clients of new topics.
 #[test]
 fn a_topic_that_is_created_later_is_read_soon() {
     let node = start(&format!("{GROUPS}\nauto.create.topics.enable=false"));

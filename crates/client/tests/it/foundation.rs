@@ -1,4 +1,4 @@
-//! Connecting, metadata, coordinators; and the peers that are no brokers.
+//! Connections, metadata and coordinator discovery, and peers that are not Kafka brokers.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -47,7 +47,7 @@ fn metadata_topics_and_coordinators_are_found() {
     assert_eq!(block_on(client.updated_metadata()), Err(Error::Closed));
 }
 
-/// Each gets what it wants, and creates what it may, whoever else uses the client.
+/// Each user gets its own topics and its own auto-creation policy, regardless of the client's other users.
 #[test]
 fn users_of_one_client_do_not_disturb_each_other() {
     let node = start("");
@@ -72,7 +72,7 @@ fn users_of_one_client_do_not_disturb_each_other() {
     };
     assert_eq!(known(), ["first"]);
 
-    // Who wants some topics does not take all from who wants all.
+    // Interest in some topics does not cancel another user's interest in all topics.
     let mut pattern = consumer();
     pattern.subscribe_pattern("se.*").unwrap();
     strict.subscribe(["missing", "first"]).unwrap();
@@ -82,13 +82,13 @@ fn users_of_one_client_do_not_disturb_each_other() {
     // The consumer's tasks end a moment later.
     let begun = Instant::now();
     while known() != ["first"] {
-        assert!(begun.elapsed() < Duration::from_secs(20), "what nobody wants any more is forgotten");
+        assert!(begun.elapsed() < Duration::from_secs(20), "unused topics must be dropped from the metadata");
     }
 }
 
-/// Asking for others could create them again.
+/// Requesting other topics could recreate them.
 #[test]
-fn a_consumer_asks_for_what_it_reads_now() {
+fn consumer_requests_metadata_only_for_its_current_topics() {
     let node = start("");
     let producer = Producer::new(&node.config()).unwrap();
     for topic in ["a", "b", "c", "d"] {
@@ -122,7 +122,7 @@ fn a_consumer_asks_for_what_it_reads_now() {
 
 /// Neither while it is waited for nor afterwards.
 #[test]
-fn a_broker_that_has_fallen_silent_is_not_asked_for_what_any_can_tell() {
+fn unresponsive_broker_is_avoided_for_requests_to_any_broker() {
     let mut cluster = block_on(TestCluster::start());
     let config = ClientConfig::new(&cluster.bootstrap_servers()).with("request.timeout.ms", 1000).unwrap();
     let client = Client::new(&config).unwrap();
@@ -145,7 +145,8 @@ fn a_broker_that_has_fallen_silent_is_not_asked_for_what_any_can_tell() {
     assert_eq!(silent.hits(), 1);
 }
 
-/// Its time counts from the last answer; and that of a request from when it left, not from the one before it.
+/// Idle time counts from the last response. A request's timeout counts from when it was sent, not from the previous
+/// request.
 #[test]
 fn a_connection_is_closed_when_it_was_not_used_for_long_and_no_sooner() {
     let (node, proxy) = (start(""), TcpListener::bind("127.0.0.1:0").unwrap());
@@ -171,14 +172,14 @@ fn a_connection_is_closed_when_it_was_not_used_for_long_and_no_sooner() {
     assert!(begun.elapsed() >= delay + Duration::from_millis(1000));
 }
 
-/// What a client says of a peer that answers its first request in this way, within 300 ms.
+/// Returns the client's error, within 300 ms, for a peer that responds to the first request in this way.
 fn error_of(answer: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.unwrap();
-            // The first request; what the client thinks of the answer is its own.
+            // Read the first request. The client alone interprets the response.
             let _ = stream.read(&mut [0; 1024]);
             let _ = stream.write_all(answer);
         }
@@ -222,7 +223,7 @@ fn peers_that_are_no_brokers_are_named_as_such() {
 }
 
 #[test]
-fn wrong_settings_are_told_before_anything_is_tried() {
+fn invalid_configs_are_reported_before_connecting() {
     for servers in ["", "nohost", "host:", "host:99999", ":9092"] {
         let error = Client::new(&ClientConfig::new(servers)).unwrap_err();
         assert!(error.to_string().contains("must be host:port"), "{error}");

@@ -95,7 +95,7 @@ fn compressible() -> String {
 /// The levels reach the compressors: the hardest one makes less of the same records. The default of lz4 is no level of
 /// its high compressor but the fast one, and makes more of them than the lowest level.
 #[test]
-fn levels_of_compression_are_heeded() {
+fn producer_honours_compression_levels() {
     let node = start("");
     let value = compressible();
     for (codec, low, high) in [("gzip", 1, 9), ("lz4", 9, 1), ("lz4", 3, 12), ("zstd", -20, 19)] {
@@ -112,8 +112,8 @@ fn levels_of_compression_are_heeded() {
     }
 }
 
-/// Full batches gather to leave together, but none waits for long: neither for more that does not come, nor once an
-/// answer has made room. However many a burst fills, and without a flush.
+/// Full batches are gathered to be sent together, but none waits long: neither for batches that never come, nor after a
+/// response has made space. This holds for any burst length, without a flush.
 #[test]
 fn a_burst_of_any_length_leaves_soon() {
     let node = start("");
@@ -181,7 +181,7 @@ fn threads_that_compress_side_by_side_keep_the_order() {
     assert_eq!(next, [RECORDS; 4]);
 }
 
-/// With a client that is closed under it a producer takes nothing more, and what it had taken is told so.
+/// When its client is closed, a producer rejects new records and fails the accepted ones.
 #[test]
 fn receipts_end_with_the_client() {
     let node = start("");
@@ -196,7 +196,7 @@ fn receipts_end_with_the_client() {
 
 /// A broker that compresses on its own does it at the level of the topic, or else at its own.
 #[test]
-fn brokers_heed_the_levels_of_lz4_too() {
+fn broker_honours_lz4_levels_when_recompressing() {
     let node = start("compression.lz4.level=3");
     let admin = Admin::new(&node.config()).unwrap();
     let producer = Producer::new(&node.config()).unwrap();
@@ -234,7 +234,7 @@ fn without_idempotence_and_without_acknowledgements() {
     assert_eq!(receipt.wait().unwrap().offset.0, 1);
 }
 
-/// The old leader refuses by closing the connection, and there is nothing that could fail.
+/// The old leader signals the error only by closing the connection; there is no response that could fail.
 #[test]
 fn without_acknowledgements_records_find_a_new_leader() {
     let cluster = block_on(TestCluster::start());
@@ -284,7 +284,7 @@ fn without_acknowledgements_a_broker_that_takes_nothing_is_given_up() {
 }
 
 #[test]
-fn a_batch_that_the_broker_finds_too_large_is_cut() {
+fn batch_rejected_as_too_large_is_split() {
     let node = start("message.max.bytes=5000");
     let producer = Producer::new(&node.config().with("linger.ms", 100).unwrap()).unwrap();
     let value = [7; 1000];
@@ -305,13 +305,13 @@ fn a_batch_that_the_broker_finds_too_large_is_cut() {
     let receipt = block_on(producer.send(Record::to("t").value(&[7; 6000]))).unwrap();
     assert_eq!(receipt.wait().unwrap_err().code(), Some(ErrorCode::MessageTooLarge));
     assert_eq!(block_on(producer.flush()).unwrap_err().code(), Some(ErrorCode::MessageTooLarge));
-    // What comes after is not held up by what was refused.
+    // The rejected record does not block later ones.
     let receipt = block_on(producer.send(Record::to("t").value("small"))).unwrap();
     assert_eq!(receipt.wait().unwrap().offset.0, 30);
 }
 
-/// The log of a new partition would take any batch for the producer's first: none is there before the first one, which
-/// is refused while the topic settles, and none is lost behind one that is refused for good.
+/// A new partition's log accepts any batch as the producer's first. No batch may be appended before the first one,
+/// which is rejected while the topic is being created, and none may be lost after a permanently rejected one.
 #[test]
 fn a_new_partition_gets_its_first_batches_in_order() {
     for (code, lost) in [(ErrorCode::NotLeaderOrFollower, 0), (ErrorCode::InvalidRecord, 1)] {
@@ -368,11 +368,12 @@ fn a_partition_that_was_just_added_takes_records() {
     block_on(Admin::new(&node.config()).unwrap().create_partitions("t", 2)).unwrap();
     assert_eq!(send(1).unwrap().wait().unwrap().partition, 1);
     for none in [2, -1] {
-        assert!(send(none).unwrap_err().to_string().contains("t has 2 partitions"));
+        let expected = format!("partition {none} does not exist: topic t has 2 partitions");
+        assert_eq!(send(none).unwrap_err().to_string(), expected);
     }
 }
 
-/// Asking for it could create it again. Who comes back to it finds it as it is then, and goes on in sequence.
+/// Requesting its metadata could recreate it. A later send sees its current state and continues the sequence.
 #[test]
 fn a_topic_that_nothing_is_sent_to_is_forgotten() {
     let node = start("num.partitions=2");
@@ -400,7 +401,7 @@ fn a_topic_that_nothing_is_sent_to_is_forgotten() {
     assert!(begun.elapsed() > Duration::from_secs(4));
     block_on(admin.create_partitions("idle", 2)).unwrap();
     while block_on(admin.metadata()).unwrap().partition("idle", 1).is_none() {}
-    // By the time that this has arrived the producer has seen what metadata does not tell any more.
+    // Once this record is delivered, the producer has seen metadata without the topic.
     send("busy", first);
     assert_eq!([second, first].map(|key| send("idle", key)), [(1, 0), (0, 1)]);
 }
@@ -420,7 +421,7 @@ fn records_without_a_key_are_spread_over_the_partitions() {
 
 /// Of all its partitions, also of those that have nothing waiting; and no longer than it is silent.
 #[test]
-fn records_without_a_key_pass_over_a_broker_that_answers_nothing() {
+fn records_without_a_key_avoid_an_unresponsive_broker() {
     let mut cluster = block_on(TestCluster::start());
     let config = ClientConfig::new(&cluster.bootstrap_servers()).with("batch.size", 1000).unwrap();
     let topic = NewTopic { name: "t".into(), partitions: Some(6), ..Default::default() };
@@ -447,9 +448,9 @@ fn records_without_a_key_pass_over_a_broker_that_answers_nothing() {
     assert_eq!(leaders_of(100).len(), 3);
 }
 
-/// The record that was refused again and again, at growing intervals, and the one that waited behind it.
+/// Both the record that was rejected repeatedly, with growing backoff, and the one queued after it.
 #[test]
-fn records_that_expire_tell_what_the_broker_said_last() {
+fn expired_records_report_the_last_broker_error() {
     let broker = block_on(TestBroker::start());
     let code = ErrorCode::NotEnoughReplicas;
     let refused = broker.inject(Fault::on(ApiKey::Produce).error(code));
@@ -466,7 +467,7 @@ fn records_that_expire_tell_what_the_broker_said_last() {
     assert!(refused.hits() <= 6, "{} attempts", refused.hits());
 }
 
-/// It takes no memory from others: who sends to it is told instead, and so is what was sent before.
+/// They must not use up other topics' memory: new sends fail, and so do the records sent earlier.
 #[test]
 fn records_for_a_deleted_topic_are_not_taken() {
     let node = start("auto.create.topics.enable=false");
@@ -486,7 +487,7 @@ fn records_for_a_deleted_topic_are_not_taken() {
     block_on(admin.delete_topic("t")).unwrap();
     let begun = Instant::now();
     while producer.try_send(Record::to("t")).is_ok() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "records are taken that nobody will have");
+        assert!(begun.elapsed() < Duration::from_secs(20), "records for a deleted topic are still accepted");
         block_on(producer.client().updated_metadata()).unwrap();
     }
     for error in [block_on(producer.send(Record::to("t"))).unwrap_err(), before.wait().unwrap_err()] {
@@ -501,9 +502,9 @@ fn records_for_a_deleted_topic_are_not_taken() {
     block_on(sent);
 }
 
-/// Who may not write now may be allowed to in a moment.
+/// A producer that is not authorized now may be authorized a moment later.
 #[test]
-fn a_producer_that_was_refused_asks_again() {
+fn producer_retries_init_producer_id_after_a_rejection() {
     let node = start("");
     let code = ErrorCode::ClusterAuthorizationFailed;
     node.inject(Fault::on(ApiKey::InitProducerId).times(1).error(code));
@@ -513,9 +514,9 @@ fn a_producer_that_was_refused_asks_again() {
     assert_eq!(send().unwrap().offset.0, 0);
 }
 
-/// As there is nobody to say no.
+/// Without a leader, no broker returns an error.
 #[test]
-fn records_that_expire_tell_that_nobody_leads() {
+fn expired_records_report_a_missing_leader() {
     let mut cluster = block_on(TestCluster::start());
     let pairs = [("request.timeout.ms", "500"), ("delivery.timeout.ms", "1000")];
     let config = ClientConfig::from_pairs(pairs).unwrap();
@@ -550,7 +551,7 @@ fn one_request_at_a_time_keeps_the_order_without_idempotence() {
 }
 
 #[test]
-fn what_cannot_be_sent_is_refused_with_a_reason() {
+fn unsendable_records_are_rejected_with_a_reason() {
     let node = start("auto.create.topics.enable=false");
     let config = node.config().with("max.block.ms", 300).unwrap();
     let producer = Producer::new(&config).unwrap();
@@ -565,7 +566,7 @@ fn what_cannot_be_sent_is_refused_with_a_reason() {
 }
 
 #[test]
-fn a_full_buffer_blocks_and_then_says_so() {
+fn send_blocks_on_a_full_buffer_and_then_times_out() {
     let node = start("");
     let pairs = [("buffer.memory", "40000"), ("max.block.ms", "2000"), ("linger.ms", "60000")];
     let config = ClientConfig::from_pairs(pairs).unwrap();
@@ -575,7 +576,7 @@ fn a_full_buffer_blocks_and_then_says_so() {
     let error = block_on(producer.send(Record::to("t").value(&[0; 50_000]))).unwrap_err();
     assert_eq!(error, Error::RecordTooLarge { bytes: 50_036, limit: 40_000, setting: "buffer.memory" });
     let error = block_on(producer.send(Record::to("t").partition(9))).unwrap_err();
-    assert!(error.to_string().contains("t has 1 partitions"), "{error}");
+    assert_eq!(error.to_string(), "partition 9 does not exist: topic t has 1 partitions");
     node.inject(Fault::on(ApiKey::Produce).delay(Duration::from_secs(3600)));
     let mut taken = 0;
     let error = loop {
@@ -585,10 +586,7 @@ fn a_full_buffer_blocks_and_then_says_so() {
         }
     };
     assert_eq!(taken, 2);
-    assert!(
-        error.to_string().contains("last failure: all of buffer.memory (40000 bytes) is used"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("last failure: buffer.memory (40000 bytes) is full"), "{error}");
     let error = block_on(producer.close(Duration::from_millis(100))).unwrap_err();
     assert!(error.to_string().contains("closing the producer"), "{error}");
 }
@@ -605,12 +603,12 @@ impl WaitFor for ottla_client::Receipt {
     }
 }
 
-/// Answers are lost with every stop: what was appended is sent again, and told from what was not.
+/// Responses are lost at every stop. Appended batches are resent, and the broker recognizes them as duplicates.
 #[test]
 fn a_broker_that_goes_and_comes_back_gets_every_record_once_and_in_order() {
     const RESTARTS: usize = 20;
     let mut node = start("");
-    // Little memory: what is under way stays little, and the load ends with the last stop.
+    // A small buffer keeps few records in flight, so the load ends with the last stop.
     let pairs = [("batch.size", "500"), ("buffer.memory", "50000"), ("retry.backoff.max.ms", "100")];
     let config = ClientConfig::from_pairs(pairs).unwrap().with("bootstrap.servers", node.address()).unwrap();
     let producer = Producer::new(&config).unwrap();
@@ -646,7 +644,7 @@ fn a_broker_that_goes_and_comes_back_gets_every_record_once_and_in_order() {
 }
 
 #[test]
-fn a_function_hears_of_each_record_once_and_may_panic() {
+fn delivery_callback_runs_once_per_record_and_may_panic() {
     let node = start("");
     let producer = Producer::new(&node.config()).unwrap();
     let (told, heard) = std::sync::mpsc::channel();
@@ -666,7 +664,7 @@ fn a_function_hears_of_each_record_once_and_may_panic() {
     // In their order, and all before the flush came back.
     assert!(heard.try_iter().eq((0..50).map(|i| (i, i))));
 
-    // Nobody answers any more: what was taken is told as well.
+    // The broker no longer responds, but accepted records still get their callbacks.
     drop(node);
     let told_last = told.clone();
     let last = Record::to("t").value("last").partition(0);
@@ -704,21 +702,21 @@ fn a_record_that_comes_by_itself_needs_no_other_thread() {
     while stored(reader.client(), "t", 0).0.len() < 3 {
         assert!(Instant::now() < deadline, "the first record waits for the client's thread");
     }
-    // The second waits for it, as it comes while the first is under way.
+    // The second record waits for the thread, because it arrives while the first is in flight.
     assert_eq!(stored(reader.client(), "t", 0).0.len(), 3);
     drop(release);
     assert_eq!(receipts.map(|receipt| receipt.wait().unwrap().offset.0), [2, 3]);
 }
 
-/// The connection's task has slept since long before the request left, and is not woken by an answer.
+/// The connection's task has been asleep since long before the request was sent, and no response wakes it.
 #[test]
-fn a_record_that_its_caller_sent_is_sent_again_when_no_answer_comes() {
+fn record_sent_by_the_calling_thread_is_retried_without_a_response() {
     let node = start("");
     let config = node.config().with("linger.ms", 0).unwrap().with("request.timeout.ms", 300).unwrap();
     let producer = Producer::new(&config).unwrap();
     let send = || block_on(producer.send(Record::to("t").partition(0))).unwrap().wait().unwrap().offset.0;
     assert_eq!(send(), 0);
-    // tidy: thread::sleep, as the timer of the first request has to pass, and nothing tells of that.
+    // tidy: thread::sleep, as the timer of the first request has to pass, and no event signals that.
     std::thread::sleep(Duration::from_millis(600));
     let silence = node.inject(Fault::on(ApiKey::Produce).times(1).delay(Duration::from_secs(60)));
     let begun = Instant::now();
@@ -761,9 +759,9 @@ fn records_that_their_callers_send_arrive_once_and_in_order() {
     assert_eq!(next, [2000; 3]);
 }
 
-/// The topic is deleted while a request is under way, and the client hears of that before it has the answer.
+/// The topic is deleted while a request is in flight, and the client learns that before the response arrives.
 #[test]
-fn an_answer_is_of_the_topic_that_was_sent_to() {
+fn produce_response_is_matched_by_the_topic_id_at_send_time() {
     let mut cluster = block_on(TestCluster::start());
     let config = ClientConfig::new(&cluster.bootstrap_servers());
     let admin = Admin::new(&config).unwrap();
@@ -782,6 +780,6 @@ fn an_answer_is_of_the_topic_that_was_sent_to() {
     }
     block_on(admin.delete_topic("t")).unwrap();
     while block_on(producer.client().updated_metadata()).unwrap().topic("t").is_some_and(|t| t.id == id) {}
-    // What the broker said, not that its answer lacks the partition.
+    // Expect the broker's error, not one about a partition missing from the response.
     assert_eq!(receipt.wait().unwrap_err().code(), Some(ErrorCode::UnknownTopicId));
 }

@@ -60,7 +60,7 @@ fn deal_aligned(topics: &mut [&mut Shares<'_>], members: &[Member]) {
     }
 }
 
-/// Who gets what of a topic.
+/// The assignment of one topic.
 struct Shares<'a> {
     topic: &'a Arc<str>,
     /// Of each partition's replicas.

@@ -1,11 +1,13 @@
-//! Sticky: everybody keeps what it has as far as the balance allows.
+//! The sticky assignor: members keep their partitions as far as balance allows.
 //!
-//! Balanced means: no member has two partitions more than another that subscribes to one of them. Who claims a
-//! partition in the highest generation has it; then what nobody has goes to those with least, topics with few
-//! subscribers first; then single partitions move from those with more to those with less until it is balanced. Each
-//! move lowers the sum of the squares of the members' counts, so it ends. At last members hand partitions on to each
-//! other where that leaves more of them with a replica in their reader's rack (KIP-881); their number grows each time,
-//! so that ends, too. A member without a rack is near to all.
+//! An assignment is balanced if no member has two more partitions than another member that subscribes to one of them.
+//!
+//! - A partition stays with the member that claims it in the highest generation.
+//! - Unowned partitions go to the least loaded members, starting with topics that have few subscribers.
+//! - Single partitions move from more to less loaded members until the assignment is balanced. Each move lowers the sum
+//!   of the squared counts, so this terminates.
+//! - Members exchange partitions if that puts more of them in the same rack as a replica (KIP-881). That number grows
+//!   with each exchange, so this terminates too. A member without a rack matches every rack.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -48,7 +50,7 @@ pub(super) fn assign(topics: &Topics, members: &[Member], claims: &[Claim]) -> V
     balance.assigned.into_iter().map(|assigned| assigned.into_iter().collect()).collect()
 }
 
-/// Takes away what another member still claims: it is assigned once that one has given it up.
+/// Withholds partitions that another member still claims. They are assigned after that member has revoked them.
 pub(super) fn withhold_what_moves(assigned: &mut [Vec<TopicPartition>], claims: &[Claim]) {
     let owners = owners(claims);
     let mut claimed: HashMap<&TopicPartition, Vec<usize>> = HashMap::new();
@@ -65,8 +67,8 @@ pub(super) fn withhold_what_moves(assigned: &mut [Vec<TopicPartition>], claims: 
     }
 }
 
-/// The member of the highest generation that claims each partition. Two of the same generation: nobody, one of them
-/// is wrong.
+/// Returns the claimant of the highest generation for each partition. A partition with two claimants of the same
+/// generation has no owner, because one of them is wrong.
 fn owners(claims: &[Claim]) -> HashMap<&TopicPartition, usize> {
     let mut best: HashMap<&TopicPartition, (i32, Option<usize>)> = HashMap::new();
     for (member, claim) in claims.iter().enumerate() {
@@ -82,7 +84,7 @@ fn owners(claims: &[Claim]) -> HashMap<&TopicPartition, usize> {
     best.into_iter().filter_map(|(partition, (_, member))| Some((partition, member?))).collect()
 }
 
-/// An assignment in the making. Topics with the same subscribers share a pool, which knows who has least.
+/// An assignment being built. Topics with the same subscribers share a pool, which orders them by load.
 struct Balance {
     assigned: Vec<BTreeSet<TopicPartition>>,
     /// Subscribers by how much they have.
@@ -128,10 +130,10 @@ impl Balance {
         self.pools_of_member[member].contains(&pool)
     }
 
-    /// The subscriber of `topic` with least partitions.
+    /// Returns the subscriber of `topic` with the fewest partitions.
     fn least(&self, topic: &str) -> usize {
         let pool = &self.pools[self.pool_of[topic]];
-        pool.first().expect("pools are made of subscribers").1
+        pool.first().expect("every pool has at least one subscriber").1
     }
 
     /// Whether a member with as many partitions as this one has now may have one of `topic`.
@@ -153,8 +155,8 @@ impl Balance {
         }
     }
 
-    /// Moves partitions to members that have at least two less than their owner, first those that nobody had before;
-    /// whether any did.
+    /// Moves partitions to members that have at least two fewer than the owner, starting with previously unowned ones.
+    /// Returns whether any moved.
     fn improve(&mut self, owners: &HashMap<&TopicPartition, usize>) -> bool {
         let mut moved = false;
         for member in 0..self.assigned.len() {
@@ -174,13 +176,13 @@ impl Balance {
         moved
     }
 
-    /// Hands partitions on until no chain of members can be found that leaves more partitions near their member.
+    /// Exchanges partitions until no chain of members improves rack locality.
     fn exchange(&mut self, nearness: &Nearness<'_>) {
         let mut better = true;
         while std::mem::take(&mut better) {
             for owner in 0..self.assigned.len() {
                 let far = self.assigned[owner].iter().filter(|partition| !nearness.is_near(owner, partition));
-                // Whom one does not help it does not help if it is like that one.
+                // If no chain exists for a partition, none exists for others with the same pool and racks.
                 let mut hopeless = BTreeSet::new();
                 for partition in far.cloned().collect::<Vec<_>>() {
                     let kind = (self.pool_of[&partition.topic], nearness.racks(&partition));
@@ -198,8 +200,8 @@ impl Balance {
         }
     }
 
-    /// Who hands which partition to whom, the last one first, so that one that is far from its owner gets to a member
-    /// near it, and none gets farther away. Each member that gets one hands on another, up to [`Self::last`].
+    /// Finds a chain of handovers, last one first, that moves `far` to a member in one of its racks and worsens no
+    /// other partition. Each member that receives a partition hands over another, up to [`Self::last`].
     fn chain(&self, owner: usize, far: &TopicPartition, nearness: &Nearness<'_>) -> Option<Vec<Handover>> {
         let mut reached: BTreeMap<usize, Handover> = BTreeMap::new();
         let mut queue = VecDeque::from([owner]);
@@ -241,8 +243,8 @@ impl Balance {
         None
     }
 
-    /// How a chain from `owner` may end with `member`: with the one more partition that the owner had, handed on to
-    /// nobody, or with one that the owner is no farther from.
+    /// Returns how a chain from `owner` can end at `member`: without a further handover if the owner had an extra
+    /// partition, or by giving the owner a partition whose locality is no worse there.
     fn last(&self, owner: usize, member: usize, nearness: &Nearness<'_>) -> Option<Option<Handover>> {
         let pools = &self.pools_of_member[owner];
         let alike = pools.len() == 1 && *pools == self.pools_of_member[member];
@@ -276,7 +278,7 @@ struct Handover {
     to: usize,
 }
 
-/// Who has a replica in the own rack.
+/// Determines whether a member is in the same rack as a replica.
 struct Nearness<'a> {
     topics: &'a Topics,
     members: &'a [Member],

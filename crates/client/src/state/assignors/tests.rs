@@ -123,7 +123,7 @@ fn static_members_come_first_by_their_instance() {
 }
 
 #[test]
-fn round_robin_goes_on_behind_whoever_took_the_last() {
+fn round_robin_continues_after_the_last_assigned_member() {
     let members = [member("a", &["t", "u"]), member("b", &["u"]), member("c", &["t"])];
     let assigned = Assignor::RoundRobin.assign(&topics(&[("t", 3), ("u", 3), ("v", 1)]), &members);
     assert_eq!(shown(&assigned), ["t-0 t-2 u-1", "u-0 u-2", "t-1"]);
@@ -149,7 +149,7 @@ fn a_member_that_joins_takes_only_its_share() {
 }
 
 #[test]
-fn a_member_that_slept_loses_to_whoever_was_assigned_later() {
+fn stale_member_loses_partitions_to_a_later_generation() {
     let mut members = [member("a", &["t"]), member("b", &["t"])];
     for (member, generation) in members.iter_mut().zip([3, 4]) {
         member.subscription.owned = vec![TopicPartition::new("t", 0)];
@@ -193,8 +193,8 @@ fn subscriptions_of_other_versions_are_read() {
 }
 
 proptest! {
-    /// Every partition that somebody subscribes to has exactly one owner, who subscribes to it; with the sticky
-    /// assignors nobody has two more than another subscriber of one of them, and a second round moves nothing.
+    /// Every subscribed partition has exactly one owner, which subscribes to it. With the sticky assignors, no member
+    /// has two more partitions than another subscriber of one of them, and a second round moves nothing.
     #[test]
     fn every_group_is_assigned_whole(
         racks in proptest::collection::vec(proptest::collection::vec(0..8u8, 0..9), 1..5),

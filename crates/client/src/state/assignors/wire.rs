@@ -87,7 +87,7 @@ fn versioned(message: &impl Message) -> Result<Bytes, EncodeError> {
     Ok(bytes.freeze())
 }
 
-/// What follows the last known field of a newer version is not looked at.
+/// Decodes a versioned message. Fields that a newer version appends are ignored.
 fn read_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut d = Decoder::new(bytes);
     let version = d.i16()?.min(SUBSCRIPTION_VERSION);
@@ -126,8 +126,8 @@ pub(super) fn encode_sticky_user_data(assigned: &[TopicPartition], generation: i
     bytes.freeze()
 }
 
-/// What a member of the sticky assignor had, which only its user data tells: the fields are empty, as everything is
-/// given up before joining. Version 0 has no generation. Unreadable user data claims nothing.
+/// Reads a sticky member's previous assignment from its user data. The subscription fields are empty, because an eager
+/// member revokes everything before joining. Version 0 has no generation. Unreadable user data claims nothing.
 pub(super) fn sticky_claim(subscription: &Subscription) -> Claim {
     let read = |mut bytes: Bytes| -> Option<Claim> {
         let mut owned = Vec::new();

@@ -73,7 +73,7 @@ fn taken(fetched: &mut Fetched, max: usize) -> Vec<Vec<i64>> {
 }
 
 #[test]
-fn batches_are_cut_at_the_limit_and_begin_at_the_position() {
+fn batches_are_split_at_the_limit_and_start_at_the_position() {
     for codec in Codec::ALL {
         let log = Log::new().batch(5, codec, None).batch(2, codec, None);
         assert_eq!(Fetched::end_of(&Bytes::copy_from_slice(&log.bytes)), Ok(Some(Offset(7))));
@@ -84,7 +84,7 @@ fn batches_are_cut_at_the_limit_and_begin_at_the_position() {
 }
 
 #[test]
-fn aborted_transactions_and_markers_are_passed_over() {
+fn aborted_transactions_and_markers_are_skipped() {
     let log = || {
         Log::new()
             .batch(2, Codec::None, Some(1))
@@ -97,13 +97,13 @@ fn aborted_transactions_and_markers_are_passed_over() {
     let aborted = vec![AbortedTransaction { producer_id: 1, first_offset: 0 }];
     let mut committed = log().fetched(0, Some(aborted));
     assert_eq!(taken(&mut committed, 9), [[2], [4]]);
-    // Behind the markers at the end, too.
+    // The position is past the trailing markers too.
     assert_eq!(committed.position().offset, Offset(7));
     assert_eq!(taken(&mut log().fetched(0, None), 9), [vec![0, 1], vec![2], vec![4]]);
 }
 
 #[test]
-fn a_tail_that_was_cut_off_waits_for_the_next_fetch() {
+fn incomplete_trailing_batch_waits_for_the_next_fetch() {
     let mut log = Log::new().batch(1, Codec::None, None).batch(1, Codec::None, None);
     log.bytes.truncate(log.bytes.len() - 1);
     assert_eq!(taken(&mut log.fetched(0, None), 9), [[0]]);
@@ -177,13 +177,13 @@ fn the_buffer_counts_what_waits() {
 }
 
 #[test]
-fn only_the_answer_that_is_waited_for_takes_no_room() {
+fn only_the_awaited_response_is_exempt_from_the_buffer_limit() {
     let mut buffer = FetchBuffer::default();
     let answer = || Log::new().batch(1, Codec::None, None).fetched(0, None);
     assert!(buffer.take_first(|_| true).is_none());
     buffer.push(answer());
     assert_eq!(buffer.size_of(|_| true), 0);
-    // As for a paused partition: what is passed over again and again must not pile up.
+    // As for a paused partition: data that is skipped repeatedly must not pile up.
     assert!(buffer.take_first(|_| false).is_none());
     buffer.push(answer());
     let bytes = buffer.size_of(|_| true);

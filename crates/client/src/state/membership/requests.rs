@@ -13,7 +13,7 @@ use crate::state::assignors::{self, Member, Subscription};
 
 const PROTOCOL_TYPE: &str = "consumer";
 
-/// The members that a JoinGroup answer shows to the leader; `None` if one cannot be read.
+/// Decodes the members in the leader's JoinGroup response. Returns `None` if a subscription is unreadable.
 pub(super) fn members(answer: &JoinGroupResponse) -> Option<Vec<Member>> {
     let member = |member: &ottla_protocol::api::join_group::JoinGroupResponseMember| {
         Some(Member {
@@ -35,7 +35,7 @@ impl Membership {
                 generation: self.generation,
                 rack: self.config.rack.clone(),
             };
-            // Names of topics that do not fit into a request were refused when the application subscribed.
+            // `subscribe` has already rejected topic names that cannot be encoded.
             let metadata = assignors::encode_subscription(&subscription).unwrap_or_default();
             JoinGroupRequestProtocol { name: assignor.name().into(), metadata }
         });

@@ -1,4 +1,4 @@
-//! A member through rebalances, refusals and silence.
+//! A group member through rebalances, errors and timeouts.
 
 use bytes::Bytes;
 use ottla_protocol::api::join_group::JoinGroupResponseMember;
@@ -62,7 +62,7 @@ fn heartbeat(member: &mut Membership, now: Millis, error: ErrorCode) -> Vec<Acti
     member.step(now, Event::Heartbeat(member.attempt, Ok(answer)))
 }
 
-/// Subscribed, polled, with a coordinator: the first JoinGroup is under way.
+/// Subscribed and polled, with a coordinator: the first JoinGroup is in flight.
 fn joining(config: MembershipConfig) -> Membership {
     let mut member = Membership::new(config);
     assert_eq!(member.step(NOW, Event::Subscribe(vec!["t".into()])), []);
@@ -130,7 +130,7 @@ fn the_leader_assigns_when_it_knows_the_topics_and_again_when_they_grow() {
 }
 
 #[test]
-fn a_leader_whose_coordinator_has_gone_joins_again() {
+fn leader_rejoins_when_its_coordinator_is_lost() {
     let mut member = joining(config(&[Assignor::Range]));
     let answer = JoinGroupResponse { leader: "me".into(), ..followed(&member, 1) };
     let actions = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
@@ -170,7 +170,7 @@ fn cooperative_members_give_up_what_moves_and_join_again() {
 }
 
 #[test]
-fn who_is_unknown_loses_everything_and_begins_anew() {
+fn unknown_member_loses_all_partitions_and_rejoins_without_an_id() {
     for (error, id) in [(ErrorCode::UnknownMemberId, ""), (ErrorCode::IllegalGeneration, "me")] {
         for assignor in [Assignor::Range, Assignor::CooperativeSticky] {
             let mut member = stable(assignor, &[0]);
@@ -185,9 +185,9 @@ fn who_is_unknown_loses_everything_and_begins_anew() {
     }
 }
 
-/// A commit that is under way while the group goes on is refused, and the member is as good as any.
+/// A commit that is in flight during a rebalance is rejected, but the membership remains valid.
 #[test]
-fn what_is_said_of_an_earlier_generation_ends_no_membership() {
+fn error_for_an_earlier_generation_does_not_end_the_membership() {
     let mut member = stable(Assignor::CooperativeSticky, &[0]);
     heartbeat(&mut member, NOW, ErrorCode::RebalanceInProgress);
     for code in [ErrorCode::IllegalGeneration, ErrorCode::NotCoordinator] {
@@ -210,7 +210,7 @@ fn a_fenced_instance_never_joins_again() {
 }
 
 #[test]
-fn a_refused_member_tries_again_at_the_next_poll() {
+fn rejected_member_retries_at_the_next_poll() {
     let mut member = joining(config(&[Assignor::Range]));
     let refused =
         JoinGroupResponse { error_code: ErrorCode::GroupMaxSizeReached.code(), ..Default::default() };
@@ -251,7 +251,7 @@ fn static_members_do_not_leave() {
 }
 
 #[test]
-fn a_silent_coordinator_is_looked_for_within_the_session() {
+fn silent_coordinator_is_rediscovered_within_the_session_timeout() {
     let mut member = stable(Assignor::Range, &[0]);
     assert!(matches!(&member.step(NOW + 3_000, Event::Tick)[..], [Action::Heartbeat(..)]));
     assert_eq!(member.step(NOW + 44_999, Event::Tick), []);
@@ -259,15 +259,15 @@ fn a_silent_coordinator_is_looked_for_within_the_session() {
     let found = member.step(NOW + 45_001, Event::Coordinator(Ok(NodeId(2))));
     assert!(matches!(&found[..], [Action::Heartbeat(..)]), "{found:?}");
     assert_eq!(member.owned().len(), 1);
-    // A coordinator that has moved is looked for after the back-off.
+    // A coordinator that has moved is rediscovered after the backoff.
     let now = NOW + 46_000;
     assert_eq!(heartbeat(&mut member, now, ErrorCode::NotCoordinator), []);
     assert_eq!(member.step(now + 100, Event::Tick), [Action::FindCoordinator]);
 }
 
-/// Its host has vanished with the answer to SyncGroup; the others of the group read on under the next one.
+/// The coordinator's host vanished before the SyncGroup response. The other members continue under the new one.
 #[test]
-fn who_waits_for_an_assignment_of_a_lost_coordinator_joins_again() {
+fn member_rejoins_when_coordinator_is_lost_during_sync_group() {
     let mut member = joining(config(&[Assignor::Range]));
     let answer = followed(&member, 5);
     let asked = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
@@ -280,7 +280,7 @@ fn who_waits_for_an_assignment_of_a_lost_coordinator_joins_again() {
 }
 
 #[test]
-fn answers_to_an_attempt_given_up_change_nothing() {
+fn responses_to_an_abandoned_attempt_are_ignored() {
     let mut member = joining(config(&[Assignor::Range]));
     let old = member.attempt;
     let lost = member.step(NOW, Event::Joined(old, Err(ErrorCode::NetworkException)));
@@ -309,8 +309,8 @@ fn an_assignment_that_cannot_be_read_is_an_error() {
 }
 
 proptest! {
-    /// Whatever answers come and in which order: the application holds what is owned, is given nothing twice, and has
-    /// given up what it was told to before the group goes on. What was due is done: nobody has to look again at once.
+    /// For any responses in any order, the application holds exactly the owned partitions, receives none twice, and has
+    /// released revoked ones before the rebalance continues. After each step nothing is overdue.
     #[test]
     fn what_the_application_holds_is_what_is_owned(
         cooperative in any::<bool>(),

@@ -38,7 +38,7 @@ fn a_committed_offset_is_validated_where_its_epoch_is_known() {
     }
     let due = positions.due(NOW, WALL, true);
     assert!(due.iter().all(|(.., due)| *due == Due::Committed));
-    assert_eq!(positions.due(NOW, WALL, true), [], "asked once");
+    assert_eq!(positions.due(NOW, WALL, true), [], "requested once");
     positions.committed(&t(0), due[0].1, Some(at(7, 2)), WALL);
     positions.committed(&t(1), due[1].1, Some(at(7, -1)), WALL);
     positions.committed(&t(2), due[2].1, None, WALL);
@@ -72,7 +72,7 @@ fn a_new_leader_that_lacks_what_was_read_takes_the_consumer_back() {
 }
 
 #[test]
-fn what_a_former_leader_says_of_a_position_does_not_count() {
+fn validation_response_from_a_former_leader_is_ignored() {
     let (mut positions, _) = reading(ResetPolicy::Latest);
     positions.see_leader(&t(0), leader(2, 4), WALL);
     let asked_former = positions.due(NOW, WALL, true)[0].1;
@@ -80,7 +80,7 @@ fn what_a_former_leader_says_of_a_position_does_not_count() {
     let due = positions.due(NOW, WALL, true);
     assert_eq!(due[0].2, Due::Validate { leader: leader(3, 5).unwrap(), epoch: LeaderEpoch(3) });
     assert!(!positions.validated(&t(0), asked_former, Some(at(30, 3)), WALL));
-    assert_eq!(positions.fetch_from(&t(0), NOW), None, "the new one has not answered");
+    assert_eq!(positions.fetch_from(&t(0), NOW), None, "the new leader has not responded");
     assert!(!positions.validated(&t(0), due[0].1, Some(at(30, 3)), WALL));
     assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().offset, Offset(10));
 }
@@ -110,13 +110,13 @@ fn a_new_leader_that_has_everything_changes_nothing_for_the_application() {
     assert!(!positions.validated(&t(0), run, Some(at(10, 3)), WALL));
     let from = positions.fetch_from(&t(0), NOW).unwrap();
     assert_eq!((from.node, from.offset, from.run), (NodeId(2), Offset(10), run));
-    // A node that lags behind shows the old leader.
+    // A lagging node reports the old leader.
     positions.see_leader(&t(0), leader(1, 3), WALL);
     assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().node, NodeId(2));
 }
 
 #[test]
-fn what_failed_for_good_is_asked_for_again_when_the_application_knows() {
+fn failed_partition_is_fetched_again_after_the_error_is_reported() {
     let (mut positions, run) = reading(ResetPolicy::Latest);
     positions.failed(&t(0), run, Millis::MAX);
     assert_eq!(positions.fetch_from(&t(0), NOW), None);
@@ -149,14 +149,14 @@ fn an_offset_out_of_range_is_reset_or_an_error() {
     ] {
         let (mut positions, run) = reading(policy);
         positions.out_of_range(&t(0), run, Offset(10), WALL);
-        assert_eq!(positions.due(NOW, WALL, true), [], "an answer to an older fetch");
+        assert_eq!(positions.due(NOW, WALL, true), [], "a response to an older fetch");
         positions.out_of_range(&t(0), run, Offset(30), WALL);
         assert_eq!(positions.due(NOW, WALL, true), [(t(0), run, due)]);
     }
 }
 
 #[test]
-fn nothing_young_enough_is_the_end() {
+fn timestamp_after_the_last_record_resets_to_the_log_end() {
     let (mut positions, run) = reading(ResetPolicy::ByDuration { ms: 1 });
     positions.out_of_range(&t(0), run, Offset(30), WALL);
     positions.due(NOW, WALL, true);
@@ -165,7 +165,7 @@ fn nothing_young_enough_is_the_end() {
 }
 
 #[test]
-fn a_fetch_that_was_refused_is_due_again() {
+fn failed_fetch_is_due_again_after_the_backoff() {
     let (mut positions, run) = reading(ResetPolicy::Latest);
     assert_eq!(positions.next_retry(NOW), None);
     positions.failed(&t(0), run, NOW + 100);
@@ -175,7 +175,7 @@ fn a_fetch_that_was_refused_is_due_again() {
 }
 
 #[test]
-fn nothing_is_due_before_somebody_leads() {
+fn nothing_is_due_until_the_partition_has_a_leader() {
     let mut positions = Positions::new(ResetPolicy::Earliest);
     positions.assign([&t(0)]);
     assert_eq!(positions.due(NOW, WALL, false), []);
@@ -198,7 +198,7 @@ fn a_seek_begins_a_new_run() {
 }
 
 #[test]
-fn a_replica_nearby_serves_until_its_time_is_over() {
+fn preferred_read_replica_is_used_until_it_expires() {
     let (mut positions, _) = reading(ResetPolicy::Latest);
     positions.prefer(&t(0), Some((NodeId(7), NOW + 10)));
     assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().node, NodeId(7));
@@ -206,7 +206,7 @@ fn a_replica_nearby_serves_until_its_time_is_over() {
 }
 
 #[test]
-fn lag_is_what_readers_of_the_isolation_level_see() {
+fn lag_depends_on_the_isolation_level() {
     let (mut positions, _) = reading(ResetPolicy::Latest);
     assert_eq!(positions.lag(&t(0), false), None);
     positions.see_ends(&t(0), 50, 40, 0);

@@ -1,11 +1,11 @@
-//! Members of groups: what they commit, and what their listeners hear.
+//! Group members: their commits and their rebalance callbacks.
 
 use ottla_client::CoordinatorKey;
 
 use super::*;
 
 #[test]
-fn what_was_read_is_committed_and_whoever_comes_next_goes_on_there() {
+fn next_consumer_resumes_at_the_committed_offset() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     topic.fill(0, 0, 10, Codec::None);
@@ -37,9 +37,9 @@ fn what_was_read_is_committed_and_whoever_comes_next_goes_on_there() {
     assert_eq!(read(&mut fourth, 1), [(0, 10)]);
 }
 
-/// The host of a coordinator may have vanished, and what was asked there is never answered.
+/// The coordinator's host may have vanished, so requests sent to it never get a response.
 #[test]
-fn a_member_that_looks_for_its_coordinator_waits_for_no_old_answer() {
+fn member_abandons_pending_requests_when_rediscovering_its_coordinator() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     topic.fill(0, 0, 1, Codec::None);
@@ -75,7 +75,7 @@ fn positions_are_committed_at_every_interval() {
 }
 
 #[test]
-fn what_was_read_is_committed_before_partitions_go_to_others() {
+fn positions_are_committed_before_partitions_are_revoked() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
@@ -96,9 +96,9 @@ fn what_was_read_is_committed_before_partitions_go_to_others() {
     assert_eq!(committed.values().map(|committed| committed.offset.0).collect::<Vec<_>>(), [5; 4]);
 }
 
-/// Others go on from there: what was read before the group was left takes nobody back.
+/// Other members continue from that commit. A later commit of older positions would rewind them.
 #[test]
-fn who_unsubscribes_commits_before_and_nothing_after() {
+fn unsubscribe_commits_before_leaving_and_not_afterwards() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     topic.fill(0, 0, 16, Codec::None);
@@ -149,7 +149,7 @@ fn a_handler_that_panics_loses_nothing() {
 
 type Heard = (&'static str, Vec<i32>);
 
-/// What members were told, in order.
+/// The callbacks that members received, in order.
 #[derive(Clone, Default)]
 struct Told(Arc<Mutex<Vec<Heard>>>);
 
@@ -235,12 +235,12 @@ fn members_share_the_partitions_through_every_assignor() {
 }
 
 #[test]
-fn closing_tells_the_listener_and_a_stream_gives_records_one_by_one() {
+fn close_notifies_the_listener_and_stream_yields_single_records() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
     let told = Told::default();
-    // The listener commits the positions, nobody else.
+    // Only the listener commits the positions.
     let pairs = [("group.id", "g"), ("enable.auto.commit", "false")];
     let mut consumer = Consumer::new(&config(&node, &pairs)).unwrap();
     consumer.set_listener(told.clone());
@@ -262,9 +262,9 @@ fn closing_tells_the_listener_and_a_stream_gives_records_one_by_one() {
     assert_eq!(committed.values().map(|committed| committed.offset.0).collect::<Vec<_>>(), [5; 4]);
 }
 
-/// The group has taken its partitions back, and does not do so again when it hears of it.
+/// A late revocation by the group must not remove the manually assigned partitions.
 #[test]
-fn what_is_assigned_by_hand_outlives_the_group_that_was_left() {
+fn manual_assignment_survives_leaving_the_group() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 2);
     (0..2).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
@@ -289,7 +289,7 @@ fn what_is_assigned_by_hand_outlives_the_group_that_was_left() {
 
 /// An application that commits by hand does so a last time in its listener, as it would with Java's client.
 #[test]
-fn a_listener_commits_for_who_unsubscribes() {
+fn listener_can_commit_during_unsubscribe() {
     struct Commits;
 
     impl RebalanceListener for Commits {
@@ -316,9 +316,9 @@ fn a_listener_commits_for_who_unsubscribes() {
     assert_eq!(read(&mut consumer, 1), [(0, 5)]);
 }
 
-/// The coordinator becomes known while a commit still asks for it: the next one, which need not ask, would be first.
+/// The coordinator becomes known while a commit is still discovering it. The next commit must not be sent first.
 #[test]
-fn a_commit_that_looks_for_the_coordinator_is_not_overtaken() {
+fn commit_is_not_overtaken_while_discovering_the_coordinator() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     let partition = topic.partition(0);
@@ -344,9 +344,9 @@ fn a_commit_that_looks_for_the_coordinator_is_not_overtaken() {
     assert_eq!(committed[&partition].offset, Offset(2));
 }
 
-/// Whoever polls again in the same instant, as a stream does, does not wait for a member that waits for a poll.
+/// An immediate second poll, as a stream makes, must not deadlock with a membership that is waiting for a poll.
 #[test]
-fn a_refused_member_joins_again_with_the_next_poll_however_soon() {
+fn rejected_member_rejoins_on_an_immediate_next_poll() {
     let broker = block_on(TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start());
     let config = ClientConfig::new(&broker.bootstrap_servers()).with("auto.offset.reset", "earliest");
     let config = config.unwrap().with("group.id", "g").unwrap();
@@ -363,7 +363,7 @@ fn a_refused_member_joins_again_with_the_next_poll_however_soon() {
     assert_eq!(block_on(consumer.poll(10 * POLL)).unwrap().len(), 1);
 }
 
-/// Passes records on; what it has read has arrived before it gives up their partitions.
+/// Forwards records, and waits for their delivery before it releases their partitions.
 struct Forwarder(Producer);
 
 impl RebalanceListener for Forwarder {
@@ -395,7 +395,7 @@ fn partitions_wait_for_what_their_listener_waits_for() {
     assert_eq!(committed[&topic.partition(0)], Committed::from(expected));
 }
 
-/// Has to wait for a moment after what it hears.
+/// Waits briefly in each callback.
 struct Hesitant(Told);
 
 impl Hesitant {
@@ -422,10 +422,10 @@ impl RebalanceListener for Hesitant {
     }
 }
 
-/// An application that waits for several things at once drops the poll when another comes first, and may do so every
-/// time: a listener that began anew would never get through.
+/// An application that selects over several futures may drop the poll every time. A callback that restarted on each
+/// poll would never finish.
 #[test]
-fn a_listener_goes_on_where_a_poll_was_dropped() {
+fn listener_callback_resumes_after_a_dropped_poll() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
@@ -478,7 +478,7 @@ fn an_application_that_does_not_poll_loses_its_place_and_gets_it_back() {
     other.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut other, 3).len(), 3);
     block_on(other.close()).unwrap();
-    // Nobody is in the group any more, which would take offsets from whoever claims no membership.
+    // The group is now empty, so it would accept a commit that carries no membership.
     let offset = |slow: &Consumer| {
         block_on(slow.committed(&[topic.partition(0)])).unwrap()[&topic.partition(0)].clone()
     };
@@ -519,7 +519,7 @@ fn a_pattern_finds_topics_that_come_later() {
     assert_eq!(assigned, ["logs-a-0", "logs-b-0"]);
 }
 
-/// It is refused while the members are assigned, and whoever tries too early has not lost its place.
+/// The commit is rejected while partitions are being assigned, but the member stays in the group.
 #[test]
 fn a_commit_that_comes_during_a_rebalance_begins_no_other() {
     let node = start(GROUPS);
@@ -541,7 +541,7 @@ fn a_commit_that_comes_during_a_rebalance_begins_no_other() {
     block_on(consumer.commit()).unwrap();
 }
 
-/// Its reader does not create it anew, not when it goes on to something else either.
+/// The consumer does not recreate it, even when it changes its subscription.
 #[test]
 fn a_topic_that_is_read_by_a_pattern_can_be_deleted() {
     let node = start(GROUPS);
@@ -562,7 +562,7 @@ fn a_topic_that_is_read_by_a_pattern_can_be_deleted() {
     }
 }
 
-/// Whether a topic comes into being is for those who subscribe to it. Once it is there it is assigned soon.
+/// Only a topic's subscribers may create it automatically. Once it exists it is assigned promptly.
 #[test]
 fn a_leader_creates_no_topics_for_others() {
     let node = start(GROUPS);
@@ -585,7 +585,7 @@ fn a_leader_creates_no_topics_for_others() {
         }
     };
     poll_until(&|leader, _| !leader.assignment().is_empty());
-    // Both, when the leader has looked for the topics.
+    // Both, once the leader has discovered the topics.
     let assigned = node.inject(Fault::on(ApiKey::SyncGroup).delay(Duration::ZERO));
     poll_until(&|_, _| assigned.hits() >= 2);
     assert!(block_on(admin.metadata()).unwrap().topic("later").is_none());
@@ -594,7 +594,7 @@ fn a_leader_creates_no_topics_for_others() {
     assert!(client.metadata().topic("later").is_some());
     block_on(leader.unsubscribe()).unwrap();
     while !block_on(client.updated_metadata()).unwrap().topics.is_empty() {
-        assert!(begun.elapsed() < 20 * POLL, "who leads no more forgets the topics of others");
+        assert!(begun.elapsed() < 20 * POLL, "a former group leader must forget other members' topics");
     }
 }
 
@@ -642,7 +642,7 @@ impl RebalanceListener for Stuck {
     }
 }
 
-/// It would keep partitions that nobody reads. The poll that it was called in takes the member back.
+/// Otherwise it would keep partitions without reading them. The poll that called the listener rejoins the group.
 #[test]
 fn a_listener_that_takes_too_long_costs_the_membership() {
     let node = start(GROUPS);
@@ -658,7 +658,7 @@ fn a_listener_that_takes_too_long_costs_the_membership() {
 
 /// JoinGroup goes by another connection, and must not overtake it.
 #[test]
-fn a_commit_under_way_arrives_before_the_group_goes_on() {
+fn in_flight_commit_completes_before_the_member_rejoins() {
     let node = start(GROUPS);
     Topic::create(&node, "t", 1).fill(0, 0, 5, Codec::None);
     Topic::create(&node, "other", 1);
@@ -675,9 +675,9 @@ fn a_commit_under_way_arrives_before_the_group_goes_on() {
     assert_eq!(block_on(committed), Ok(()));
 }
 
-/// Whoever reads it stays, however long nothing comes.
+/// A stream that is being polled stays in the group, however long no record arrives.
 #[test]
-fn a_stream_that_nobody_reads_any_more_costs_the_membership() {
+fn abandoned_stream_leaves_the_group() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 1);
     let left = node.inject(Fault::on(ApiKey::LeaveGroup).delay(Duration::ZERO));
@@ -702,7 +702,7 @@ fn a_stream_that_nobody_reads_any_more_costs_the_membership() {
     }
 }
 
-/// The broker answers LeaveGroup behind what it has yet to do for others.
+/// The broker responds to LeaveGroup only after other clients' earlier requests on the connection.
 #[test]
 fn closing_a_consumer_breaks_no_connection_that_others_use() {
     let node = start(GROUPS);
@@ -726,7 +726,7 @@ fn closing_a_consumer_breaks_no_connection_that_others_use() {
 
 /// Or an application that missed it once would wait for records that never come.
 #[test]
-fn a_fenced_member_says_so_at_every_poll() {
+fn fenced_member_fails_every_poll() {
     let node = start(GROUPS);
     Topic::create(&node, "t", 1).fill(0, 0, 1, Codec::None);
     let pairs = [("group.id", "g"), ("group.instance.id", "i"), ("heartbeat.interval.ms", "50")];
