@@ -22,16 +22,16 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     admin.create_topic(&NewTopic { name: topic.clone(), partitions: Some(1), ..NewTopic::default() })?;
 
     let producer = Producer::new(&config)?;
-    let (told, hears) = channel();
+    let (sender, results) = channel();
     for greeting in GREETINGS {
-        let told = told.clone();
+        let sender = sender.clone();
         producer.send_with(Record::to(topic).value(greeting), move |outcome| {
             // Cannot fail: this function holds the receiver until every result has arrived.
-            let _ = told.send(outcome);
+            let _ = sender.send(outcome);
         })?;
     }
     for _ in GREETINGS {
-        println!("sent to offset {}", hears.recv()??.offset);
+        println!("sent to offset {}", results.recv()??.offset);
     }
     producer.close(Duration::from_secs(10))?;
 

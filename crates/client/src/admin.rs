@@ -97,17 +97,17 @@ impl Admin {
     }
 
     /// Sends a request and retries retriable errors. `check` extracts the error from a response.
-    async fn ask<R: Request>(
+    async fn request<R: Request>(
         &self,
         target: Target,
         request: R,
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
-        self.ask_with(target, request, CallOptions::default(), check).await
+        self.request_with(target, request, CallOptions::default(), check).await
     }
 
     /// Like [`Self::request`], with call options.
-    async fn ask_with<R: Request>(
+    async fn request_with<R: Request>(
         &self,
         target: Target,
         request: R,
@@ -115,8 +115,8 @@ impl Admin {
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
         let attempt = async |_| {
-            let answer = self.client.call_with(target.clone(), request.clone(), options).await;
-            let checked = answer.and_then(|answer| check(&answer).map(|()| answer));
+            let response = self.client.call_with(target.clone(), request.clone(), options).await;
+            let checked = response.and_then(|response| check(&response).map(|()| response));
             if let (Err(error), Target::Coordinator(key)) = (&checked, &target)
                 && error.is_retriable()
                 && let Ok(node) = self.client.coordinator(key).await
@@ -147,7 +147,7 @@ impl Admin {
 
     /// Sends a request to the partition's current leader. Fails immediately if the partition does not exist or has no
     /// leader.
-    async fn ask_leader<R: Request>(
+    async fn request_leader<R: Request>(
         &self,
         partition: &TopicPartition,
         request: R,
@@ -164,28 +164,28 @@ impl Admin {
                 Err(error) => return Ok(Err(error)),
                 Ok(leader) => leader,
             };
-            let answer = self.client.call(Target::Node(leader), request.clone()).await?;
-            check(&answer).map(|()| Ok(answer))
+            let response = self.client.call(Target::Node(leader), request.clone()).await?;
+            check(&response).map(|()| Ok(response))
         };
         self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await?
     }
 
     /// Sends a request to every broker. Starts over if a broker leaves the cluster meanwhile, because other brokers
     /// have taken over its state.
-    async fn ask_all<R: Request>(
+    async fn request_all<R: Request>(
         &self,
         request: R,
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<Vec<R::Response>> {
         'all: loop {
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for broker in self.metadata().await?.brokers.keys() {
-                answers.push(tokio::select! {
-                    answer = self.ask(Target::Node(*broker), request.clone(), &check) => answer?,
+                responses.push(tokio::select! {
+                    response = self.request(Target::Node(*broker), request.clone(), &check) => response?,
                     () = self.has_left(*broker) => continue 'all,
                 });
             }
-            return Ok(answers);
+            return Ok(responses);
         }
     }
 

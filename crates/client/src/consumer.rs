@@ -88,7 +88,7 @@ pub struct Consumer {
     unpolled: usize,
     /// The metadata last checked for topic errors. The next field holds the topics whose errors were already reported.
     checked: Arc<Metadata>,
-    refused: BTreeSet<Arc<str>>,
+    failed: BTreeSet<Arc<str>>,
     next_auto_commit: Instant,
 }
 
@@ -138,7 +138,7 @@ impl Consumer {
             current: None,
             unpolled: 0,
             checked: Arc::default(),
-            refused: BTreeSet::new(),
+            failed: BTreeSet::new(),
             next_auto_commit: Instant::now(),
         })
     }
@@ -197,7 +197,7 @@ impl Consumer {
         self.shared.interest.want_only(topics.iter().cloned());
         self.subscription = Subscription::Topics(topics.clone());
         self.shared.subscribed.store(true, Ordering::Release);
-        self.tell(Command::Subscribe(topics));
+        self.send_command(Command::Subscribe(topics));
         Ok(())
     }
 
@@ -263,7 +263,7 @@ impl Consumer {
         if let Subscription::Topics(_) | Subscription::Matching { .. } =
             std::mem::replace(&mut self.subscription, Subscription::None)
         {
-            self.tell(Command::Subscribe(Vec::new()));
+            self.send_command(Command::Subscribe(Vec::new()));
         }
         committed
     }
@@ -305,10 +305,10 @@ impl Consumer {
                 return Err(Error::Closed);
             }
             let ready = shared.ready.notified();
-            self.look_for_topics();
+            self.match_topics();
             self.auto_commit();
             self.check_topics()?;
-            self.hear().await?;
+            self.process_notices().await?;
             if shared.poll.is_interrupted() {
                 return Ok(Records::default());
             }
@@ -328,7 +328,7 @@ impl Consumer {
     /// Like [`Self::poll`], but waits without a timeout until there is at least one record.
     pub async fn next(&mut self) -> Result<Records> {
         loop {
-            let records = self.poll(self.patience()).await?;
+            let records = self.poll(self.open_ended_timeout()).await?;
             if !records.is_empty() {
                 return Ok(records);
             }
@@ -337,7 +337,7 @@ impl Consumer {
 
     /// Returns the timeout of each poll in an open-ended wait. It is shorter than `max.poll.interval.ms`, so that a
     /// consumer whose future is no longer polled leaves its group like any other that stops polling.
-    fn patience(&self) -> Duration {
+    fn open_ended_timeout(&self) -> Duration {
         let interval_ms = self.shared.config.group.as_ref().map(|group| group.max_poll_interval_ms);
         interval_ms.map_or(LONG, |interval_ms| Duration::from_millis((interval_ms / 2).max(1) as u64))
     }
@@ -348,7 +348,7 @@ impl Consumer {
         if let Some(record) = self.take_record()? {
             return Ok(Some(record));
         }
-        let records = self.poll_at_most(1, self.patience()).await?;
+        let records = self.poll_at_most(1, self.open_ended_timeout()).await?;
         self.unpolled = self.shared.config.max_poll_records - 1;
         Ok(records.iter().next().map(|record| record.to_shared()))
     }
@@ -376,7 +376,7 @@ impl Consumer {
     }
 
     /// Re-evaluates a pattern subscription if the metadata has changed.
-    fn look_for_topics(&mut self) {
+    fn match_topics(&mut self) {
         let Subscription::Matching { matches, known, seen } = &mut self.subscription else { return };
         let metadata = self.shared.client.metadata();
         if Arc::ptr_eq(seen, &metadata) {
@@ -397,7 +397,7 @@ impl Consumer {
                 self.next_auto_commit = Instant::now();
                 self.auto_commit();
             }
-            self.tell(Command::Subscribe(topics.into_iter().collect()));
+            self.send_command(Command::Subscribe(topics.into_iter().collect()));
         }
     }
 
@@ -414,14 +414,14 @@ impl Consumer {
             Subscription::None | Subscription::Matching { .. } => BTreeSet::new(),
         };
         let error = |topic: Arc<str>| Some((topic.clone(), metadata.topic(&topic)?.error?));
-        let mut refused: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
-        if refused.values().any(|code| code.is_retriable()) {
+        let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
+        if failed.values().any(|code| code.is_retriable()) {
             self.shared.client.look_again();
         }
-        refused.retain(|_, code| !code.is_retriable());
-        self.refused.retain(|topic| refused.contains_key(topic));
-        for (topic, code) in refused {
-            if self.refused.insert(topic.clone()) {
+        failed.retain(|_, code| !code.is_retriable());
+        self.failed.retain(|topic| failed.contains_key(topic));
+        for (topic, code) in failed {
+            if self.failed.insert(topic.clone()) {
                 return Err(Error::broker(code, Some(topic)));
             }
         }
@@ -430,7 +430,7 @@ impl Consumer {
     }
 
     /// Processes the notices since the last poll, in order. A notice stays queued until its work is complete.
-    async fn hear(&mut self) -> Result<()> {
+    async fn process_notices(&mut self) -> Result<()> {
         loop {
             self.finish_rebalance().await;
             let notice = {
@@ -487,7 +487,7 @@ impl Consumer {
         let mut records = Records::default();
         let mut left = records_max;
         while left > 0 {
-            let Some(mut current) = self.next_answer() else { break };
+            let Some(mut current) = self.next_fetched() else { break };
             match current.take(left) {
                 Ok(Some(batch)) => {
                     if self.consumed(&current, batch.next_position()) {
@@ -501,7 +501,7 @@ impl Consumer {
                 }
                 Err(_) if !self.shared.core.lock().positions.is_current(&current.partition, current.run) => {}
                 Err(error) if records.is_empty() => {
-                    self.shared.told(&current, &error);
+                    self.shared.error_reported(&current, &error);
                     return Err(error);
                 }
                 // Keep the error for the next poll.
@@ -520,7 +520,7 @@ impl Consumer {
     }
 
     /// Returns the next fetched data that belongs to a current run of a partition that is not paused.
-    fn next_answer(&mut self) -> Option<Fetched> {
+    fn next_fetched(&mut self) -> Option<Fetched> {
         let mut core = self.shared.core.lock();
         let shared::Core { positions, buffer, .. } = &mut *core;
         if let Some(current) = self.current.take()
@@ -563,11 +563,11 @@ impl Consumer {
                 let shared::Core { positions, buffer, .. } = &mut *core;
                 let mine =
                     |of: &Fetched| of.partition == *partition && positions.is_current(partition, of.run);
-                if let Some(mut refused) = buffer.take_first(mine)
-                    && let Err(error) = refused.take(1)
+                if let Some(mut failed) = buffer.take_first(mine)
+                    && let Err(error) = failed.take(1)
                 {
                     drop(core);
-                    self.shared.told(&refused, &error);
+                    self.shared.error_reported(&failed, &error);
                     return Err(error);
                 }
             }
@@ -650,8 +650,8 @@ impl Consumer {
         of: &[TopicPartition],
         spec: OffsetSpec,
     ) -> Result<BTreeMap<TopicPartition, Offset>> {
-        let asked: Vec<_> = of.iter().map(|partition| (partition.clone(), spec)).collect();
-        let found = self.shared.list_offsets(&asked).await?;
+        let requested: Vec<_> = of.iter().map(|partition| (partition.clone(), spec)).collect();
+        let found = self.shared.list_offsets(&requested).await?;
         Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
     }
 
@@ -661,9 +661,9 @@ impl Consumer {
         &self,
         times: &[(TopicPartition, Millis)],
     ) -> Result<BTreeMap<TopicPartition, OffsetAndTimestamp>> {
-        let asked: Vec<_> =
+        let requested: Vec<_> =
             times.iter().map(|(partition, time)| (partition.clone(), OffsetSpec::At(*time))).collect();
-        self.shared.list_offsets(&asked).await
+        self.shared.list_offsets(&requested).await
     }
 
     /// Returns the group's committed offsets. Partitions without one are absent. Requires `group.id`, and retries for
@@ -753,11 +753,11 @@ impl Consumer {
         };
         let gone: Vec<TopicPartition> = self.assignment().into_iter().collect();
         if !by_hand && !gone.is_empty() {
-            listener::tell(&self.shared, &self.listener, parting, &gone).await;
+            listener::notify(&self.shared, &self.listener, parting, &gone).await;
         }
         if committed.is_ok() {
             // The coordinator rejects a commit that arrives after the member has left.
-            self.shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;
+            self.shared.wait_for_commits(CLOSE_COMMIT_TIMEOUT).await;
         }
         committed
     }
@@ -774,7 +774,7 @@ impl Consumer {
         Some(left)
     }
 
-    fn tell(&self, command: Command) {
+    fn send_command(&self, command: Command) {
         if let Some(group) = &self.shared.group {
             // The task outlives this handle.
             let _ = group.send(command);

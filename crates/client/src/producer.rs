@@ -110,7 +110,7 @@ pub(crate) struct Shared {
     /// When the sender next wakes up; 0 if it has already been woken.
     wakes_at_ms: AtomicU64,
     /// How many more batches may fill up before the sender is woken.
-    patience: AtomicUsize,
+    gather_left: AtomicUsize,
     closed: AtomicBool,
     epoch: Instant,
 }
@@ -173,7 +173,7 @@ impl Producer {
             sender: Mutex::default(),
             wake: Notify::new(),
             wakes_at_ms: AtomicU64::new(u64::MAX),
-            patience: AtomicUsize::new(0),
+            gather_left: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             epoch: Instant::now(),
             settings,
@@ -498,7 +498,7 @@ impl Shared {
 
     /// Counts a batch that waits to be sent together with others. Returns `false` once enough are waiting.
     fn gather(&self) -> bool {
-        self.patience.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()
+        self.gather_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()
     }
 
     /// Compresses a full batch on the thread that filled it, while the sender compresses earlier ones. Returns whether

@@ -325,7 +325,7 @@ impl TestBroker {
             .map_err(|error| StartError::System("create the broker's runtime", error))?;
         let (commands, inbox) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel();
-        let (tell, started) = oneshot::channel();
+        let (report, started) = oneshot::channel();
         let faults = Arc::clone(&self.faults);
         faults.set_broker(commands.downgrade());
         let environment =
@@ -335,7 +335,7 @@ impl TestBroker {
             .name(format!("broker-{}", self.node_id))
             .spawn(move || {
                 clock::set_for_thread(Some(Arc::new(wall.clone())));
-                runtime.block_on(run(environment, config, wall, tell, inbox));
+                runtime.block_on(run(environment, config, wall, report, inbox));
                 drop(runtime);
                 drop(end);
             })
@@ -382,7 +382,7 @@ async fn run(
     environment: Environment,
     config: ServerConfig,
     clock: TestClock,
-    tell: oneshot::Sender<Result<Started, StartError>>,
+    report: oneshot::Sender<Result<Started, StartError>>,
     mut commands: mpsc::UnboundedReceiver<Command>,
 ) {
     let starting = RunningNode::start_in(environment, config);
@@ -390,7 +390,7 @@ async fn run(
         started = starting => match started {
             Ok(node) => node,
             Err(error) => {
-                let _ = tell.send(Err(error.into()));
+                let _ = report.send(Err(error.into()));
                 return;
             }
         },
@@ -402,7 +402,7 @@ async fn run(
         listener.expect("a test broker must have the listeners PLAINTEXT and CONTROLLER").1
     };
     let (address, controller_address) = (address_of("PLAINTEXT"), address_of("CONTROLLER"));
-    let _ = tell.send(Ok(Started { address, controller_address, node: Arc::clone(&node.node) }));
+    let _ = report.send(Ok(Started { address, controller_address, node: Arc::clone(&node.node) }));
     while let Some(command) = commands.recv().await {
         match command {
             Command::Advance(time, done) => {

@@ -43,16 +43,16 @@ impl Admin {
             Peers::Controllers => (2, false),
         };
         let request = DescribeClusterRequest { endpoint_type, include_fenced_brokers, ..Default::default() };
-        let check = |answer: &DescribeClusterResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &DescribeClusterResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        self.ask(Target::Any, request, check).await
+        self.request(Target::Any, request, check).await
     }
 
     /// Returns the leader, voters and observers of the metadata quorum.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription> {
-        let answer = self.ask_quorum().await?;
-        answer.topics.into_iter().flat_map(|topic| topic.partitions).next().map_or_else(missing, Ok)
+        let response = self.request_quorum().await?;
+        response.topics.into_iter().flat_map(|topic| topic.partitions).next().map_or_else(missing, Ok)
     }
 
     /// Returns the controller listeners of each quorum node, as far as the quorum leader knows them.
@@ -65,29 +65,29 @@ impl Admin {
             };
             listeners.into_iter().map(endpoint).collect()
         };
-        let nodes = self.ask_quorum().await?.nodes;
+        let nodes = self.request_quorum().await?.nodes;
         Ok(nodes.into_iter().map(|node| (NodeId(node.node_id), endpoints(node.listeners))).collect())
     }
 
-    async fn ask_quorum(&self) -> Result<DescribeQuorumResponse> {
+    async fn request_quorum(&self) -> Result<DescribeQuorumResponse> {
         let partition = DescribeQuorumRequestPartitionData { partition_index: 0 };
         let topic = DescribeQuorumRequestTopicData {
             topic_name: "__cluster_metadata".into(),
             partitions: vec![partition],
         };
-        let check = |answer: &DescribeQuorumResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let check = |response: &DescribeQuorumResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             partition.map_or_else(missing, |partition| checked(partition.error_code))
         };
-        self.ask(Target::Controller, DescribeQuorumRequest { topics: vec![topic] }, check).await
+        self.request(Target::Controller, DescribeQuorumRequest { topics: vec![topic] }, check).await
     }
 
     /// Returns the log directories of a broker.
     pub async fn describe_log_dirs(&self, broker: NodeId) -> Result<Vec<LogDir>> {
-        let check = |answer: &DescribeLogDirsResponse| checked(answer.error_code);
-        let answer = self.ask(Target::Node(broker), DescribeLogDirsRequest::default(), check).await?;
-        Ok(answer.results)
+        let check = |response: &DescribeLogDirsResponse| checked(response.error_code);
+        let response = self.request(Target::Node(broker), DescribeLogDirsRequest::default(), check).await?;
+        Ok(response.results)
     }
 
     /// Adds a controller to the quorum's voters (KIP-853). The controller must already be replicating the metadata log.
@@ -111,27 +111,28 @@ impl Admin {
             listeners: listeners.collect(),
             ack_when_committed: true,
         };
-        let check =
-            |answer: &AddRaftVoterResponse| Error::check(answer.error_code, answer.error_message.as_deref());
-        self.ask(Target::Controller, request, check).await.map(drop)
+        let check = |response: &AddRaftVoterResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
+        };
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 
     /// Removes a controller from the quorum's voters (KIP-853). Returns when the change is committed.
     pub async fn remove_raft_voter(&self, id: NodeId, directory: Uuid) -> Result<()> {
         let request =
             RemoveRaftVoterRequest { cluster_id: None, voter_id: id.0, voter_directory_id: directory };
-        let check = |answer: &RemoveRaftVoterResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &RemoveRaftVoterResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 
     /// Removes the registration of a broker that has left the cluster permanently.
     pub async fn unregister_broker(&self, id: NodeId) -> Result<()> {
         let request = UnregisterBrokerRequest { broker_id: id.0 };
-        let check = |answer: &UnregisterBrokerResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &UnregisterBrokerResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 }

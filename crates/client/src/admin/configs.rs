@@ -75,12 +75,12 @@ impl Admin {
             include_synonyms: true,
             include_documentation: false,
         };
-        let check = |answer: &DescribeConfigsResponse| {
-            let Some(result) = answer.results.first() else { return missing() };
+        let check = |response: &DescribeConfigsResponse| {
+            let Some(result) = response.results.first() else { return missing() };
             Error::check(result.error_code, result.error_message.as_deref())
         };
-        let answer = self.ask(self.configs_of(resource), request, check).await?;
-        let configs = answer.results.into_iter().flat_map(|result| result.configs);
+        let response = self.request(self.configs_of(resource), request, check).await?;
+        let configs = response.results.into_iter().flat_map(|result| result.configs);
         let text = |text: ottla_protocol::Str| text.as_str().to_owned();
         let mut entries: Vec<_> = configs
             .map(|config| ConfigEntry {
@@ -104,9 +104,10 @@ impl Admin {
     /// listed even if they have no config overrides.
     pub async fn list_config_resources(&self, kinds: &[ConfigResourceType]) -> Result<Vec<Resource>> {
         let resource_types = kinds.iter().map(|kind| *kind as i8).collect();
-        let check = |answer: &ListConfigResourcesResponse| checked(answer.error_code);
-        let answer = self.ask(Target::Any, ListConfigResourcesRequest { resource_types }, check).await?;
-        let resources = answer.config_resources.into_iter().filter_map(|resource| {
+        let check = |response: &ListConfigResourcesResponse| checked(response.error_code);
+        let response =
+            self.request(Target::Any, ListConfigResourcesRequest { resource_types }, check).await?;
+        let resources = response.config_resources.into_iter().filter_map(|resource| {
             let kind = ConfigResourceType::from_number(resource.resource_type)?;
             Some(Resource { kind, name: resource.resource_name.as_str().to_owned() })
         });
@@ -128,11 +129,11 @@ impl Admin {
             configs: configs.collect(),
         };
         let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: false };
-        let check = |answer: &IncrementalAlterConfigsResponse| {
-            let Some(result) = answer.responses.first() else { return missing() };
+        let check = |response: &IncrementalAlterConfigsResponse| {
+            let Some(result) = response.responses.first() else { return missing() };
             Error::check(result.error_code, result.error_message.as_deref())
         };
-        self.ask(self.configs_of(resource), request, check).await.map(drop)
+        self.request(self.configs_of(resource), request, check).await.map(drop)
     }
 
     /// Chooses the node for a config request. A node serves its own configs. Brokers forward other changes to the

@@ -45,20 +45,20 @@ pub struct FeatureUpdate {
 impl Admin {
     /// Returns the finalized feature levels, and the levels that one arbitrary node supports.
     pub async fn describe_features(&self) -> Result<Features> {
-        let check = |answer: &ApiVersionsResponse| checked(answer.error_code);
-        let answer = self.ask(Target::Any, probe(), check).await?;
-        let supported = answer
+        let check = |response: &ApiVersionsResponse| checked(response.error_code);
+        let response = self.request(Target::Any, probe(), check).await?;
+        let supported = response
             .supported_features
             .into_iter()
             .map(|feature| (feature.name.as_str().to_owned(), (feature.min_version, feature.max_version)));
-        let finalized = answer
+        let finalized = response
             .finalized_features
             .into_iter()
             .map(|feature| (feature.name.as_str().to_owned(), feature.max_version_level));
         Ok(Features {
             supported: supported.collect(),
             finalized: finalized.collect(),
-            epoch: (answer.finalized_features_epoch >= 0).then_some(answer.finalized_features_epoch),
+            epoch: (response.finalized_features_epoch >= 0).then_some(response.finalized_features_epoch),
         })
     }
 
@@ -76,12 +76,12 @@ impl Admin {
             feature_updates: updates.collect(),
             validate_only,
         };
-        let check = |answer: &UpdateFeaturesResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            let mut features = answer.results.iter();
+        let check = |response: &UpdateFeaturesResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            let mut features = response.results.iter();
             features
                 .try_for_each(|feature| Error::check(feature.error_code, feature.error_message.as_deref()))
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 }

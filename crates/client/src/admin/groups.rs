@@ -84,9 +84,9 @@ pub struct GroupMember {
 impl Admin {
     /// Lists the groups of all brokers, sorted by group id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
-        let check = |answer: &ListGroupsResponse| checked(answer.error_code);
-        let answers = self.ask_all(ListGroupsRequest::default(), check).await?;
-        let listed = answers.iter().flat_map(|answer| &answer.groups).map(|group| GroupListing {
+        let check = |response: &ListGroupsResponse| checked(response.error_code);
+        let responses = self.request_all(ListGroupsRequest::default(), check).await?;
+        let listed = responses.iter().flat_map(|response| &response.groups).map(|group| GroupListing {
             id: group.group_id.as_str().to_owned(),
             kind: group.group_type.as_str().to_owned(),
             protocol: group.protocol_type.as_str().to_owned(),
@@ -104,32 +104,32 @@ impl Admin {
     /// GROUP_ID_NOT_FOUND if the group does not exist.
     pub async fn describe_group(&self, id: &str) -> Result<GroupDescription> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
-        let check = |answer: &ConsumerGroupDescribeResponse| {
-            let Some(group) = answer.groups.first() else { return missing() };
+        let check = |response: &ConsumerGroupDescribeResponse| {
+            let Some(group) = response.groups.first() else { return missing() };
             Error::check(group.error_code, group.error_message.as_deref())
         };
         let is_of_another = |error: &Error| match error {
             Error::Unsupported { .. } => true,
             error => matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)),
         };
-        let answer = match self.ask(coordinator(id), request, check).await {
+        let response = match self.request(coordinator(id), request, check).await {
             // If the group exists, it uses the classic protocol.
             Err(error) if is_of_another(&error) => return self.describe_classic_group(id).await,
-            answer => answer?,
+            response => response?,
         };
         let node = self.client.coordinator(&CoordinatorKey::Group(id.into())).await?;
-        answer.groups.into_iter().next().map_or_else(missing, |group| Ok(of_consumers(&group, node)))
+        response.groups.into_iter().next().map_or_else(missing, |group| Ok(of_consumers(&group, node)))
     }
 
     async fn describe_classic_group(&self, id: &str) -> Result<GroupDescription> {
         let request = DescribeGroupsRequest { groups: vec![id.into()], ..Default::default() };
-        let check = |answer: &DescribeGroupsResponse| {
-            let Some(group) = answer.groups.first() else { return missing() };
+        let check = |response: &DescribeGroupsResponse| {
+            let Some(group) = response.groups.first() else { return missing() };
             Error::check(group.error_code, group.error_message.as_deref())
         };
-        let answer = self.ask(coordinator(id), request, check).await?;
+        let response = self.request(coordinator(id), request, check).await?;
         let node = self.client.coordinator(&CoordinatorKey::Group(id.into())).await?;
-        let group = answer.groups.into_iter().next().map_or_else(missing, Ok)?;
+        let group = response.groups.into_iter().next().map_or_else(missing, Ok)?;
         let members = group.members.iter().map(|member| GroupMember {
             id: text(&member.member_id),
             instance_id: member.group_instance_id.as_ref().map(text),
@@ -153,18 +153,18 @@ impl Admin {
 
     /// Returns all committed offsets of a group.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
-        let asked =
+        let requested =
             OffsetFetchRequestGroup { group_id: group.into(), member_epoch: -1, ..Default::default() };
-        let request = OffsetFetchRequest { groups: vec![asked], ..Default::default() };
-        let check = |answer: &OffsetFetchResponse| {
-            let Some(group) = answer.groups.first() else { return missing() };
+        let request = OffsetFetchRequest { groups: vec![requested], ..Default::default() };
+        let check = |response: &OffsetFetchResponse| {
+            let Some(group) = response.groups.first() else { return missing() };
             checked(group.error_code)?;
             let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.try_for_each(|partition| checked(partition.error_code))
         };
-        let answer = self.ask_with(coordinator(group), request, WITH_NAMES, check).await?;
+        let response = self.request_with(coordinator(group), request, WITH_NAMES, check).await?;
         let mut offsets = BTreeMap::new();
-        for topic in answer.groups.into_iter().flat_map(|group| group.topics) {
+        for topic in response.groups.into_iter().flat_map(|group| group.topics) {
             for partition in topic.partitions {
                 let committed = Committed {
                     offset: Offset(partition.committed_offset),
@@ -200,11 +200,11 @@ impl Admin {
             topics: topics.collect(),
             ..Default::default()
         };
-        let check = |answer: &OffsetCommitResponse| {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let check = |response: &OffsetCommitResponse| {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.try_for_each(|partition| checked(partition.error_code))
         };
-        self.ask_with(coordinator(group), request, WITH_NAMES, check).await.map(drop)
+        self.request_with(coordinator(group), request, WITH_NAMES, check).await.map(drop)
     }
 
     /// Deletes a group's committed offsets for the given partitions.
@@ -223,10 +223,10 @@ impl Admin {
                 .collect(),
         });
         let request = OffsetDeleteRequest { group_id: group.into(), topics: topics.collect() };
-        let check = |answer: &OffsetDeleteResponse| checked(answer.error_code);
-        let answer = self.ask(coordinator(group), request, check).await?;
+        let check = |response: &OffsetDeleteResponse| checked(response.error_code);
+        let response = self.request(coordinator(group), request, check).await?;
         let mut results = PartitionResults::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             for partition in topic.partitions {
                 let place = TopicPartition::new(topic.name.as_str(), partition.partition_index);
                 results.insert(place, checked(partition.error_code));
@@ -238,11 +238,11 @@ impl Admin {
     /// Deletes a group and its committed offsets. The group must have no members.
     pub async fn delete_group(&self, id: &str) -> Result<()> {
         let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
-        let check = |answer: &DeleteGroupsResponse| {
-            let Some(group) = answer.results.first() else { return missing() };
+        let check = |response: &DeleteGroupsResponse| {
+            let Some(group) = response.results.first() else { return missing() };
             Error::check(group.error_code, group.error_message.as_deref())
         };
-        self.ask(coordinator(id), request, check).await.map(drop)
+        self.request(coordinator(id), request, check).await.map(drop)
     }
 }
 

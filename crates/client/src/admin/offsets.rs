@@ -56,13 +56,13 @@ impl Admin {
                 }
             }
             let settle = &settle;
-            at_once(leaders.into_iter().map(|(leader, asked)| async move {
-                let mut answer = self.list_offsets_at(leader, asked.iter().copied(), spec).await;
-                for place in asked {
+            at_once(leaders.into_iter().map(|(leader, requested)| async move {
+                let mut response = self.list_offsets_at(leader, requested.iter().copied(), spec).await;
+                for place in requested {
                     settle(
                         place,
-                        match &mut answer {
-                            Ok(answer) => answer.remove(place).unwrap_or_else(missing),
+                        match &mut response {
+                            Ok(response) => response.remove(place).unwrap_or_else(missing),
                             Err(error) => Err(error.clone()),
                         },
                     );
@@ -104,9 +104,9 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        let answer: ListOffsetsResponse = self.client.call(Target::Node(leader), request).await?;
+        let response: ListOffsetsResponse = self.client.call(Target::Node(leader), request).await?;
         let mut found = BTreeMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             for partition in topic.partitions {
                 let offset = OffsetAndTimestamp {
                     offset: Offset(partition.offset),
@@ -136,12 +136,12 @@ impl Admin {
             topics: vec![DeleteRecordsTopic { name: (&*partition.topic).into(), partitions: vec![records] }],
             timeout_ms: self.timeout_ms(),
         };
-        let check = |answer: &DeleteRecordsResponse| {
-            let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let check = |response: &DeleteRecordsResponse| {
+            let partition = response.topics.first().and_then(|topic| topic.partitions.first());
             partition.map_or_else(missing, |partition| checked(partition.error_code))
         };
-        let answer = self.ask_leader(partition, request, check).await?;
-        Ok(Offset(answer.topics[0].partitions[0].low_watermark))
+        let response = self.request_leader(partition, request, check).await?;
+        Ok(Offset(response.topics[0].partitions[0].low_watermark))
     }
 }
 

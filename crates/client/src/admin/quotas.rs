@@ -46,11 +46,11 @@ impl Admin {
             ComponentData { entity_type: kind.as_str().into(), match_type, r#match: name }
         });
         let request = DescribeClientQuotasRequest { components: components.collect(), strict };
-        let check = |answer: &DescribeClientQuotasResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &DescribeClientQuotasResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        let answer = self.ask(Target::Any, request, check).await?;
-        let entries = answer.entries.into_iter().flatten().map(|entry| {
+        let response = self.request(Target::Any, request, check).await?;
+        let entries = response.entries.into_iter().flatten().map(|entry| {
             let entity = entry.entity.into_iter().map(|part| {
                 (part.entity_type.as_str().to_owned(), part.entity_name.map(|name| name.as_str().to_owned()))
             });
@@ -77,10 +77,10 @@ impl Admin {
         });
         let entry = AlterClientQuotasRequestEntryData { entity: parts.collect(), ops: ops.collect() };
         let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
-        let check = |answer: &AlterClientQuotasResponse| {
-            let mut entries = answer.entries.iter();
+        let check = |response: &AlterClientQuotasResponse| {
+            let mut entries = response.entries.iter();
             entries.try_for_each(|entry| Error::check(entry.error_code, entry.error_message.as_deref()))
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 }

@@ -76,12 +76,12 @@ impl Admin {
             allow_replication_factor_change: replication_factor == ReplicationFactorChange::Allowed,
             topics: topics.collect(),
         };
-        let check = |answer: &AlterPartitionReassignmentsResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &AlterPartitionReassignmentsResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        let answer = self.ask(Target::Controller, request, check).await?;
+        let response = self.request(Target::Controller, request, check).await?;
         let mut results = PartitionResults::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             for partition in topic.partitions {
                 let result = Error::check(partition.error_code, partition.error_message.as_deref());
                 results.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), result);
@@ -105,13 +105,13 @@ impl Admin {
                 .collect()
         });
         let request = ListPartitionReassignmentsRequest { timeout_ms: self.timeout_ms(), topics };
-        let check = |answer: &ListPartitionReassignmentsResponse| {
-            Error::check(answer.error_code, answer.error_message.as_deref())
+        let check = |response: &ListPartitionReassignmentsResponse| {
+            Error::check(response.error_code, response.error_message.as_deref())
         };
-        let answer = self.ask(Target::Controller, request, check).await?;
+        let response = self.request(Target::Controller, request, check).await?;
         let nodes = |ids: Vec<i32>| ids.into_iter().map(NodeId).collect();
         let mut ongoing = BTreeMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             for partition in topic.partitions {
                 let reassignment = OngoingReassignment {
                     replicas: nodes(partition.replicas),
@@ -146,10 +146,10 @@ impl Admin {
             topic_partitions,
             timeout_ms: self.timeout_ms(),
         };
-        let check = |answer: &ElectLeadersResponse| checked(answer.error_code);
-        let answer = self.ask(Target::Controller, request, check).await?;
+        let check = |response: &ElectLeadersResponse| checked(response.error_code);
+        let response = self.request(Target::Controller, request, check).await?;
         let mut results = PartitionResults::new();
-        for topic in answer.replica_election_results {
+        for topic in response.replica_election_results {
             for partition in topic.partition_result {
                 let result = Error::check(partition.error_code, partition.error_message.as_deref());
                 results.insert(TopicPartition::new(topic.topic.as_str(), partition.partition_id), result);
@@ -177,9 +177,9 @@ impl Admin {
                 .collect(),
         });
         let request = AlterReplicaLogDirsRequest { dirs: dirs.collect() };
-        let answer = self.ask(Target::Node(broker), request, |_| Ok(())).await?;
+        let response = self.request(Target::Node(broker), request, |_| Ok(())).await?;
         let mut results = PartitionResults::new();
-        for topic in answer.results {
+        for topic in response.results {
             for partition in topic.partitions {
                 let place = TopicPartition::new(topic.topic_name.as_str(), partition.partition_index);
                 results.insert(place, checked(partition.error_code));

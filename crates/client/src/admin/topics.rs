@@ -55,11 +55,11 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             validate_only: false,
         };
-        let check = |answer: &CreateTopicsResponse| {
-            let Some(topic) = answer.topics.first() else { return missing() };
+        let check = |response: &CreateTopicsResponse| {
+            let Some(topic) = response.topics.first() else { return missing() };
             Error::check(topic.error_code, topic.error_message.as_deref())
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 
     /// Deletes a topic and all its records.
@@ -72,11 +72,11 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        let check = |answer: &DeleteTopicsResponse| {
-            let Some(topic) = answer.responses.first() else { return missing() };
+        let check = |response: &DeleteTopicsResponse| {
+            let Some(topic) = response.responses.first() else { return missing() };
             Error::check(topic.error_code, topic.error_message.as_deref())
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 
     /// Increases the number of partitions of a topic to `count` in total.
@@ -87,10 +87,10 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             validate_only: false,
         };
-        let check = |answer: &CreatePartitionsResponse| {
-            let Some(topic) = answer.results.first() else { return missing() };
+        let check = |response: &CreatePartitionsResponse| {
+            let Some(topic) = response.results.first() else { return missing() };
             Error::check(topic.error_code, topic.error_message.as_deref())
         };
-        self.ask(Target::Controller, request, check).await.map(drop)
+        self.request(Target::Controller, request, check).await.map(drop)
     }
 }

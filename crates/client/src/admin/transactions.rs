@@ -72,16 +72,16 @@ impl Admin {
         for place in partitions {
             let topic =
                 TopicRequest { name: (&*place.topic).into(), partition_indexes: vec![place.partition] };
-            let check = |answer: &DescribeProducersResponse| {
-                let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+            let check = |response: &DescribeProducersResponse| {
+                let partition = response.topics.first().and_then(|topic| topic.partitions.first());
                 let error =
                     partition.map(|partition| (partition.error_code, partition.error_message.as_deref()));
                 error.map_or_else(missing, |(code, message)| Error::check(code, message))
             };
-            let answer =
-                self.ask_leader(place, DescribeProducersRequest { topics: vec![topic] }, check).await?;
+            let response =
+                self.request_leader(place, DescribeProducersRequest { topics: vec![topic] }, check).await?;
             let producers =
-                answer.topics[0].partitions[0].active_producers.iter().map(|producer| ActiveProducer {
+                response.topics[0].partitions[0].active_producers.iter().map(|producer| ActiveProducer {
                     id: ProducerId(producer.producer_id),
                     epoch: producer.producer_epoch,
                     last_sequence: producer.last_sequence,
@@ -106,12 +106,12 @@ impl Admin {
             duration_filter: filter.running_longer_ms.unwrap_or(-1),
             transactional_id_pattern: filter.id_pattern.as_deref().map(Into::into),
         };
-        let check = |answer: &ListTransactionsResponse| match answer.unknown_state_filters.first() {
+        let check = |response: &ListTransactionsResponse| match response.unknown_state_filters.first() {
             Some(state) => Err(Error::invalid(format!("unknown transaction state {}", state.as_str()))),
-            None => checked(answer.error_code),
+            None => checked(response.error_code),
         };
-        let answers = self.ask_all(request, check).await?;
-        let transactions = answers.iter().flat_map(|answer| &answer.transaction_states);
+        let responses = self.request_all(request, check).await?;
+        let transactions = responses.iter().flat_map(|response| &response.transaction_states);
         let listed = transactions.map(|transaction| TransactionListing {
             transactional_id: transaction.transactional_id.as_str().to_owned(),
             producer_id: ProducerId(transaction.producer_id),
@@ -129,11 +129,11 @@ impl Admin {
     pub async fn describe_transaction(&self, id: &str) -> Result<TransactionDescription> {
         let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
         let target = Target::Coordinator(CoordinatorKey::Transaction(id.into()));
-        let check = |answer: &DescribeTransactionsResponse| {
-            let transaction = answer.transaction_states.first();
+        let check = |response: &DescribeTransactionsResponse| {
+            let transaction = response.transaction_states.first();
             transaction.map_or_else(missing, |transaction| checked(transaction.error_code))
         };
-        let answer = self.ask(target, request, check).await?;
-        answer.transaction_states.into_iter().next().map_or_else(missing, Ok)
+        let response = self.request(target, request, check).await?;
+        response.transaction_states.into_iter().next().map_or_else(missing, Ok)
     }
 }

@@ -25,7 +25,7 @@ use crate::state::metadata::{Broker, LeaderHint};
 /// The last Fetch version that identifies topics by name.
 const NAMES_MAX: i16 = 12;
 /// How often an idle fetcher checks for partitions whose backoff has expired.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A request that has been in flight for this long is assumed to be waiting at the log end.
 const WAITS_AFTER: Duration = Duration::from_millis(10);
 /// This many bytes for one partition indicate a lagging consumer, for which throughput matters more than latency.
@@ -50,17 +50,17 @@ pub(super) fn start_fetchers(shared: &Arc<Shared>) {
 
 /// The requested position of one partition.
 #[derive(Clone, Copy)]
-struct Asked {
+struct Requested {
     run: u64,
     offset: Offset,
     from_leader: bool,
 }
 
 /// The partitions to fetch next.
-struct Wishes {
+struct FetchPlan {
     /// The partitions in request form.
     wanted: BTreeMap<TopicPartition, (Uuid, FetchPartition)>,
-    asked: HashMap<TopicPartition, Asked>,
+    requested: HashMap<TopicPartition, Requested>,
     /// `false` if a partition was left out because enough of its data is already buffered.
     all_have_room: bool,
 }
@@ -75,15 +75,15 @@ impl Fetcher {
     async fn run(self) {
         let shared = Arc::clone(&self.shared);
         let mut session = FetchSession::default();
-        let mut look = pin!(tokio::time::sleep(LOOK_EVERY));
+        let mut recheck = pin!(tokio::time::sleep(RECHECK_INTERVAL));
         while !shared.is_closed() {
             let mut room = pin!(shared.fetch.notified());
             let mut moved = pin!(shared.moved.notified());
-            let Wishes { wanted, asked, all_have_room } = self.wishes();
+            let FetchPlan { wanted, requested, all_have_room } = self.plan();
             if wanted.is_empty() {
                 tokio::select! {
                     () = &mut room => {}
-                    () = &mut look => look.as_mut().reset(Instant::now() + LOOK_EVERY),
+                    () = &mut recheck => recheck.as_mut().reset(Instant::now() + RECHECK_INTERVAL),
                 }
                 if self.is_idle() {
                     break;
@@ -91,34 +91,34 @@ impl Fetcher {
                 continue;
             }
             let wait_ms = shared.config.fetch_max_wait_ms;
-            let mut answer = pin!(self.fetch(session.next(wanted), wait_ms, self.own_lane()));
-            let mut aside = HashMap::new();
+            let mut response = pin!(self.fetch(session.next(wanted), wait_ms, self.own_lane()));
+            let mut extra = HashMap::new();
             let (mut waits, mut takes_long) = (false, pin!(tokio::time::sleep(WAITS_AFTER)));
-            let answer = loop {
+            let response = loop {
                 tokio::select! {
                     biased;
-                    answer = &mut answer => break answer,
+                    response = &mut response => break response,
                     () = &mut moved => {
                         moved.set(shared.moved.notified());
-                        self.fetch_aside(&asked, &mut aside);
+                        self.fetch_extra(&requested, &mut extra);
                     }
                     () = &mut takes_long, if !all_have_room && !waits => {
                         waits = true;
-                        self.fetch_aside(&asked, &mut aside);
+                        self.fetch_extra(&requested, &mut extra);
                     }
-                    () = &mut room, if waits || !aside.is_empty() => {
+                    () = &mut room, if waits || !extra.is_empty() => {
                         room.set(shared.fetch.notified());
-                        self.fetch_aside(&asked, &mut aside);
+                        self.fetch_extra(&requested, &mut extra);
                     }
                 }
             };
-            match answer {
-                Ok(answer) => self.answered(&mut session, answer, &asked),
+            match response {
+                Ok(response) => self.on_response(&mut session, response, &requested),
                 Err(error) => {
                     tracing::debug!(node = %self.node, %error, "fetch request failed; retrying");
                     session.failed();
                     // The preferred read replica may be down, so fetch from the leaders again.
-                    shared.core.lock().positions.prefer_leaders(asked.keys());
+                    shared.core.lock().positions.prefer_leaders(requested.keys());
                     shared.client.refresh_metadata();
                     tokio::time::sleep(Duration::from_millis(shared.config.retry_backoff_ms as u64)).await;
                     shared.positions_changed();
@@ -149,27 +149,27 @@ impl Fetcher {
 
     /// Fetches the partitions that the in-flight request does not cover, without a session and without waiting for
     /// records. Each offset is requested once.
-    fn fetch_aside(
+    fn fetch_extra(
         &self,
-        asked: &HashMap<TopicPartition, Asked>,
-        aside: &mut HashMap<TopicPartition, Asked>,
+        requested: &HashMap<TopicPartition, Requested>,
+        extra: &mut HashMap<TopicPartition, Requested>,
     ) {
-        let Wishes { mut wanted, asked: mut asked_aside, .. } = self.wishes();
-        asked_aside.retain(|partition, new| {
-            asked.get(partition).is_none_or(|old| old.run != new.run)
-                && aside.get(partition).is_none_or(|old| (old.run, old.offset) != (new.run, new.offset))
+        let FetchPlan { mut wanted, requested: mut requested_extra, .. } = self.plan();
+        requested_extra.retain(|partition, new| {
+            requested.get(partition).is_none_or(|old| old.run != new.run)
+                && extra.get(partition).is_none_or(|old| (old.run, old.offset) != (new.run, new.offset))
         });
-        wanted.retain(|partition, _| asked_aside.contains_key(partition));
+        wanted.retain(|partition, _| requested_extra.contains_key(partition));
         if wanted.is_empty() {
             return;
         }
-        aside.extend(asked_aside.iter().map(|(partition, asked)| (partition.clone(), *asked)));
+        extra.extend(requested_extra.iter().map(|(partition, requested)| (partition.clone(), *requested)));
         let fetcher = self.clone();
         self.shared.client.spawn(async move {
             let mut session = FetchSession::default();
             match fetcher.fetch(session.next_without_session(wanted), 0, Lane::Main).await {
-                Ok(answer) => {
-                    fetcher.answered(&mut session, answer, &asked_aside);
+                Ok(response) => {
+                    fetcher.on_response(&mut session, response, &requested_extra);
                     fetcher.shared.fetch.notify_waiters();
                 }
                 // The in-flight session request handles the same failure.
@@ -188,16 +188,16 @@ impl Fetcher {
     }
 
     /// Collects the partitions that this node serves and that have buffer space.
-    fn wishes(&self) -> Wishes {
+    fn plan(&self) -> FetchPlan {
         let (shared, config) = (&self.shared, &self.shared.config);
         let metadata = shared.client.metadata();
         let now = shared.now();
         let core = shared.core.lock();
-        let (mut wanted, mut asked, mut all_have_room) = (BTreeMap::new(), HashMap::new(), true);
+        let (mut wanted, mut requested, mut all_have_room) = (BTreeMap::new(), HashMap::new(), true);
         // Data of paused partitions may stay buffered for long, so it does not count against other partitions.
         let waiting = core.buffer.size_of(|partition| !core.positions.is_paused(partition));
         if waiting >= config.fetch_max_bytes as usize {
-            return Wishes { wanted, asked, all_have_room: false };
+            return FetchPlan { wanted, requested, all_have_room: false };
         }
         for partition in core.positions.partitions() {
             let Some(from) = core.positions.fetch_from(partition, now).filter(|from| from.node == self.node)
@@ -220,9 +220,10 @@ impl Fetcher {
             };
             wanted.insert(partition.clone(), (topic.id, fetch));
             let from_leader = leader.is_none_or(|leader| leader == from.node);
-            asked.insert(partition.clone(), Asked { run: from.run, offset: from.offset, from_leader });
+            requested
+                .insert(partition.clone(), Requested { run: from.run, offset: from.offset, from_leader });
         }
-        Wishes { wanted, asked, all_have_room }
+        FetchPlan { wanted, requested, all_have_room }
     }
 
     async fn fetch(&self, part: SessionPart, max_wait_ms: i32, lane: Lane) -> Result<FetchResponse> {
@@ -248,14 +249,14 @@ impl Fetcher {
         self.shared.client.call_with(Target::Node(self.node), request, options).await
     }
 
-    fn answered(
+    fn on_response(
         &self,
         session: &mut FetchSession,
-        answer: FetchResponse,
-        asked: &HashMap<TopicPartition, Asked>,
+        response: FetchResponse,
+        requested: &HashMap<TopicPartition, Requested>,
     ) {
-        let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        let topics: Vec<(Option<Arc<str>>, Vec<PartitionData>)> = answer
+        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let topics: Vec<(Option<Arc<str>>, Vec<PartitionData>)> = response
             .responses
             .into_iter()
             .map(|topic| {
@@ -266,7 +267,7 @@ impl Fetcher {
                 (known, topic.partitions)
             })
             .collect();
-        session.answered(code, answer.session_id);
+        session.on_response(code, response.session_id);
         if !code.is_ok() {
             tracing::debug!(node = %self.node, %code, "broker rejected the fetch request");
             if !matches!(code, ErrorCode::FetchSessionIdNotFound | ErrorCode::InvalidFetchSessionEpoch) {
@@ -275,7 +276,7 @@ impl Fetcher {
             return;
         }
         let endpoint = |id: i32| {
-            let node = answer.node_endpoints.iter().find(|node| node.node_id == id)?;
+            let node = response.node_endpoints.iter().find(|node| node.node_id == id)?;
             let rack = node.rack.as_ref().map(|rack| Arc::from(rack.as_str()));
             Some(Broker { id: NodeId(id), host: node.host.as_str().into(), port: node.port as u16, rack })
         };
@@ -286,7 +287,7 @@ impl Fetcher {
             .flat_map(|(topic, all)| all.into_iter().map(move |data| (topic.clone(), data)))
         {
             let partition = TopicPartition { topic, partition: data.partition_index };
-            let Some(&asked) = asked.get(&partition) else { continue };
+            let Some(&requested) = requested.get(&partition) else { continue };
             let leader = &data.current_leader;
             if leader.leader_id >= 0 {
                 self.shared.client.leader_hint(&LeaderHint {
@@ -297,7 +298,7 @@ impl Fetcher {
                     endpoint: endpoint(leader.leader_id),
                 });
             }
-            ready |= self.partition_answered(partition, asked, data);
+            ready |= self.on_partition_response(partition, requested, data);
         }
         if ready {
             self.shared.ready.notify_one();
@@ -307,7 +308,7 @@ impl Fetcher {
     /// Lets the next request go out first, verifies checksums while the broker works and the records are still in this
     /// core's cache, and wakes the application last. Woken first, the application would take the core that a broker on
     /// the same machine needs.
-    fn check_and_tell(&self, fetched: &Fetched) {
+    fn verify_and_wake(&self, fetched: &Fetched) {
         let (check, shared) = (fetched.check_ahead(), Arc::clone(&self.shared));
         self.shared.client.spawn(async move {
             tokio::task::yield_now().await;
@@ -317,7 +318,12 @@ impl Fetcher {
     }
 
     /// Handles one partition of a fetch response. Returns whether to wake the application now.
-    fn partition_answered(&self, partition: TopicPartition, asked: Asked, data: PartitionData) -> bool {
+    fn on_partition_response(
+        &self,
+        partition: TopicPartition,
+        requested: Requested,
+        data: PartitionData,
+    ) -> bool {
         let shared = &self.shared;
         let now = shared.now();
         let code = ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -326,7 +332,7 @@ impl Fetcher {
         let end = Fetched::end_of(&records);
         let mut core = shared.core.lock();
         // The data belongs to an earlier run, or an extra request has already fetched it.
-        if !core.positions.is_next(&partition, asked.run, asked.offset) {
+        if !core.positions.is_next(&partition, requested.run, requested.offset) {
             return false;
         }
         match code {
@@ -348,22 +354,25 @@ impl Fetcher {
                 // Corrupt data is buffered too, so that the application gets the error in order. The partition is not
                 // fetched again until then.
                 match end {
-                    Ok(end) => core.positions.fetched(&partition, asked.run, end.unwrap_or(asked.offset)),
-                    Err(_) => core.positions.failed(&partition, asked.run, Millis::MAX),
+                    Ok(end) => {
+                        core.positions.fetched(&partition, requested.run, end.unwrap_or(requested.offset))
+                    }
+                    Err(_) => core.positions.failed(&partition, requested.run, Millis::MAX),
                 }
                 let ConsumerConfig { read_committed, check_crcs, .. } = shared.config;
                 let aborted = read_committed.then(|| data.aborted_transactions.unwrap_or_default());
                 let is_large = records.len() >= LARGE_BYTES;
-                let fetched = Fetched::new(partition, asked.run, asked.offset, records, aborted, check_crcs);
+                let fetched =
+                    Fetched::new(partition, requested.run, requested.offset, records, aborted, check_crcs);
                 if is_large {
-                    self.check_and_tell(&fetched);
+                    self.verify_and_wake(&fetched);
                 }
                 core.buffer.push(fetched);
                 !is_large
             }
             // A follower may lag or have a different log start offset, so let the leader decide.
             ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable | ErrorCode::ReplicaNotAvailable
-                if !asked.from_leader =>
+                if !requested.from_leader =>
             {
                 core.positions.prefer(&partition, None);
                 shared.resolve.notify_one();
@@ -372,14 +381,19 @@ impl Fetcher {
             // Retention has passed the fetch offset, but the application has yet to consume the records buffered before
             // it.
             ErrorCode::OffsetOutOfRange
-                if core.positions.position(&partition).is_some_and(|at| at.offset < asked.offset) =>
+                if core.positions.position(&partition).is_some_and(|at| at.offset < requested.offset) =>
             {
-                core.positions.failed(&partition, asked.run, now + shared.config.retry_backoff_ms);
+                core.positions.failed(&partition, requested.run, now + shared.config.retry_backoff_ms);
                 shared.resolve.notify_one();
                 false
             }
             ErrorCode::OffsetOutOfRange => {
-                core.positions.out_of_range(&partition, asked.run, asked.offset, Shared::wall_clock());
+                core.positions.out_of_range(
+                    &partition,
+                    requested.run,
+                    requested.offset,
+                    Shared::wall_clock(),
+                );
                 core.buffer.retain(|fetched| fetched.partition != partition);
                 shared.resolve.notify_one();
                 true
@@ -387,14 +401,14 @@ impl Fetcher {
             code if code.is_retriable() && code != ErrorCode::CorruptMessage => {
                 tracing::debug!(%partition, %code, "fetch failed for a partition; retrying");
                 core.positions.prefer(&partition, None);
-                core.positions.failed(&partition, asked.run, now + shared.config.retry_backoff_ms);
+                core.positions.failed(&partition, requested.run, now + shared.config.retry_backoff_ms);
                 shared.client.refresh_metadata();
                 shared.resolve.notify_one();
                 false
             }
             code => {
                 let error = Error::broker(code, Some(partition.to_string()));
-                core.refuse(partition, asked.run, error);
+                core.push_error(partition, requested.run, error);
                 true
             }
         }

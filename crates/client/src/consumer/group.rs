@@ -28,8 +28,8 @@ pub(super) enum Command {
     Released,
     Polled,
     /// The error that a request of this generation failed with.
-    CoordinatorSaid(i32, ErrorCode),
-    Answer(Box<Event>),
+    CoordinatorError(i32, ErrorCode),
+    Response(Box<Event>),
     /// Leaves the group, then signals the sender.
     Close(oneshot::Sender<()>),
 }
@@ -67,8 +67,8 @@ pub(super) async fn run(
                     group.membership.polled(shared.now());
                     Event::Tick
                 }
-                Some(Command::CoordinatorSaid(generation, code)) => Event::CoordinatorSaid(generation, code),
-                Some(Command::Answer(event)) => *event,
+                Some(Command::CoordinatorError(generation, code)) => Event::CoordinatorError(generation, code),
+                Some(Command::Response(event)) => *event,
                 None => return,
             },
             changed = metadata.changed() => match changed {
@@ -124,15 +124,15 @@ impl GroupTask {
             Action::FindCoordinator => self.find_coordinator(),
             Action::Join(attempt, request) => {
                 let timeout = Some(self.join_timeout);
-                self.ask(request, own, timeout, move |answer| Event::Joined(attempt, answer));
+                self.send(request, own, timeout, move |response| Event::Joined(attempt, response));
             }
             Action::Sync(attempt, request) => {
                 let timeout = Some(self.join_timeout);
-                self.ask(request, own, timeout, move |answer| Event::Synced(attempt, answer));
+                self.send(request, own, timeout, move |response| Event::Synced(attempt, response));
             }
             // Use the main lane: a broker responds in order, so a heartbeat would queue behind a pending JoinGroup.
             Action::Heartbeat(attempt, request) => {
-                self.ask(request, Lane::Main, None, move |answer| Event::Heartbeat(attempt, answer));
+                self.send(request, Lane::Main, None, move |response| Event::Heartbeat(attempt, response));
             }
             Action::Leave(request) => {
                 let leave = self.leave(request);
@@ -150,7 +150,7 @@ impl GroupTask {
     }
 
     /// Sends a request to the coordinator and delivers the response as an event.
-    fn ask<R: Request>(
+    fn send<R: Request>(
         &self,
         request: R,
         lane: Lane,
@@ -161,8 +161,8 @@ impl GroupTask {
         let shared = Arc::clone(&self.shared);
         self.shared.client.spawn(async move {
             let options = CallOptions { lane, timeout, ..Default::default() };
-            let answer = shared.client.call_with(Target::Node(node), request, options).await;
-            shared.answer(event(answer.map_err(|error| code_of(&error))));
+            let response = shared.client.call_with(Target::Node(node), request, options).await;
+            shared.send_event(event(response.map_err(|error| code_of(&error))));
         });
     }
 
@@ -175,7 +175,7 @@ impl GroupTask {
         let (shared, key) = (Arc::clone(&self.shared), self.key.clone());
         self.shared.client.spawn(async move {
             let found = shared.client.coordinator(&key).await;
-            shared.answer(Event::Coordinator(found.map_err(|error| code_of(&error))));
+            shared.send_event(Event::Coordinator(found.map_err(|error| code_of(&error))));
         });
     }
 
@@ -205,7 +205,7 @@ impl GroupTask {
                 // Topics that cannot be described in time are assigned in a later rebalance.
                 shared.client.updated_metadata().await.unwrap_or(known)
             };
-            shared.answer(Event::Topics(partitions_of(&metadata, &topics)));
+            shared.send_event(Event::Topics(partitions_of(&metadata, &topics)));
         });
     }
 
@@ -230,10 +230,10 @@ impl GroupTask {
 }
 
 impl Shared {
-    fn answer(&self, event: Event) {
+    fn send_event(&self, event: Event) {
         if let Some(group) = &self.group {
             // The task ends with the consumer.
-            let _ = group.send(Command::Answer(Box::new(event)));
+            let _ = group.send(Command::Response(Box::new(event)));
         }
     }
 }

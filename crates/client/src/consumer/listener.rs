@@ -91,7 +91,7 @@ pub(super) type Listener = Arc<Mutex<dyn AnyListener>>;
 
 /// An object-safe [`RebalanceListener`].
 pub(super) trait AnyListener: Send {
-    fn hear<'a>(
+    fn call<'a>(
         &'a mut self,
         change: Change,
         rebalance: &'a mut Rebalance<'_>,
@@ -100,7 +100,7 @@ pub(super) trait AnyListener: Send {
 }
 
 impl<L: RebalanceListener> AnyListener for L {
-    fn hear<'a>(
+    fn call<'a>(
         &'a mut self,
         change: Change,
         rebalance: &'a mut Rebalance<'_>,
@@ -183,7 +183,7 @@ pub(super) async fn assign(
     }
     // Partitions with a pending revocation stay assigned until it runs, so that their positions are committed.
     shared.set_assignment(&shared.assignment().union(&all).cloned().collect());
-    tell(&shared, &listener, Change::Assigned, &added).await;
+    notify(&shared, &listener, Change::Assigned, &added).await;
     shared.positions_changed();
 }
 
@@ -205,11 +205,11 @@ pub(super) async fn give_up(
         }
     }
     if !gone.is_empty() {
-        tell(&shared, &listener, change, &gone).await;
+        notify(&shared, &listener, change, &gone).await;
     }
     if change == Change::Revoked {
         // JoinGroup uses another connection. If it overtook a commit, the coordinator would reject the commit.
-        shared.commits_answered(CLOSE_COMMIT_TIMEOUT).await;
+        shared.wait_for_commits(CLOSE_COMMIT_TIMEOUT).await;
     }
     if shared.subscribed.load(Ordering::Acquire) {
         let mut left = shared.assignment();
@@ -223,14 +223,14 @@ pub(super) async fn give_up(
 }
 
 /// Calls the listener, then commits the offsets that it scheduled.
-pub(super) async fn tell(
+pub(super) async fn notify(
     shared: &Arc<Shared>,
     listener: &Mutex<dyn AnyListener>,
     change: Change,
     partitions: &[TopicPartition],
 ) {
     let mut rebalance = Rebalance { shared, commits: BTreeMap::new() };
-    listener.lock().await.hear(change, &mut rebalance, partitions).await;
+    listener.lock().await.call(change, &mut rebalance, partitions).await;
     if !shared.subscribed.load(Ordering::Acquire) {
         // The consumer has left the group. The coordinator would accept this as a commit of a standalone consumer.
         return;

@@ -122,9 +122,9 @@ fn resolve(shared: &Arc<Shared>) {
             Due::Validate { leader, epoch } => {
                 validations.entry(leader.node).or_default().push((partition, run, leader.epoch, epoch));
             }
-            Due::Tell(reason) => {
+            Due::Report(reason) => {
                 let error = position_error(&partition, reason);
-                shared.core.lock().refuse(partition, run, error);
+                shared.core.lock().push_error(partition, run, error);
                 shared.ready.notify_one();
             }
         }
@@ -133,13 +133,13 @@ fn resolve(shared: &Arc<Shared>) {
         let task = Arc::clone(shared);
         shared.client.spawn(async move { task.resolve_committed(committed).await });
     }
-    for (node, asked) in offsets {
+    for (node, requested) in offsets {
         let task = Arc::clone(shared);
-        shared.client.spawn(async move { task.resolve_offsets(node, asked).await });
+        shared.client.spawn(async move { task.resolve_offsets(node, requested).await });
     }
-    for (node, asked) in validations {
+    for (node, requested) in validations {
         let task = Arc::clone(shared);
-        shared.client.spawn(async move { task.validate(node, asked).await });
+        shared.client.spawn(async move { task.validate(node, requested).await });
     }
 }
 
@@ -150,12 +150,13 @@ impl Shared {
         self.client.refresh_metadata();
     }
 
-    async fn resolve_committed(&self, asked: Vec<(TopicPartition, u64)>) {
-        let partitions: Vec<TopicPartition> = asked.iter().map(|(partition, _)| partition.clone()).collect();
+    async fn resolve_committed(&self, requested: Vec<(TopicPartition, u64)>) {
+        let partitions: Vec<TopicPartition> =
+            requested.iter().map(|(partition, _)| partition.clone()).collect();
         match self.committed_once(&partitions).await {
             Ok(found) => {
                 let mut core = self.core.lock();
-                for (partition, run) in asked {
+                for (partition, run) in requested {
                     let position = found
                         .get(&partition)
                         .map(|found| Position { offset: found.offset, epoch: found.leader_epoch });
@@ -163,19 +164,21 @@ impl Shared {
                 }
             }
             Err(error) if error.is_retriable() => {
-                asked.iter().for_each(|(partition, run)| self.retry_later(partition, *run));
+                requested.iter().for_each(|(partition, run)| self.retry_later(partition, *run));
             }
             Err(error) => {
                 let mut core = self.core.lock();
-                asked.into_iter().for_each(|(partition, run)| core.refuse(partition, run, error.clone()));
+                requested
+                    .into_iter()
+                    .for_each(|(partition, run)| core.push_error(partition, run, error.clone()));
             }
         }
         self.positions_changed();
         self.ready.notify_one();
     }
 
-    async fn resolve_offsets(&self, node: NodeId, asked: Vec<(TopicPartition, u64, OffsetSpec)>) {
-        let specs: Vec<_> = asked.iter().map(|(partition, _, spec)| (partition.clone(), *spec)).collect();
+    async fn resolve_offsets(&self, node: NodeId, requested: Vec<(TopicPartition, u64, OffsetSpec)>) {
+        let specs: Vec<_> = requested.iter().map(|(partition, _, spec)| (partition.clone(), *spec)).collect();
         // If no record is as recent as the timestamp, start at the log end as it was before the lookup. Records written
         // meanwhile are newer and must not be skipped.
         let timed = specs.iter().filter(|(_, spec)| matches!(spec, OffsetSpec::At(_)));
@@ -185,7 +188,7 @@ impl Shared {
             false => self.list_offsets_once(node, &timed).await.unwrap_or_default(),
         };
         let found = self.list_offsets_once(node, &specs).await;
-        for (partition, run, _) in asked {
+        for (partition, run, _) in requested {
             match found.as_ref().map(|found| found.get(&partition)) {
                 Ok(Some(Ok(found))) => {
                     let end = || ends.get(&partition)?.ok().flatten();
@@ -196,7 +199,7 @@ impl Shared {
                 }
                 Ok(Some(Err(code))) if !code.is_retriable() => {
                     let error = Error::broker(*code, Some(partition.to_string()));
-                    self.core.lock().refuse(partition, run, error);
+                    self.core.lock().push_error(partition, run, error);
                 }
                 _ => self.retry_later(&partition, run),
             }
@@ -205,8 +208,8 @@ impl Shared {
         self.ready.notify_one();
     }
 
-    async fn validate(&self, node: NodeId, asked: Vec<(TopicPartition, u64, LeaderEpoch, LeaderEpoch)>) {
-        let topics = asked.iter().map(|(partition, _, current, epoch)| OffsetForLeaderTopic {
+    async fn validate(&self, node: NodeId, requested: Vec<(TopicPartition, u64, LeaderEpoch, LeaderEpoch)>) {
+        let topics = requested.iter().map(|(partition, _, current, epoch)| OffsetForLeaderTopic {
             topic: (&*partition.topic).into(),
             partitions: vec![OffsetForLeaderPartition {
                 partition: partition.partition,
@@ -215,9 +218,9 @@ impl Shared {
             }],
         });
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() };
-        let answer = self.client.call_with(Target::Node(node), request, CallOptions::default()).await;
-        let ends: BTreeMap<(Str, i32), _> = match &answer {
-            Ok(answer) => answer
+        let response = self.client.call_with(Target::Node(node), request, CallOptions::default()).await;
+        let ends: BTreeMap<(Str, i32), _> = match &response {
+            Ok(response) => response
                 .topics
                 .iter()
                 .flat_map(|topic| {
@@ -226,7 +229,7 @@ impl Shared {
                 .collect(),
             Err(_) => BTreeMap::new(),
         };
-        for (partition, run, ..) in asked {
+        for (partition, run, ..) in requested {
             match ends.get(&(Str::from(&*partition.topic), partition.partition)) {
                 Some(end) if end.error_code == 0 => {
                     let known = end.end_offset >= 0 && end.leader_epoch >= 0;
@@ -276,9 +279,9 @@ impl Shared {
         let options = CallOptions { version_max: Some(NAMES_MAX), ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
         let node = self.client.coordinator(&key).await?;
-        let answer = self.client.call_with(Target::Node(node), request, options).await;
-        let answer = answer.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
-        let Some(group) = answer.groups.first() else { return Ok(BTreeMap::new()) };
+        let response = self.client.call_with(Target::Node(node), request, options).await;
+        let response = response.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
+        let Some(group) = response.groups.first() else { return Ok(BTreeMap::new()) };
         self.check_coordinator(&key, node, group.error_code)?;
         let mut found = BTreeMap::new();
         for topic in &group.topics {
@@ -382,20 +385,20 @@ impl Shared {
         let mut turn = Some(unconstrained(self.commit_turn.lock()).await);
         let node = self.client.coordinator(&key).await?;
         let mut call = pin!(self.client.call_with(Target::Node(node), request, options));
-        let answer = poll_fn(|context| {
-            let answer = call.as_mut().poll(context);
+        let response = poll_fn(|context| {
+            let response = call.as_mut().poll(context);
             turn = None;
-            answer
+            response
         });
-        let answer = answer.await;
-        let answer = answer.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
-        for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+        let response = response.await;
+        let response = response.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let result = self.check_coordinator(&key, node, partition.error_code);
             if let Some(code) = result.as_ref().err().and_then(Error::code)
                 && identity.generation >= 0
                 && concerns_membership(code)
             {
-                self.coordinator_said(identity.generation, code);
+                self.on_coordinator_error(identity.generation, code);
             }
             result?;
         }
@@ -406,10 +409,10 @@ impl Shared {
     async fn list_offsets_once(
         &self,
         node: NodeId,
-        asked: &[(TopicPartition, OffsetSpec)],
+        requested: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, Result<Option<OffsetAndTimestamp>, ErrorCode>>> {
         let metadata = self.client.metadata();
-        let topics = asked.iter().map(|(partition, spec)| ListOffsetsTopic {
+        let topics = requested.iter().map(|(partition, spec)| ListOffsetsTopic {
             name: (&*partition.topic).into(),
             partitions: vec![ListOffsetsPartition {
                 partition_index: partition.partition,
@@ -425,9 +428,9 @@ impl Shared {
             topics: topics.collect(),
             timeout_ms: self.config.request_timeout.as_millis() as i32,
         };
-        let answer = self.client.call_with(Target::Node(node), request, CallOptions::default()).await?;
+        let response = self.client.call_with(Target::Node(node), request, CallOptions::default()).await?;
         let mut found = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let result = match ErrorCode::from_code(partition.error_code) {
                     Some(ErrorCode::None) => Ok((partition.offset >= 0).then_some(OffsetAndTimestamp {
@@ -447,18 +450,18 @@ impl Shared {
     /// absent.
     pub async fn list_offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        requested: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, OffsetAndTimestamp>> {
         let interest = self.client.interest(self.config.auto_create);
         let attempt = async |attempts: u32| {
             let metadata = if attempts > 0 {
-                interest.want(asked.iter().map(|(partition, _)| partition.topic.clone()));
+                interest.want(requested.iter().map(|(partition, _)| partition.topic.clone()));
                 self.client.updated_metadata().await?
             } else {
                 self.client.metadata()
             };
             let mut by_leader: BTreeMap<NodeId, Vec<(TopicPartition, OffsetSpec)>> = BTreeMap::new();
-            for (partition, spec) in asked {
+            for (partition, spec) in requested {
                 let known = metadata.partition(&partition.topic, partition.partition);
                 let leader = known.and_then(|known| known.leader).ok_or(match known {
                     Some(_) => ErrorCode::LeaderNotAvailable,
@@ -467,8 +470,8 @@ impl Shared {
                 by_leader.entry(leader).or_default().push((partition.clone(), *spec));
             }
             let mut all = BTreeMap::new();
-            for (leader, asked) in by_leader {
-                for (partition, found) in self.list_offsets_once(leader, &asked).await? {
+            for (leader, requested) in by_leader {
+                for (partition, found) in self.list_offsets_once(leader, &requested).await? {
                     if let Some(found) = found? {
                         all.insert(partition, found);
                     }

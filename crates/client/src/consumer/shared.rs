@@ -59,9 +59,9 @@ pub(super) struct Core {
 impl Core {
     /// Buffers a non-retriable error. The application receives it in order, and the partition is not fetched until
     /// then.
-    pub fn refuse(&mut self, partition: TopicPartition, run: u64, error: Error) {
+    pub fn push_error(&mut self, partition: TopicPartition, run: u64, error: Error) {
         self.positions.failed(&partition, run, Millis::MAX);
-        self.buffer.push(Fetched::refused(partition, run, error));
+        self.buffer.push(Fetched::failed(partition, run, error));
     }
 }
 
@@ -243,7 +243,7 @@ impl Shared {
     }
 
     /// Waits up to `timeout` until no commit is in flight.
-    pub async fn commits_answered(&self, timeout: Duration) {
+    pub async fn wait_for_commits(&self, timeout: Duration) {
         let mut commits = self.commits.subscribe();
         self.client.timeout(timeout, commits.wait_for(|commits| *commits == 0)).await;
     }
@@ -282,7 +282,7 @@ impl Shared {
     pub fn want_poll(&self, begun: u64) {
         self.poll.wanted.store(true, Ordering::SeqCst);
         if self.poll.begun() != begun {
-            self.tell_of_poll();
+            self.notify_poll();
         }
     }
 
@@ -298,10 +298,10 @@ impl Shared {
 
     fn begin_poll(&self) {
         self.poll.begun.fetch_add(1, Ordering::SeqCst);
-        self.tell_of_poll();
+        self.notify_poll();
     }
 
-    fn tell_of_poll(&self) {
+    fn notify_poll(&self) {
         if self.poll.wanted.swap(false, Ordering::SeqCst)
             && let Some(group) = &self.group
         {
@@ -349,18 +349,18 @@ impl Shared {
 
     /// Records that a partition's error was returned to the application. Drops the same error for other partitions, and
     /// retries all of them after a backoff.
-    pub fn told(&self, failed: &Fetched, error: &Error) {
+    pub fn error_reported(&self, failed: &Fetched, error: &Error) {
         let retry_at = self.now() + self.config.retry_backoff_ms;
         {
             let mut core = self.core.lock();
             let Core { positions, buffer, .. } = &mut *core;
-            positions.told(&failed.partition, failed.run, retry_at);
+            positions.error_reported(&failed.partition, failed.run, retry_at);
             buffer.retain(|other| {
-                let is_told = other.refusal() == Some(error);
-                if is_told {
-                    positions.told(&other.partition, other.run, retry_at);
+                let is_same = other.error() == Some(error);
+                if is_same {
+                    positions.error_reported(&other.partition, other.run, retry_at);
                 }
-                !is_told
+                !is_same
             });
         }
         self.positions_changed();
@@ -380,9 +380,9 @@ impl Shared {
     }
 
     /// Passes to the membership an error that the coordinator returned for another request of this generation.
-    pub fn coordinator_said(&self, generation: i32, code: ErrorCode) {
+    pub fn on_coordinator_error(&self, generation: i32, code: ErrorCode) {
         if let Some(group) = &self.group {
-            let _ = group.send(Command::CoordinatorSaid(generation, code));
+            let _ = group.send(Command::CoordinatorError(generation, code));
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct Memory {
     unused: Mutex<Vec<Vec<u8>>>,
     released: Notify,
     /// Bytes released since the waiters were last woken.
-    untold: AtomicUsize,
+    released_bytes: AtomicUsize,
     waiting: AtomicUsize,
 }
 
@@ -43,7 +43,7 @@ impl Memory {
             used: AtomicUsize::new(0),
             unused: Mutex::default(),
             released: Notify::new(),
-            untold: AtomicUsize::new(0),
+            released_bytes: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
         })
     }
@@ -95,8 +95,8 @@ impl Memory {
 
     /// Wakes the waiters if any memory has been released. The sender calls this every few milliseconds while
     /// [`Self::is_waited_for`] is true.
-    pub fn tell(&self) {
-        if self.untold.swap(0, Ordering::AcqRel) > 0 {
+    pub fn wake_waiters(&self) {
+        if self.released_bytes.swap(0, Ordering::AcqRel) > 0 {
             self.released.notify_waiters();
         }
     }
@@ -135,9 +135,9 @@ impl Drop for Buffer {
             }
         }
         if memory.is_waited_for() {
-            let untold = memory.untold.fetch_add(self.charge, Ordering::AcqRel) + self.charge;
-            if untold >= memory.bytes_max / 8 || used == 0 {
-                memory.tell();
+            let released_bytes = memory.released_bytes.fetch_add(self.charge, Ordering::AcqRel) + self.charge;
+            if released_bytes >= memory.bytes_max / 8 || used == 0 {
+                memory.wake_waiters();
             }
         }
     }
@@ -191,20 +191,20 @@ mod tests {
         let mut taken: Vec<_> = (0..16).map(|_| memory.take(1).unwrap()).collect();
         let wait = memory.wait();
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-        for told_by_sender in [true, false] {
+        for woken_by_sender in [true, false] {
             let mut released = std::pin::pin!(wait.released());
             released.as_mut().enable();
             drop(taken.pop());
             assert!(released.as_mut().poll(&mut context).is_pending());
-            match told_by_sender {
-                true => memory.tell(),
+            match woken_by_sender {
+                true => memory.wake_waiters(),
                 false => drop(taken.pop()),
             }
             assert!(released.as_mut().poll(&mut context).is_ready());
         }
         // Releasing the last buffer wakes the waiter immediately, because no further release will follow.
         taken.truncate(1);
-        memory.tell();
+        memory.wake_waiters();
         let mut released = std::pin::pin!(wait.released());
         released.as_mut().enable();
         drop(taken);

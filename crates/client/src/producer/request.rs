@@ -24,7 +24,7 @@ pub(super) struct Completed {
     pub sent: Vec<Sent>,
     /// Whether the request may have left this client.
     pub has_left: bool,
-    pub answer: Result<Option<ProduceResponse>>,
+    pub response: Result<Option<ProduceResponse>>,
 }
 
 pub(super) struct ProduceCall {
@@ -58,15 +58,15 @@ impl Outgoing for ProduceCall {
         encode_request(&self.request, version, correlation_id, Some(client_id))
     }
 
-    fn complete(self: Box<Self>, answer: Result<Bytes>, version: i16, node: &str) {
-        let asked = self.expects_answer();
-        let answer = match answer {
-            Ok(_) if !asked => Ok(None),
+    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str) {
+        let is_expected = self.expects_answer();
+        let response = match response {
+            Ok(_) if !is_expected => Ok(None),
             Ok(frame) => decode::<ProduceRequest>(frame, version, node).map(Some),
             Err(error) => Err(error),
         };
         // The sender stops with the producer, and has then already failed its batches.
         let has_left = version > 0;
-        let _ = self.completed.send(Completed { node: self.node, sent: self.sent, has_left, answer });
+        let _ = self.completed.send(Completed { node: self.node, sent: self.sent, has_left, response });
     }
 }

@@ -37,7 +37,7 @@ const EXPIRY_STEP_MS: u64 = 1000;
 /// all other work on it except compression.
 const GATHERED_MAX: usize = 4;
 /// The longest delay between a small release of memory and the wake-up of the waiters.
-const TELL_STEP_MS: u64 = 5;
+const MEMORY_WAKE_STEP_MS: u64 = 5;
 
 pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
     let (events, received) = unbounded_channel();
@@ -50,10 +50,10 @@ pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
         partitions: HashMap::new(),
         in_flight: HashMap::new(),
         producer: ProducerIdState::Unknown,
-        is_held_up: false,
+        is_blocked: false,
         is_sparse: false,
         turn: 0,
-        tells_at_ms: 0,
+        memory_wake_at_ms: 0,
     };
     client.spawn(Box::new(sender).run(received, completions, client.subscribe_metadata()));
 }
@@ -69,20 +69,20 @@ pub(super) struct Sender {
     in_flight: HashMap<NodeId, usize>,
     producer: ProducerIdState,
     /// Whether a batch cannot be sent until a response arrives.
-    is_held_up: bool,
+    is_blocked: bool,
     /// Whether the last request had one record and was the only one in flight. The next one is expected to be similar.
     is_sparse: bool,
     /// Which partition is first, so that none starves.
     turn: usize,
     /// When memory waiters are next woken, if there are any.
-    tells_at_ms: u64,
+    memory_wake_at_ms: u64,
 }
 
 enum ProducerIdState {
     Unknown,
-    Asked,
+    Requested,
     Known((ProducerId, ProducerEpoch)),
-    Refused(Error),
+    Rejected(Error),
 }
 
 struct Active {
@@ -94,7 +94,7 @@ struct Active {
     /// The last error since a successful append. Batches that expire report it as the cause.
     failure: Option<Arc<Error>>,
     /// The node that returned that error.
-    refused_by: Option<NodeId>,
+    failed_at: Option<NodeId>,
 }
 
 /// A request being built for one node.
@@ -148,22 +148,22 @@ impl Sender {
         let shared = Arc::clone(&self.shared);
         loop {
             // From here on, callers that add work wake the sender. Work added earlier is seen below.
-            shared.patience.store(0, Ordering::SeqCst);
+            shared.gather_left.store(0, Ordering::SeqCst);
             shared.wakes_at_ms.store(u64::MAX, Ordering::SeqCst);
             while let Ok(completed) = completions.try_recv() {
                 self.settle(completed);
             }
             while let Ok(producer) = events.try_recv() {
-                self.producer = producer.map_or_else(ProducerIdState::Refused, ProducerIdState::Known);
+                self.producer = producer.map_or_else(ProducerIdState::Rejected, ProducerIdState::Known);
             }
             if shared.is_closed() && shared.outstanding.lock().is_drained(u64::MAX) {
                 return;
             }
-            let next_ms = self.pass().await.min(self.tell_of_memory());
+            let next_ms = self.pass().await.min(self.wake_memory_waiters());
             let is_saturated = self.is_saturated();
             // If no request can be sent before a response arrives, callers need not wake the sender.
             let planned = if is_saturated { 0 } else { next_ms };
-            shared.patience.store(GATHERED_MAX - 1, Ordering::SeqCst);
+            shared.gather_left.store(GATHERED_MAX - 1, Ordering::SeqCst);
             let unseen =
                 shared.wakes_at_ms.compare_exchange(u64::MAX, planned, Ordering::SeqCst, Ordering::SeqCst);
             if unseen.is_err() && !is_saturated {
@@ -187,7 +187,7 @@ impl Sender {
                     Some(Event::Completed(completed)) => self.settle(completed),
                     Some(Event::Producer(producer)) => {
                         self.producer =
-                            producer.map_or_else(ProducerIdState::Refused, ProducerIdState::Known);
+                            producer.map_or_else(ProducerIdState::Rejected, ProducerIdState::Known);
                         break;
                     }
                     Some(Event::Metadata) => {
@@ -198,7 +198,7 @@ impl Sender {
                     None => return,
                 }
                 // A response alone is no reason to send batches that are still being gathered.
-                let is_due = self.is_held_up || shared.memory.is_waited_for() || shared.now_ms() >= next_ms;
+                let is_due = self.is_blocked || shared.memory.is_waited_for() || shared.now_ms() >= next_ms;
                 if is_saturated || is_due || shared.is_closed() {
                     break;
                 }
@@ -207,17 +207,17 @@ impl Sender {
     }
 
     /// Wakes the memory waiters if that is due. Returns when to do so next.
-    fn tell_of_memory(&mut self) -> u64 {
+    fn wake_memory_waiters(&mut self) -> u64 {
         let memory = &self.shared.memory;
         if !memory.is_waited_for() {
             return u64::MAX;
         }
         let now_ms = self.shared.now_ms();
-        if now_ms >= self.tells_at_ms {
-            memory.tell();
-            self.tells_at_ms = now_ms + TELL_STEP_MS;
+        if now_ms >= self.memory_wake_at_ms {
+            memory.wake_waiters();
+            self.memory_wake_at_ms = now_ms + MEMORY_WAKE_STEP_MS;
         }
-        self.tells_at_ms
+        self.memory_wake_at_ms
     }
 
     /// Applies new metadata to the producer's topics, and keeps requesting it for those in use.
@@ -283,7 +283,7 @@ impl Sender {
                 listed: false,
                 used: false,
                 failure: None,
-                refused_by: None,
+                failed_at: None,
             };
             let active = active.or_insert_with(new);
             active.listed = true;
@@ -300,9 +300,9 @@ impl Sender {
         let producer = self.producer();
         let metadata = self.client.metadata();
         let now_ms = self.shared.now_ms();
-        self.is_held_up = false;
+        self.is_blocked = false;
         self.give_up_expired(now_ms);
-        if let ProducerIdState::Refused(error) = &self.producer {
+        if let ProducerIdState::Rejected(error) = &self.producer {
             let error = error.clone();
             self.fail_all(&error, |_| true);
             // Try again with the next record: the request may be allowed by then.
@@ -317,7 +317,7 @@ impl Sender {
             let left = numbers.iter().filter_map(|number| due_ms(&self.shared, self.partitions.get(number)?));
             for due_ms in left {
                 next_ms = next_ms.min(if due_ms > now_ms { due_ms } else { u64::MAX });
-                self.is_held_up |= due_ms <= now_ms || due_ms == u64::MAX;
+                self.is_blocked |= due_ms <= now_ms || due_ms == u64::MAX;
             }
         }
         next_ms
@@ -341,9 +341,9 @@ impl Sender {
             let topic = metadata.topic(&active.partition.topic);
             let leader = metadata.partition(&active.partition.topic, active.partition.index);
             let leader = leader.and_then(|partition| partition.leader);
-            if leader.is_some() && active.refused_by.is_some_and(|refused_by| leader != Some(refused_by)) {
+            if leader.is_some() && active.failed_at.is_some_and(|failed_at| leader != Some(failed_at)) {
                 // A new leader can be tried without a backoff.
-                active.window.hurry(now_ms);
+                active.window.skip_backoff(now_ms);
             }
             let Some(due) = due_ms(&self.shared, active) else {
                 unlist(active);
@@ -353,16 +353,16 @@ impl Sender {
                 next_ms = next_ms.min(due);
             }
             if leader.is_none() {
-                let refusal = topic.and_then(|topic| topic.error);
-                active.failure = Some(Arc::new(refusal.unwrap_or(ErrorCode::LeaderNotAvailable).into()));
+                let error = topic.and_then(|topic| topic.error);
+                active.failure = Some(Arc::new(error.unwrap_or(ErrorCode::LeaderNotAvailable).into()));
             }
             let Some(leader) = leader.filter(|id| metadata.broker(*id).is_some()) else {
                 leaderless |= due <= now_ms;
                 gone |= !self.shared.topics.has(&active.partition);
-                self.is_held_up = true;
+                self.is_blocked = true;
                 continue;
             };
-            self.is_held_up |= due == u64::MAX;
+            self.is_blocked |= due == u64::MAX;
             by_node.entry(leader).or_default().push(*number);
             if due <= now_ms {
                 ready.insert(leader);
@@ -410,18 +410,18 @@ impl Sender {
             ProducerIdState::Unknown if self.shared.settings.idempotence && self.has_listed() => {}
             _ => return None,
         }
-        self.producer = ProducerIdState::Asked;
+        self.producer = ProducerIdState::Requested;
         let (client, events) = (self.client.clone(), self.events.clone());
         self.client.spawn(async move {
-            let asked = client.retry(Duration::MAX, "getting a producer id", |_| async {
+            let producer_id = client.retry(Duration::MAX, "getting a producer id", |_| async {
                 let request =
                     InitProducerIdRequest { transaction_timeout_ms: i32::MAX, ..Default::default() };
-                let answer = client.call(Target::Any, request).await?;
-                Error::check(answer.error_code, None::<&str>)?;
-                Ok((ProducerId(answer.producer_id), ProducerEpoch(answer.producer_epoch)))
+                let response = client.call(Target::Any, request).await?;
+                Error::check(response.error_code, None::<&str>)?;
+                Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
             });
             tokio::select! {
-                answer = asked => drop(events.send(answer)),
+                response = producer_id => drop(events.send(response)),
                 // The sender has stopped.
                 () = events.closed() => {}
             }
@@ -522,7 +522,7 @@ impl Sender {
             topic_data: draft.topics,
         };
         *self.in_flight.entry(node).or_default() += 1;
-        self.shared.availability.lock().asked(node, self.shared.now_ms());
+        self.shared.availability.lock().on_request(node, self.shared.now_ms());
         let call = ProduceCall {
             request,
             version_max,
@@ -538,11 +538,11 @@ impl Sender {
     fn settle(&mut self, completed: Completed) {
         let count = self.in_flight.entry(completed.node).or_default();
         *count = count.saturating_sub(1);
-        if completed.answer.is_ok() {
-            self.shared.availability.lock().answered(completed.node, self.shared.now_ms(), *count > 0);
+        if completed.response.is_ok() {
+            self.shared.availability.lock().on_response(completed.node, self.shared.now_ms(), *count > 0);
         }
-        match completed.answer {
-            Ok(Some(answer)) => self.settle_answer(completed.node, completed.sent, answer),
+        match completed.response {
+            Ok(Some(response)) => self.settle_response(completed.node, completed.sent, response),
             Ok(None) => {
                 let appended = Appended { base_offset: Offset::NONE, log_append_time: Millis::NONE };
                 for sent in completed.sent {
@@ -559,16 +559,16 @@ impl Sender {
                     {
                         active.window.not_sent(sent.slot);
                     }
-                    self.refuse(completed.node, sent, code, error.clone());
+                    self.on_error(completed.node, sent, code, error.clone());
                 }
             }
         }
     }
 
-    fn settle_answer(&mut self, node: NodeId, mut sent: Vec<Sent>, answer: ProduceResponse) {
+    fn settle_response(&mut self, node: NodeId, mut sent: Vec<Sent>, response: ProduceResponse) {
         let mut moved = false;
-        for topic in &answer.responses {
-            for response in &topic.partition_responses {
+        for topic in &response.responses {
+            for outcome in &topic.partition_responses {
                 // Match the topic as it was identified in the request: by id, or by name in older versions.
                 let is_its = |sent: &Sent, partition: &Partition| match topic.topic_id.is_zero() {
                     true => *partition.topic == *topic.name,
@@ -576,16 +576,16 @@ impl Sender {
                 };
                 let mine = |sent: &Sent| {
                     self.partitions.get(&sent.partition).is_some_and(|active| {
-                        active.partition.index == response.index && is_its(sent, &active.partition)
+                        active.partition.index == outcome.index && is_its(sent, &active.partition)
                     })
                 };
                 let Some(at) = sent.iter().position(mine) else { continue };
-                moved |= self.settle_partition(node, sent.remove(at), response, &answer);
+                moved |= self.settle_partition(node, sent.remove(at), outcome, &response);
             }
         }
         // A batch that is missing from the response may or may not have been appended.
         for sent in sent {
-            self.refuse(node, sent, None, Error::from(ErrorCode::UnknownServerError));
+            self.on_error(node, sent, None, Error::from(ErrorCode::UnknownServerError));
         }
         if moved {
             self.client.refresh_metadata();
@@ -597,22 +597,22 @@ impl Sender {
         &mut self,
         node: NodeId,
         sent: Sent,
-        response: &PartitionProduceResponse,
-        answer: &ProduceResponse,
+        outcome: &PartitionProduceResponse,
+        response: &ProduceResponse,
     ) -> bool {
         use ErrorCode::*;
-        let code = ErrorCode::from_code(response.error_code).unwrap_or(UnknownServerError);
+        let code = ErrorCode::from_code(outcome.error_code).unwrap_or(UnknownServerError);
         if code == None {
-            let base_offset = Offset(response.base_offset);
+            let base_offset = Offset(outcome.base_offset);
             self.acknowledge(
                 sent,
-                Appended { base_offset, log_append_time: Millis(response.log_append_time_ms) },
+                Appended { base_offset, log_append_time: Millis(outcome.log_append_time_ms) },
             );
             return false;
         }
-        let leader = &response.current_leader;
+        let leader = &outcome.current_leader;
         if let Some(active) = self.partitions.get(&sent.partition).filter(|_| leader.leader_id >= 0) {
-            let endpoint = answer.node_endpoints.iter().find(|node| node.node_id == leader.leader_id);
+            let endpoint = response.node_endpoints.iter().find(|node| node.node_id == leader.leader_id);
             let endpoint = endpoint.map(|node| Broker {
                 id: NodeId(node.node_id),
                 host: node.host.as_str().into(),
@@ -622,14 +622,14 @@ impl Sender {
             let (leader, epoch) = (NodeId(leader.leader_id), LeaderEpoch(leader.leader_epoch));
             self.client.leader_hint(&LeaderHint {
                 topic: &active.partition.topic,
-                partition: response.index,
+                partition: outcome.index,
                 leader,
                 epoch,
                 endpoint,
             });
         }
-        let error = Error::broker(code, response.error_message.as_deref());
-        self.refuse(node, sent, Some(code), error);
+        let error = Error::broker(code, outcome.error_message.as_deref());
+        self.on_error(node, sent, Some(code), error);
         let outdated = [
             NotLeaderOrFollower,
             UnknownTopicOrPartition,
@@ -644,25 +644,25 @@ impl Sender {
 
     fn acknowledge(&mut self, sent: Sent, appended: Appended) {
         let Some(active) = self.partitions.get_mut(&sent.partition) else { return };
-        (active.failure, active.refused_by) = (None, None);
+        (active.failure, active.failed_at) = (None, None);
         if let Some(batch) = active.window.acknowledged(sent.slot) {
             self.finish(batch, Ok(appended));
         }
     }
 
-    fn refuse(&mut self, node: NodeId, sent: Sent, code: Option<ErrorCode>, error: Error) {
+    fn on_error(&mut self, node: NodeId, sent: Sent, code: Option<ErrorCode>, error: Error) {
         let now_ms = self.shared.now_ms();
         let settings = &self.shared.settings;
-        self.is_held_up = true;
+        self.is_blocked = true;
         let Some(active) = self.partitions.get_mut(&sent.partition) else { return };
-        active.refused_by = Some(node);
+        active.failed_at = Some(node);
         let Active { window, failure, .. } = active;
         // Without a response the backoff does not grow: the broker may recover or be replaced at any moment.
-        let refusals =
+        let failures =
             code.and_then(|_| window.slot(sent.slot)).map_or(0, |slot| slot.attempts.saturating_sub(1));
-        let backoff = self.client.retry_backoff().delay(refusals, random());
+        let backoff = self.client.retry_backoff().delay(failures, random());
         let retry_at = now_ms + backoff.as_millis() as u64;
-        let verdict = window.refused(sent.slot, code, retry_at, settings.retries);
+        let verdict = window.on_error(sent.slot, code, retry_at, settings.retries);
         if settings.idempotence && window.producer().is_none() {
             self.producer = ProducerIdState::Unknown;
         }

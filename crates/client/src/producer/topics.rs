@@ -86,7 +86,7 @@ impl Topics {
             }
             return;
         }
-        self.take_in(metadata);
+        self.insert(metadata);
         if let Some(topic) = self.load().get(&metadata.name) {
             topic.is_known.store(true, Ordering::Relaxed);
             for (partition, metadata) in topic.partitions.iter().zip(&metadata.partitions) {
@@ -95,7 +95,7 @@ impl Topics {
         }
     }
 
-    fn take_in(&self, metadata: &TopicMetadata) {
+    fn insert(&self, metadata: &TopicMetadata) {
         self.map.rcu(|map| {
             let known = map.get(&metadata.name);
             let same = known.filter(|known| known.id == metadata.id);

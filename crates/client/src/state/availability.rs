@@ -18,17 +18,17 @@ impl Availability {
     }
 
     /// Records that a request was sent. A retry after a broken connection does not restart the timer.
-    pub fn asked(&mut self, node: NodeId, now_ms: u64) {
+    pub fn on_request(&mut self, node: NodeId, now_ms: u64) {
         if self.timeout_ms > 0 {
             self.owing_since.entry(node).or_insert(now_ms);
         }
     }
 
     /// Records a response. The timer restarts if more requests are in flight.
-    pub fn answered(&mut self, node: NodeId, now_ms: u64, owes_more: bool) {
+    pub fn on_response(&mut self, node: NodeId, now_ms: u64, owes_more: bool) {
         self.owing_since.remove(&node);
         if owes_more {
-            self.asked(node, now_ms);
+            self.on_request(node, now_ms);
         }
     }
 
@@ -49,23 +49,23 @@ mod tests {
     #[test]
     fn broker_is_unavailable_from_timeout_until_it_responds_or_has_no_batches() {
         let (mut brokers, node) = (Availability::new(100), NodeId(1));
-        brokers.asked(node, 0);
-        brokers.asked(node, 90);
+        brokers.on_request(node, 0);
+        brokers.on_request(node, 90);
         assert_eq!([100, 101].map(|now| brokers.is_available(node, now)), [true, false]);
         assert!(brokers.is_available(NodeId(2), 101));
-        brokers.answered(node, 200, true);
+        brokers.on_response(node, 200, true);
         assert_eq!([300, 301].map(|now| brokers.is_available(node, now)), [true, false]);
         brokers.retain(|_| false);
         assert!(brokers.is_available(node, 301));
-        brokers.asked(node, 400);
-        brokers.answered(node, 410, false);
+        brokers.on_request(node, 400);
+        brokers.on_response(node, 410, false);
         assert!(brokers.is_available(node, u64::MAX));
     }
 
     #[test]
     fn brokers_are_always_available_without_a_timeout() {
         let mut brokers = Availability::new(0);
-        brokers.asked(NodeId(1), 0);
+        brokers.on_request(NodeId(1), 0);
         assert!(brokers.is_available(NodeId(1), u64::MAX));
     }
 }

@@ -63,7 +63,7 @@ impl Delivery {
         for (index, waiter) in waiting {
             match waiter {
                 Waiter::Receipt(waker) => waker.wake(),
-                Waiter::Callback(callback) => self.tell(index, callback),
+                Waiter::Callback(callback) => self.run_callback(index, callback),
             }
         }
     }
@@ -74,7 +74,7 @@ impl Delivery {
         self.waiting.lock().push((index, Waiter::Callback(callback)));
     }
 
-    fn tell(&self, index: u32, callback: Callback) {
+    fn run_callback(&self, index: u32, callback: Callback) {
         let outcome = match self.outcome.get() {
             Some(Outcome::Done(result)) => result.clone().map(|appended| self.metadata(appended, index)),
             Some(Outcome::Split(parts)) => match part_of(parts, index) {
@@ -210,21 +210,21 @@ mod tests {
     #[test]
     fn callbacks_are_called_once_and_in_order() {
         let whole = Decider::new("t".into(), 3);
-        let told = Arc::new(Mutex::new(Vec::new()));
+        let results = Arc::new(Mutex::new(Vec::new()));
         for index in 0..6 {
-            let told = Arc::clone(&told);
+            let results = Arc::clone(&results);
             let callback = move |outcome: Result<RecordMetadata>| {
-                told.lock().push((index, outcome.map(|metadata| metadata.offset.0)));
+                results.lock().push((index, outcome.map(|metadata| metadata.offset.0)));
                 assert!(index != 1, "the application's mistake");
             };
             whole.delivery().call(index, Box::new(callback));
         }
         let parts = whole.split(&[0, 3]);
-        assert_eq!(*told.lock(), []);
+        assert_eq!(*results.lock(), []);
         parts[0].decide(appended(70));
-        assert_eq!(*told.lock(), [(0, Ok(70)), (1, Ok(71)), (2, Ok(72))]);
+        assert_eq!(*results.lock(), [(0, Ok(70)), (1, Ok(71)), (2, Ok(72))]);
         drop((whole, parts));
-        assert_eq!(told.lock()[3..], [3, 4, 5].map(|index| (index, Err(Error::Closed))));
+        assert_eq!(results.lock()[3..], [3, 4, 5].map(|index| (index, Err(Error::Closed))));
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl FetchSession {
     }
 
     /// Handles the top-level error and session id of a response. Id 0 means that the broker created no session.
-    pub fn answered(&mut self, error: ErrorCode, session_id: i32) {
+    pub fn on_response(&mut self, error: ErrorCode, session_id: i32) {
         match error {
             ErrorCode::None if session_id == 0 => *self = Self::default(),
             ErrorCode::None => {
@@ -133,11 +133,11 @@ mod tests {
     fn only_changes_are_sent() {
         let mut session = FetchSession::default();
         assert_eq!(sent(&session.next(wanted(&[(0, 0), (1, 0)]))), (0, 0, vec![0, 1], vec![]));
-        session.answered(ErrorCode::None, 7);
+        session.on_response(ErrorCode::None, 7);
         assert_eq!(sent(&session.next(wanted(&[(0, 5), (1, 0)]))), (7, 1, vec![0], vec![]));
-        session.answered(ErrorCode::None, 7);
+        session.on_response(ErrorCode::None, 7);
         assert_eq!(sent(&session.next(wanted(&[(0, 5)]))), (7, 2, vec![], vec![1]));
-        session.answered(ErrorCode::None, 7);
+        session.on_response(ErrorCode::None, 7);
         assert_eq!(sent(&session.next(wanted(&[(0, 5), (1, 0)]))), (7, 3, vec![1], vec![]));
     }
 
@@ -145,22 +145,22 @@ mod tests {
     fn failed_session_restarts_with_a_full_request() {
         let mut session = FetchSession::default();
         session.next(wanted(&[(0, 0)]));
-        session.answered(ErrorCode::None, 7);
+        session.on_response(ErrorCode::None, 7);
         session.next(wanted(&[(0, 0)]));
         session.failed();
         assert_eq!(sent(&session.next(wanted(&[(0, 0)]))), (7, 0, vec![0], vec![]));
-        session.answered(ErrorCode::None, 8);
+        session.on_response(ErrorCode::None, 8);
         assert_eq!(sent(&session.next(wanted(&[(0, 0)]))), (8, 1, vec![], vec![]));
-        session.answered(ErrorCode::FetchSessionIdNotFound, 0);
+        session.on_response(ErrorCode::FetchSessionIdNotFound, 0);
         assert_eq!(sent(&session.next(wanted(&[(0, 0)]))), (0, 0, vec![0], vec![]));
-        session.answered(ErrorCode::None, 0);
+        session.on_response(ErrorCode::None, 0);
         assert_eq!(sent(&session.next(wanted(&[(0, 0)]))), (0, 0, vec![0], vec![]), "no session was made");
     }
 
     #[test]
     fn session_epoch_wraps_around_to_one() {
         let mut session = FetchSession { id: 7, epoch: i32::MAX, ..Default::default() };
-        session.answered(ErrorCode::None, 7);
+        session.on_response(ErrorCode::None, 7);
         assert_eq!(session.epoch, 1);
     }
 
@@ -169,7 +169,7 @@ mod tests {
         let mut session = FetchSession::default();
         assert_eq!(session.close(), None);
         session.next(wanted(&[(0, 5)]));
-        session.answered(ErrorCode::None, 9);
+        session.on_response(ErrorCode::None, 9);
         let part = session.close().unwrap();
         assert_eq!(sent(&part), (9, -1, vec![], vec![]));
         assert_eq!(session.close(), None);

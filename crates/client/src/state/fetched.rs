@@ -208,7 +208,7 @@ pub struct Fetched {
     bytes: usize,
     /// Batches that nothing was taken of.
     rest: Bytes,
-    refusal: Option<Error>,
+    error: Option<Error>,
     /// The offset of the next record to return. Earlier records in a batch are skipped.
     from: Offset,
     epoch: LeaderEpoch,
@@ -241,7 +241,7 @@ impl Fetched {
             run,
             bytes: records.len(),
             rest: records,
-            refusal: None,
+            error: None,
             from,
             epoch: LeaderEpoch::NONE,
             aborted,
@@ -253,14 +253,14 @@ impl Fetched {
     }
 
     /// Creates an entry that returns an error to the application instead of records.
-    pub fn refused(partition: TopicPartition, run: u64, refusal: Error) -> Self {
+    pub fn failed(partition: TopicPartition, run: u64, error: Error) -> Self {
         let nothing = Self::new(partition, run, Offset::NONE, Bytes::new(), None, false);
-        Self { refusal: Some(refusal), ..nothing }
+        Self { error: Some(error), ..nothing }
     }
 
     /// Returns the error, if this entry has one instead of records.
-    pub fn refusal(&self) -> Option<&Error> {
-        self.refusal.as_ref()
+    pub fn error(&self) -> Option<&Error> {
+        self.error.as_ref()
     }
 
     /// Returns the offset after the last complete batch of `records`, or `None` if there is none. Reads only batch
@@ -294,8 +294,8 @@ impl Fetched {
     /// Returns up to `max` (not zero) records, or `None` at the end. [`Self::position`] then gives the position after
     /// any trailing skipped batches. After an error, every further call returns the same error.
     pub fn take(&mut self, max: usize) -> Result<Option<RecordBatch>> {
-        match &self.refusal {
-            Some(refusal) => Err(refusal.clone()),
+        match &self.error {
+            Some(error) => Err(error.clone()),
             None => self.next(max).map_err(|error| Error::Malformed {
                 node: self.partition.to_string().into(),
                 reason: format!("offset {}: {error}", self.from).into(),

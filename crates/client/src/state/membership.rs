@@ -56,7 +56,7 @@ pub enum Event {
     Synced(u64, Result<SyncGroupResponse, ErrorCode>),
     Heartbeat(u64, Result<HeartbeatResponse, ErrorCode>),
     /// Another request of this generation to the coordinator, such as a commit, failed with this error.
-    CoordinatorSaid(i32, ErrorCode),
+    CoordinatorError(i32, ErrorCode),
     /// The application has completed one [`Action::Revoke`] or [`Action::Lose`].
     Released,
     /// The application closes its consumer.
@@ -132,7 +132,7 @@ pub struct Membership {
     retry_at: Millis,
     next_heartbeat: Millis,
     heartbeat_sent: bool,
-    last_heard: Millis,
+    last_response: Millis,
 }
 
 impl Membership {
@@ -160,7 +160,7 @@ impl Membership {
             retry_at: Millis(0),
             next_heartbeat: Millis(0),
             heartbeat_sent: false,
-            last_heard: Millis(0),
+            last_response: Millis(0),
         }
     }
 
@@ -212,7 +212,9 @@ impl Membership {
             deadline = deadline.min(match self.coordinator {
                 None if self.finding => Millis::MAX,
                 None => self.retry_at,
-                Some(_) if self.heartbeat_sent => self.last_heard + i64::from(self.config.session_timeout_ms),
+                Some(_) if self.heartbeat_sent => {
+                    self.last_response + i64::from(self.config.session_timeout_ms)
+                }
                 Some(_) => self.next_heartbeat,
             });
         }
@@ -249,31 +251,31 @@ impl Membership {
                 match found {
                     Ok(node) => {
                         self.coordinator = Some(node);
-                        self.last_heard = now;
+                        self.last_response = now;
                     }
                     Err(error) if error.is_retriable() => self.back_off(now),
                     Err(error) => self.fail(error, actions),
                 }
             }
-            Event::Joined(attempt, answer) if attempt == self.attempt && self.state == State::Joining => {
-                self.joined(now, answer, actions);
+            Event::Joined(attempt, response) if attempt == self.attempt && self.state == State::Joining => {
+                self.joined(now, response, actions);
             }
-            Event::Synced(attempt, answer) if attempt == self.attempt && self.state == State::Syncing => {
-                self.synced(now, answer, actions);
+            Event::Synced(attempt, response) if attempt == self.attempt && self.state == State::Syncing => {
+                self.synced(now, response, actions);
             }
-            Event::Heartbeat(attempt, answer) if attempt == self.attempt => {
+            Event::Heartbeat(attempt, response) if attempt == self.attempt => {
                 self.heartbeat_sent = false;
-                let error = answer.map_or_else(|error| error, |answer| known(answer.error_code));
+                let error = response.map_or_else(|error| error, |response| known(response.error_code));
                 if error.is_ok() || error == ErrorCode::RebalanceInProgress {
-                    self.last_heard = now;
+                    self.last_response = now;
                 }
-                self.told(now, error, actions);
+                self.on_error(now, error, actions);
             }
             // The error is stale if it is for an earlier generation, or for one that the in-flight JoinGroup is ending.
-            Event::CoordinatorSaid(generation, error)
+            Event::CoordinatorError(generation, error)
                 if generation == self.generation && self.state != State::Joining =>
             {
-                self.told(now, error, actions);
+                self.on_error(now, error, actions);
             }
             Event::Released => self.callbacks = self.callbacks.saturating_sub(1),
             Event::Close => {
@@ -283,7 +285,7 @@ impl Membership {
             Event::Joined(..)
             | Event::Synced(..)
             | Event::Heartbeat(..)
-            | Event::CoordinatorSaid(..)
+            | Event::CoordinatorError(..)
             | Event::Tick => {}
         }
     }
@@ -335,7 +337,7 @@ impl Membership {
         if !self.heartbeats() || self.coordinator.is_none() {
             return;
         }
-        if now - self.last_heard >= i64::from(self.config.session_timeout_ms) {
+        if now - self.last_response >= i64::from(self.config.session_timeout_ms) {
             // The coordinator or the network path to it has failed, so rediscover it.
             self.lose_coordinator();
         } else if !self.heartbeat_sent && now >= self.next_heartbeat {
@@ -392,34 +394,34 @@ impl Membership {
     fn joined(
         &mut self,
         now: Millis,
-        answer: Result<JoinGroupResponse, ErrorCode>,
+        response: Result<JoinGroupResponse, ErrorCode>,
         actions: &mut Vec<Action>,
     ) {
-        let answer = match answer {
-            Ok(answer) if answer.error_code == 0 => answer,
-            Ok(answer) if known(answer.error_code) == ErrorCode::MemberIdRequired => {
-                self.member_id = answer.member_id.detached();
+        let response = match response {
+            Ok(response) if response.error_code == 0 => response,
+            Ok(response) if known(response.error_code) == ErrorCode::MemberIdRequired => {
+                self.member_id = response.member_id.detached();
                 self.state = State::Preparing;
                 return;
             }
-            Ok(answer) => return self.attempt_failed(now, known(answer.error_code), actions),
+            Ok(response) => return self.attempt_failed(now, known(response.error_code), actions),
             Err(error) => return self.attempt_failed(now, error, actions),
         };
-        self.member_id = answer.member_id.detached();
-        self.generation = answer.generation_id;
-        self.assignor = answer.protocol_name.as_deref().and_then(Assignor::from_name);
-        self.last_heard = now;
+        self.member_id = response.member_id.detached();
+        self.generation = response.generation_id;
+        self.assignor = response.protocol_name.as_deref().and_then(Assignor::from_name);
+        self.last_response = now;
         self.next_heartbeat = now + i64::from(self.config.heartbeat_interval_ms);
         self.reason = None;
         self.assigned_topics = None;
         if self.assignor.is_none() {
             return self.fail(ErrorCode::InconsistentGroupProtocol, actions);
         }
-        if answer.leader != self.member_id {
+        if response.leader != self.member_id {
             self.watched.clear();
             return self.sync(Vec::new(), actions);
         }
-        let Some(members) = requests::members(&answer) else {
+        let Some(members) = requests::members(&response) else {
             return self.fail(ErrorCode::InconsistentGroupProtocol, actions);
         };
         let topics: BTreeSet<Arc<str>> =
@@ -427,7 +429,7 @@ impl Membership {
         self.watched = topics;
         actions.push(Action::WatchTopics(self.watched.iter().cloned().collect()));
         // A static member that came back leads again, but the assignment stands.
-        self.state = State::Leading(if answer.skip_assignment { Vec::new() } else { members });
+        self.state = State::Leading(if response.skip_assignment { Vec::new() } else { members });
     }
 
     fn see_topics(&mut self, now: Millis, mut topics: Topics, actions: &mut Vec<Action>) {
@@ -447,7 +449,7 @@ impl Membership {
             let assignor = self.assignor.unwrap_or(Assignor::Range);
             let assigned = assignor.assign(&topics, &members);
             self.assigned_topics = Some(seen);
-            self.last_heard = self.last_heard.max(now);
+            self.last_response = self.last_response.max(now);
             self.sync(members.into_iter().zip(assigned).collect(), actions);
         } else if self.assigned_topics.as_ref().is_some_and(|assigned| *assigned != seen) {
             self.assigned_topics = Some(seen);
@@ -466,16 +468,16 @@ impl Membership {
     fn synced(
         &mut self,
         now: Millis,
-        answer: Result<SyncGroupResponse, ErrorCode>,
+        response: Result<SyncGroupResponse, ErrorCode>,
         actions: &mut Vec<Action>,
     ) {
-        let answer = match answer {
-            Ok(answer) if answer.error_code == 0 => answer,
-            Ok(answer) => return self.attempt_failed(now, known(answer.error_code), actions),
+        let response = match response {
+            Ok(response) if response.error_code == 0 => response,
+            Ok(response) => return self.attempt_failed(now, known(response.error_code), actions),
             Err(error) => return self.attempt_failed(now, error, actions),
         };
-        self.last_heard = now;
-        let Ok(assigned) = assignors::decode_assignment(answer.assignment) else {
+        self.last_response = now;
+        let Ok(assigned) = assignors::decode_assignment(response.assignment) else {
             return self.fail(ErrorCode::InconsistentGroupProtocol, actions);
         };
         let all = assigned.len();
@@ -498,7 +500,7 @@ impl Membership {
         match error {
             // Another member started a rebalance, so rejoin without a backoff.
             ErrorCode::RebalanceInProgress => self.retry_at = now,
-            _ => self.told(now, error, actions),
+            _ => self.on_error(now, error, actions),
         }
         if self.state == State::Unjoined {
             self.rejoin = true;
@@ -518,7 +520,7 @@ impl Membership {
     }
 
     /// Handles an error from the coordinator, whichever request it was for.
-    fn told(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
+    fn on_error(&mut self, now: Millis, error: ErrorCode, actions: &mut Vec<Action>) {
         match error {
             ErrorCode::None | ErrorCode::CoordinatorLoadInProgress => {}
             ErrorCode::RebalanceInProgress => self.want_rejoin("the group is rebalancing"),

@@ -112,21 +112,21 @@ impl Metadata {
     /// Returns the snapshot after a response. Brokers are replaced. Only the topics in `wanted` are kept, unchanged if
     /// the response omits them. `None` means that the response covers all topics.
     #[must_use]
-    pub(crate) fn updated(&self, answer: &MetadataResponse, wanted: Option<&HashSet<Arc<str>>>) -> Self {
+    pub(crate) fn updated(&self, response: &MetadataResponse, wanted: Option<&HashSet<Arc<str>>>) -> Self {
         let is_wanted = |name: &str| wanted.is_none_or(|wanted| wanted.contains(name));
         let stays = |name: &str| wanted.is_some_and(|wanted| wanted.contains(name));
-        let brokers = answer.brokers.iter().map(|broker| {
+        let brokers = response.brokers.iter().map(|broker| {
             let id = NodeId(broker.node_id);
             let rack = broker.rack.as_ref().map(|rack| Arc::from(rack.as_str()));
             (id, Broker { id, host: broker.host.as_str().into(), port: broker.port as u16, rack })
         });
         let mut next = Self {
-            cluster_id: answer.cluster_id.as_ref().map(|id| Arc::from(id.as_str())),
-            controller: (answer.controller_id >= 0).then_some(NodeId(answer.controller_id)),
+            cluster_id: response.cluster_id.as_ref().map(|id| Arc::from(id.as_str())),
+            controller: (response.controller_id >= 0).then_some(NodeId(response.controller_id)),
             brokers: brokers.collect(),
             topics: self.topics.iter().filter(|(name, _)| stays(name)).map(clone_pair).collect(),
         };
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let Some(name) = topic.name.as_ref().filter(|name| is_wanted(name)) else { continue };
             let name: Arc<str> = self
                 .topics
@@ -139,14 +139,14 @@ impl Metadata {
     }
 
     /// A snapshot of the controllers, which stand in place of brokers.
-    pub(crate) fn of_controllers(answer: &DescribeClusterResponse) -> Self {
-        let brokers = answer.brokers.iter().map(|node| {
+    pub(crate) fn of_controllers(response: &DescribeClusterResponse) -> Self {
+        let brokers = response.brokers.iter().map(|node| {
             let id = NodeId(node.broker_id);
             (id, Broker { id, host: node.host.as_str().into(), port: node.port as u16, rack: None })
         });
         Self {
-            cluster_id: Some(answer.cluster_id.as_str().into()),
-            controller: (answer.controller_id >= 0).then_some(NodeId(answer.controller_id)),
+            cluster_id: Some(response.cluster_id.as_str().into()),
+            controller: (response.controller_id >= 0).then_some(NodeId(response.controller_id)),
             brokers: brokers.collect(),
             topics: Default::default(),
         }
@@ -233,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    fn answer(id: u128, epoch: i32, leader: i32) -> MetadataResponse {
+    fn response(id: u128, epoch: i32, leader: i32) -> MetadataResponse {
         let broker = |node_id| MetadataResponseBroker { node_id, host: "h".into(), port: 9092, rack: None };
         let partition =
             MetadataResponsePartition { leader_id: leader, leader_epoch: epoch, ..Default::default() };
@@ -253,25 +253,25 @@ mod tests {
 
     #[test]
     fn epochs_never_go_back_within_a_topic_id() {
-        let metadata = Metadata::default().updated(&answer(7, 5, 1), None);
+        let metadata = Metadata::default().updated(&response(7, 5, 1), None);
         assert_eq!(leader(&metadata), (1, 5));
-        assert_eq!(leader(&metadata.updated(&answer(7, 4, 2), None)), (1, 5));
-        assert_eq!(leader(&metadata.updated(&answer(7, 6, 2), None)), (2, 6));
-        assert_eq!(leader(&metadata.updated(&answer(8, 0, 2), None)), (2, 0));
+        assert_eq!(leader(&metadata.updated(&response(7, 4, 2), None)), (1, 5));
+        assert_eq!(leader(&metadata.updated(&response(7, 6, 2), None)), (2, 6));
+        assert_eq!(leader(&metadata.updated(&response(8, 0, 2), None)), (2, 0));
     }
 
     #[test]
     fn topics_are_kept_while_wanted_and_not_known_to_be_deleted() {
-        let metadata = Metadata::default().updated(&answer(7, 5, 1), None);
+        let metadata = Metadata::default().updated(&response(7, 5, 1), None);
         let nothing = MetadataResponse::default();
         assert!(metadata.updated(&nothing, Some(&HashSet::from_iter(["t".into()]))).topic("t").is_some());
-        assert!(metadata.updated(&answer(7, 6, 2), Some(&HashSet::new())).topics.is_empty());
+        assert!(metadata.updated(&response(7, 6, 2), Some(&HashSet::new())).topics.is_empty());
         assert!(metadata.updated(&nothing, None).topics.is_empty());
     }
 
     #[test]
     fn leader_hint_applies_only_if_newer_and_reachable() {
-        let metadata = Metadata::default().updated(&answer(7, 5, 1), None);
+        let metadata = Metadata::default().updated(&response(7, 5, 1), None);
         let hint = |partition, leader, epoch, endpoint| LeaderHint {
             topic: "t",
             partition,
@@ -286,12 +286,12 @@ mod tests {
         let next = metadata.with_leader(&hint(0, 3, 6, Some(endpoint))).unwrap();
         assert_eq!(leader(&next), (3, 6));
         assert_eq!(&*next.broker(NodeId(3)).unwrap().host, "new");
-        assert_eq!(leader(&next.updated(&answer(7, 5, 1), None)), (3, 6));
+        assert_eq!(leader(&next.updated(&response(7, 5, 1), None)), (3, 6));
     }
 
     #[test]
     fn response_with_huge_partition_index_allocates_nothing() {
-        let mut absurd = answer(7, 5, 1);
+        let mut absurd = response(7, 5, 1);
         absurd.topics[0].partitions[0].partition_index = i32::MAX;
         assert!(Metadata::default().updated(&absurd, None).topic("t").unwrap().partitions.is_empty());
     }

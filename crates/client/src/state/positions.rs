@@ -72,7 +72,7 @@ pub enum Due {
     /// Query the leader for the end offset of `epoch`.
     Validate { leader: Leader, epoch: LeaderEpoch },
     /// Report the error to the application, then call [`Positions::error_reported`].
-    Tell(PositionError),
+    Report(PositionError),
 }
 
 #[derive(Clone, Debug)]
@@ -86,7 +86,7 @@ struct Partition {
     paused: bool,
     /// No request for it before this time.
     retry_at: Millis,
-    asked: bool,
+    requested: bool,
     high_watermark: Option<Offset>,
     last_stable_offset: Option<Offset>,
     log_start_offset: Option<Offset>,
@@ -224,7 +224,7 @@ impl Positions {
             self.runs = next_run;
             state.run = next_run;
             state.state = State::Validating;
-            (state.asked, state.retry_at) = (false, Millis(0));
+            (state.requested, state.retry_at) = (false, Millis(0));
             state.fetch = state.position.map_or(state.fetch, |position| position.offset);
         }
     }
@@ -238,7 +238,7 @@ impl Positions {
             if state.state == State::New && !group {
                 state.reset(policy, wall_clock, PositionError::NoOffset);
             }
-            if state.asked || state.retry_at > now {
+            if state.requested || state.retry_at > now {
                 continue;
             }
             let what = match (state.state, state.leader, state.position) {
@@ -247,10 +247,10 @@ impl Positions {
                 (State::Validating, Some(leader), Some(position)) => {
                     Due::Validate { leader, epoch: position.epoch }
                 }
-                (State::Failed(error), ..) => Due::Tell(error),
+                (State::Failed(error), ..) => Due::Report(error),
                 _ => continue,
             };
-            state.asked = true;
+            state.requested = true;
             due.push((partition.clone(), state.run, what));
         }
         due
@@ -259,8 +259,8 @@ impl Positions {
     /// When requests that failed are due again, fetches among them, or a partition goes back to its leader.
     pub fn next_retry(&self, now: Millis) -> Option<Millis> {
         let waits = |state: &&Partition| match state.state {
-            State::New | State::Failed(_) => !state.asked,
-            State::Reset(_) | State::Validating => !state.asked && state.leader.is_some(),
+            State::New | State::Failed(_) => !state.requested,
+            State::Reset(_) | State::Validating => !state.requested && state.leader.is_some(),
             State::Fetching => state.retry_at > now,
         };
         let retries = self.partitions.values().filter(waits).map(|state| state.retry_at);
@@ -276,17 +276,17 @@ impl Positions {
     /// A request for the partition failed and may be tried again.
     pub fn failed(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
         if let Some(state) = self.current(partition, run) {
-            state.asked = false;
+            state.requested = false;
             state.retry_at = retry_at;
         }
     }
 
     /// Records that the partition's error was reported. Fetching restarts from the application's position at
     /// `retry_at`, because the data may have been corrupted in transit.
-    pub fn told(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
+    pub fn error_reported(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
         let next_run = self.runs + 1;
         let Some(state) = self.current(partition, run) else { return };
-        (state.run, state.asked, state.retry_at) = (next_run, false, retry_at);
+        (state.run, state.requested, state.retry_at) = (next_run, false, retry_at);
         state.fetch = state.position.map_or(state.fetch, |position| position.offset);
         self.runs = next_run;
     }
@@ -316,7 +316,7 @@ impl Positions {
     pub fn offset_found(&mut self, partition: &TopicPartition, run: u64, offset: Option<Position>) {
         let Some(state) = self.current(partition, run) else { return };
         let State::Reset(_) = state.state else { return };
-        state.asked = false;
+        state.requested = false;
         match offset {
             // The offset comes from the leader itself: nothing to validate.
             Some(position) => {
@@ -342,7 +342,7 @@ impl Positions {
         else {
             return false;
         };
-        state.asked = false;
+        state.requested = false;
         let Some(position) = state.position else { return false };
         match end {
             Some(end) if end.offset >= position.offset => {
@@ -436,7 +436,7 @@ impl Partition {
             leader: None,
             paused: false,
             retry_at: Millis(0),
-            asked: false,
+            requested: false,
             high_watermark: None,
             last_stable_offset: None,
             log_start_offset: None,
@@ -449,7 +449,7 @@ impl Partition {
     }
 
     fn go_to(&mut self, position: Position) {
-        self.asked = false;
+        self.requested = false;
         self.position = Some(position);
         self.fetch = position.offset;
         if position.epoch.is_some() {
@@ -458,7 +458,7 @@ impl Partition {
     }
 
     fn reset(&mut self, policy: ResetPolicy, wall_clock: Millis, otherwise: PositionError) {
-        (self.asked, self.retry_at) = (false, Millis(0));
+        (self.requested, self.retry_at) = (false, Millis(0));
         self.state = match policy.spec(wall_clock) {
             Some(spec) => State::Reset(spec),
             None => State::Failed(otherwise),

@@ -131,7 +131,7 @@ impl<B> Window<B> {
     }
 
     /// Nothing has to wait any longer to be sent again.
-    pub fn hurry(&mut self, now_ms: u64) {
+    pub fn skip_backoff(&mut self, now_ms: u64) {
         for slot in &mut self.slots {
             if let Status::Waiting { at_ms } = &mut slot.status {
                 *at_ms = now_ms.min(*at_ms);
@@ -205,7 +205,7 @@ impl<B> Window<B> {
     }
 
     /// Handles a batch that the broker rejected, or whose result is unknown (`None`).
-    pub fn refused(
+    pub fn on_error(
         &mut self,
         id: u64,
         code: Option<ErrorCode>,
@@ -320,18 +320,18 @@ mod tests {
         let mut window = window();
         let ids: Vec<u64> = (0..3).map(|batch| window.send_new(batch, 2).id).collect();
         for id in &ids {
-            assert_eq!(window.refused(*id, None, 10, 100), Verdict::Retry);
+            assert_eq!(window.on_error(*id, None, 10, 100), Verdict::Retry);
         }
         assert!(!window.takes_new(5));
         assert_eq!(window.retry_at(), Some(10));
-        window.hurry(20);
+        window.skip_backoff(20);
         assert_eq!(window.retry_at(), Some(10));
-        window.hurry(5);
+        window.skip_backoff(5);
         assert_eq!(window.retry_at(), Some(5));
         assert_eq!(again(&mut window), Some((0, 0)));
         assert_eq!(again(&mut window), None);
         assert_eq!(
-            window.refused(ids[0], Some(ErrorCode::DuplicateSequenceNumber), 10, 100),
+            window.on_error(ids[0], Some(ErrorCode::DuplicateSequenceNumber), 10, 100),
             Verdict::Duplicate(0)
         );
         assert_eq!(again(&mut window), Some((1, 2)));
@@ -346,9 +346,9 @@ mod tests {
         let mut window = window();
         let ids: Vec<u64> = (0..2).map(|batch| window.send_new(batch, 2).id).collect();
         let code = Some(ErrorCode::OutOfOrderSequenceNumber);
-        assert_eq!(window.refused(ids[1], code, 0, 0), Verdict::Retry);
+        assert_eq!(window.on_error(ids[1], code, 0, 0), Verdict::Retry);
         assert_eq!(window.producer().unwrap().1, ProducerEpoch(0));
-        assert_eq!(window.refused(ids[0], code, 0, 0), Verdict::Retry);
+        assert_eq!(window.on_error(ids[0], code, 0, 0), Verdict::Retry);
         assert_eq!(window.producer().unwrap().1, ProducerEpoch(1));
         assert_eq!(again(&mut window), Some((0, 0)));
         window.acknowledged(ids[0]);
@@ -360,11 +360,11 @@ mod tests {
         let mut window = window();
         let ids: Vec<u64> = (0..3).map(|batch| window.send_new(batch, 2).id).collect();
         let code = Some(ErrorCode::OutOfOrderSequenceNumber);
-        assert_eq!(window.refused(ids[0], Some(ErrorCode::InvalidRecord), 0, 9), Verdict::Failed(0));
-        assert_eq!(window.refused(ids[1], code, 0, 9), Verdict::Retry);
+        assert_eq!(window.on_error(ids[0], Some(ErrorCode::InvalidRecord), 0, 9), Verdict::Failed(0));
+        assert_eq!(window.on_error(ids[1], code, 0, 9), Verdict::Retry);
         assert_eq!(window.producer().unwrap().1, ProducerEpoch(1));
         // The third has another number since: the broker's complaint is of the old one.
-        assert_eq!(window.refused(ids[2], code, 0, 9), Verdict::Retry);
+        assert_eq!(window.on_error(ids[2], code, 0, 9), Verdict::Retry);
         assert_eq!(window.producer().unwrap().1, ProducerEpoch(1));
         assert_eq!(again(&mut window), Some((1, 0)));
         window.acknowledged(ids[1]);
@@ -386,7 +386,7 @@ mod tests {
         first(&mut window);
         // After the last epoch comes a new producer id, which no log knows.
         let id = window.send_new(1, 1).id;
-        assert_eq!(window.refused(id, Some(ErrorCode::OutOfOrderSequenceNumber), 0, 0), Verdict::Retry);
+        assert_eq!(window.on_error(id, Some(ErrorCode::OutOfOrderSequenceNumber), 0, 0), Verdict::Retry);
         assert_eq!(window.producer(), None);
         window.set_producer((ProducerId(8), ProducerEpoch(0)));
         assert_eq!(again(&mut window), Some((1, 0)));
@@ -397,7 +397,7 @@ mod tests {
     fn parts_share_the_numbers_of_the_whole() {
         let mut window = window();
         let ids: Vec<u64> = (0..2).map(|batch| window.send_new(batch, 4).id).collect();
-        assert_eq!(window.refused(ids[0], Some(ErrorCode::MessageTooLarge), 0, 9), Verdict::Split);
+        assert_eq!(window.on_error(ids[0], Some(ErrorCode::MessageTooLarge), 0, 9), Verdict::Split);
         assert_eq!(window.replace(ids[0], vec![(10, 3), (11, 1)], 0), Some(0));
         assert_eq!(again(&mut window), Some((10, 0)));
         let id = window.oldest().unwrap().id;
@@ -465,7 +465,7 @@ mod tests {
                     wire.push_back((slot.id, slot.batch, slot.base_sequence, slot.records, epoch));
                 }
                 let Some((id, batch, sequence, records, epoch)) = wire.pop_front() else { break };
-                let answer = match fate {
+                let response = match fate {
                     // The request or the response is lost, the broker is not the leader yet, or the append succeeds.
                     Some(0) => Err(()),
                     Some(2) => Ok(Some(ErrorCode::NotLeaderOrFollower)),
@@ -473,17 +473,17 @@ mod tests {
                     Some(1) => { log.append(batch, sequence, records, epoch); Err(()) }
                     _ => Ok(log.append(batch, sequence, records, epoch)),
                 };
-                match answer {
+                match response {
                     Ok(None) => prop_assert_eq!(window.acknowledged(id), Some(batch)),
                     Ok(Some(ErrorCode::InvalidRecord)) => {
-                        let verdict = window.refused(id, Some(ErrorCode::InvalidRecord), 0, u32::MAX);
+                        let verdict = window.on_error(id, Some(ErrorCode::InvalidRecord), 0, u32::MAX);
                         prop_assert_eq!(verdict, Verdict::Failed(batch));
                     }
                     Ok(Some(code)) => {
-                        let verdict = window.refused(id, Some(code), 0, u32::MAX);
+                        let verdict = window.on_error(id, Some(code), 0, u32::MAX);
                         prop_assert!(matches!(verdict, Verdict::Retry | Verdict::Duplicate(_)), "{code:?}");
                     }
-                    Err(()) => prop_assert_eq!(window.refused(id, None, 0, u32::MAX), Verdict::Retry),
+                    Err(()) => prop_assert_eq!(window.on_error(id, None, 0, u32::MAX), Verdict::Retry),
                 }
                 // What never was out of order for the oldest keeps its epoch.
                 prop_assert!(invalid < 10 || window.producer().unwrap().1 == ProducerEpoch(0));

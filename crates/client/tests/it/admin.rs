@@ -64,17 +64,20 @@ fn admin_client_reaches_controllers_without_brokers() {
     let gone = block_on(admin.remove_raft_voter(NodeId(9), Uuid::ZERO)).unwrap_err();
     assert!(!gone.is_retriable(), "{gone}");
 
-    let refused = Producer::new(&config).unwrap_err().to_string();
-    assert!(refused.contains("bootstrap.servers is needed"), "{refused}");
-    let refused = Consumer::new(&config).unwrap_err().to_string();
-    assert!(refused.contains("bootstrap.servers is needed"), "{refused}");
+    let rejected = Producer::new(&config).unwrap_err().to_string();
+    assert!(rejected.contains("bootstrap.servers is needed"), "{rejected}");
+    let rejected = Consumer::new(&config).unwrap_err().to_string();
+    assert!(rejected.contains("bootstrap.servers is needed"), "{rejected}");
     let both = config.with("bootstrap.servers", node.address()).unwrap();
-    let refused = Admin::new(&both).unwrap_err().to_string();
-    assert!(refused.contains("You cannot set both bootstrap.servers and bootstrap.controllers"), "{refused}");
+    let rejected = Admin::new(&both).unwrap_err().to_string();
+    assert!(
+        rejected.contains("You cannot set both bootstrap.servers and bootstrap.controllers"),
+        "{rejected}"
+    );
     // A broker where a controller is meant.
     let mistaken = Admin::new(&at(node.address())).unwrap();
-    let refused = block_on(mistaken.describe_cluster()).unwrap_err().to_string();
-    assert!(refused.to_lowercase().contains("endpoint"), "{refused}");
+    let rejected = block_on(mistaken.describe_cluster()).unwrap_err().to_string();
+    assert!(rejected.to_lowercase().contains("endpoint"), "{rejected}");
 }
 
 #[test]
@@ -191,14 +194,14 @@ fn admin_client_rediscovers_a_coordinator_that_has_moved() {
     let committed = Committed { offset: Offset(7), leader_epoch: LeaderEpoch(0), metadata: "mine".into() };
     let committed = BTreeMap::from([(TopicPartition::new("t", 0), committed)]);
     block_on(admin.commit_offsets("g", &committed)).unwrap();
-    let looked_for = node.inject(Fault::on(ApiKey::FindCoordinator).delay(Duration::ZERO));
+    let discovered = node.inject(Fault::on(ApiKey::FindCoordinator).delay(Duration::ZERO));
     for key in [ApiKey::OffsetCommit, ApiKey::OffsetFetch] {
         node.inject(Fault::on(key).times(1).error(ErrorCode::NotCoordinator));
     }
     block_on(admin.commit_offsets("g", &committed)).unwrap();
-    assert_eq!(looked_for.hits(), 1);
+    assert_eq!(discovered.hits(), 1);
     assert_eq!(block_on(admin.committed_offsets("g")).unwrap(), committed);
-    assert_eq!(looked_for.hits(), 2);
+    assert_eq!(discovered.hits(), 2);
 }
 
 #[test]

@@ -56,28 +56,28 @@ fn send(producer: &Producer, topic: &str, values: &[&str]) {
 
 #[test]
 fn brokers_that_cannot_be_reached_are_named_by_every_client() {
-    let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let unreachable = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let begun = Instant::now();
     let waits = [("default.api.timeout.ms", "300"), ("max.block.ms", "300")];
-    let config = set(ClientConfig::new(&nobody), &waits);
-    let refused = format!("last failure: no connection to {nobody}: Connection refused");
-    let told = |error: Error| assert!(error.to_string().contains(&refused), "{error}");
+    let config = set(ClientConfig::new(&unreachable), &waits);
+    let rejected = format!("last failure: no connection to {unreachable}: Connection refused");
+    let reported = |error: Error| assert!(error.to_string().contains(&rejected), "{error}");
 
     let producer = Producer::new(&config).unwrap();
-    told(block_on(producer.send(Record::to("t").value("x"))).unwrap_err());
+    reported(block_on(producer.send(Record::to("t").value("x"))).unwrap_err());
     block_on(producer.close(Duration::from_secs(1))).unwrap();
     let admin = Admin::new(&config).unwrap();
-    told(block_on(admin.metadata()).unwrap_err());
-    told(block_on(admin.describe_group("g")).unwrap_err());
+    reported(block_on(admin.metadata()).unwrap_err());
+    reported(block_on(admin.describe_group("g")).unwrap_err());
     let mut consumer = Consumer::new(&set(config, &[("group.id", "g")])).unwrap();
     let partition = TopicPartition::new("t", 0);
     consumer.assign([partition.clone()]).unwrap();
     // As with Kafka's clients, polling waits for brokers that may come.
     assert!(block_on(consumer.poll(Duration::from_millis(100))).unwrap().is_empty());
-    told(block_on(consumer.position(&partition)).unwrap_err());
-    told(block_on(consumer.committed(std::slice::from_ref(&partition))).unwrap_err());
+    reported(block_on(consumer.position(&partition)).unwrap_err());
+    reported(block_on(consumer.committed(std::slice::from_ref(&partition))).unwrap_err());
     consumer.seek(&partition, Offset(1)).unwrap();
-    told(block_on(consumer.commit()).unwrap_err());
+    reported(block_on(consumer.commit()).unwrap_err());
     block_on(consumer.close()).unwrap_err();
     assert!(begun.elapsed() < 2 * SOON, "{:?}", begun.elapsed());
 }
@@ -139,7 +139,7 @@ fn topics_that_are_not_there_are_named() {
 /// Responds to every connection like an HTTP server and counts the connections, until it is dropped.
 struct HttpServer {
     address: SocketAddr,
-    asked: Arc<AtomicUsize>,
+    requested: Arc<AtomicUsize>,
     thread: Option<std::thread::JoinHandle<()>>,
     over: Arc<AtomicBool>,
 }
@@ -147,8 +147,8 @@ struct HttpServer {
 impl HttpServer {
     fn start(address: SocketAddr) -> Self {
         let listener = TcpListener::bind(address).unwrap();
-        let (asked, over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-        let (counter, end) = (Arc::clone(&asked), Arc::clone(&over));
+        let (requested, over) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let (counter, end) = (Arc::clone(&requested), Arc::clone(&over));
         let thread = std::thread::spawn(move || {
             for stream in listener.incoming() {
                 if end.load(Ordering::Acquire) {
@@ -160,7 +160,7 @@ impl HttpServer {
                 counter.fetch_add(1, Ordering::AcqRel);
             }
         });
-        Self { address, asked, thread: Some(thread), over }
+        Self { address, requested, thread: Some(thread), over }
     }
 }
 
@@ -184,7 +184,7 @@ fn records_outlive_an_http_server_in_the_brokers_place() {
     let imposter = HttpServer::start(address);
     let taken = ["second", "third"].map(|v| block_on(producer.send(Record::to("t").value(v))).unwrap());
     let begun = Instant::now();
-    while imposter.asked.load(Ordering::Acquire) < 5 {
+    while imposter.requested.load(Ordering::Acquire) < 5 {
         assert!(begun.elapsed() < SOON, "the client has stopped reconnecting");
         std::thread::yield_now();
     }
@@ -208,19 +208,19 @@ fn names_that_are_no_text_are_read_as_kafka_reads_them() {
                 while stream.read_exact(&mut length).is_ok() {
                     let mut request = vec![0; u32::from_be_bytes(length) as usize];
                     stream.read_exact(&mut request).unwrap();
-                    let mut answer = request[4..8].to_vec();
+                    let mut response = request[4..8].to_vec();
                     match request[1] {
                         // ApiVersions 4: itself up to that, and Metadata in version 1 only.
-                        18 => answer.extend(b"\0\0\x03\0\x12\0\0\0\x04\0\0\x03\0\x01\0\x01\0\0\0\0\0\0"),
+                        18 => response.extend(b"\0\0\x03\0\x12\0\0\0\x04\0\0\x03\0\x01\0\x01\0\0\0\0\0\0"),
                         // Broker 1 in a rack of bytes, and a topic of bytes without partitions.
                         _ => {
-                            answer.extend(b"\0\0\0\x01\0\0\0\x01\0\x09127.0.0.1");
-                            answer.extend(port);
-                            answer.extend(b"\0\x02r\xff\0\0\0\x01\0\0\0\x01\0\0\0\x03t\xc3\x28\0\0\0\0\0");
+                            response.extend(b"\0\0\0\x01\0\0\0\x01\0\x09127.0.0.1");
+                            response.extend(port);
+                            response.extend(b"\0\x02r\xff\0\0\0\x01\0\0\0\x01\0\0\0\x03t\xc3\x28\0\0\0\0\0");
                         }
                     }
-                    stream.write_all(&u32::to_be_bytes(answer.len() as u32)).unwrap();
-                    stream.write_all(&answer).unwrap();
+                    stream.write_all(&u32::to_be_bytes(response.len() as u32)).unwrap();
+                    stream.write_all(&response).unwrap();
                 }
             });
         }
@@ -292,9 +292,9 @@ fn a_listener_a_pattern_and_a_reader_of_a_stream_may_panic() {
     let config = set(node.config(), &pairs);
     let mut consumer = Consumer::new(&config).unwrap();
     consumer.set_listener(MoodyListener(1));
-    let asked = AtomicUsize::new(0);
+    let requested = AtomicUsize::new(0);
     let is_wanted = move |topic: &str| {
-        assert!(asked.fetch_add(1, Ordering::Relaxed) > 0, "the pattern's own");
+        assert!(requested.fetch_add(1, Ordering::Relaxed) > 0, "the pattern's own");
         topic == "t"
     };
     consumer.subscribe_matching(is_wanted).unwrap();
@@ -337,9 +337,9 @@ fn poll_reports_a_fetch_error_that_occurs_once() {
     consumer.assign([TopicPartition::new("t", 0)]).unwrap();
     assert_eq!(read(&mut consumer, 1), ["one"]);
     let code = ErrorCode::TopicAuthorizationFailed;
-    let refused = node.inject(Fault::on(ApiKey::Fetch).times(1).error(code));
+    let rejected = node.inject(Fault::on(ApiKey::Fetch).times(1).error(code));
     assert_eq!(poll_error(&mut consumer).code(), Some(code));
-    assert_eq!(refused.hits(), 1);
+    assert_eq!(rejected.hits(), 1);
     send(&producer, "t", &["two"]);
     assert_eq!(read(&mut consumer, 1), ["two"]);
 }

@@ -48,8 +48,8 @@ impl Topic {
         let topic =
             CreatableTopic { name: name.into(), num_partitions, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let answer = block_on(client.call(Target::Any, request)).unwrap();
-        assert_eq!(answer.topics[0].error_code, 0);
+        let response = block_on(client.call(Target::Any, request)).unwrap();
+        assert_eq!(response.topics[0].error_code, 0);
         let interest = client.interest(false);
         interest.want([name.into()]);
         block_on(client.updated_metadata()).unwrap();
@@ -67,9 +67,9 @@ impl Topic {
         let topic = TopicProduceData { name: (&*self.name).into(), topic_id, partition_data: vec![data] };
         let request =
             ProduceRequest { acks: 1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-        let answer = block_on(self.client.call(Target::Node(NodeId(1)), request)).unwrap();
-        let answer = &answer.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, from));
+        let response = block_on(self.client.call(Target::Node(NodeId(1)), request)).unwrap();
+        let response = &response.responses[0].partition_responses[0];
+        assert_eq!((response.error_code, response.base_offset), (0, from));
     }
 
     fn partition(&self, partition: i32) -> TopicPartition {
@@ -205,13 +205,13 @@ fn partitions_without_an_offset_do_not_block_others() {
         assert!(error.starts_with(&format!("t-{partition}: no offset is committed")), "{error}");
         errors.insert(error);
     }
-    let (mut records, mut told) = (0, BTreeSet::new());
-    while records < 5 || told != errors {
+    let (mut records, mut reported) = (0, BTreeSet::new());
+    while records < 5 || reported != errors {
         match block_on(consumer.poll(POLL)) {
             Ok(more) => records += more.len(),
-            Err(error) => drop(told.insert(error.to_string())),
+            Err(error) => drop(reported.insert(error.to_string())),
         }
-        assert!(begun.elapsed() < 20 * POLL, "{records} records, {told:?}");
+        assert!(begun.elapsed() < 20 * POLL, "{records} records, {reported:?}");
     }
     let (begun, mut times) = (Instant::now(), 0);
     while begun.elapsed() < POLL / 2 {
@@ -443,12 +443,12 @@ fn group_error_for_all_partitions_is_reported_once() {
     let topic = Topic::create(&node, "t", 3);
     (0..3).for_each(|partition| topic.fill(partition, 0, 1, Codec::None));
     let code = ErrorCode::GroupAuthorizationFailed;
-    let refused = node.inject(Fault::on(ApiKey::OffsetFetch).times(2).error(code));
+    let rejected = node.inject(Fault::on(ApiKey::OffsetFetch).times(2).error(code));
     let mut consumer = Consumer::new(&config(&node, &[("group.id", "g")])).unwrap();
     consumer.assign((0..3).map(|partition| topic.partition(partition))).unwrap();
     assert_eq!(block_on(consumer.poll(20 * POLL)).unwrap_err().code(), Some(code));
     assert_eq!(block_on(consumer.position(&topic.partition(2))).unwrap_err().code(), Some(code));
-    assert_eq!((read(&mut consumer, 3).len(), refused.hits()), (3, 2));
+    assert_eq!((read(&mut consumer, 3).len(), rejected.hits()), (3, 2));
 }
 
 #[test]
@@ -457,8 +457,8 @@ fn calls_accept_duration_max_as_timeout() {
     let producer = Producer::new(&node.config()).unwrap();
     block_on(producer.send(Record::to("t"))).unwrap().wait().unwrap();
     let options = CallOptions { timeout: Some(Duration::MAX), ..Default::default() };
-    let asked = producer.client().call_with(Target::Any, DescribeClusterRequest::default(), options);
-    assert!(block_on(asked).is_ok());
+    let requested = producer.client().call_with(Target::Any, DescribeClusterRequest::default(), options);
+    assert!(block_on(requested).is_ok());
     block_on(producer.close(Duration::MAX)).unwrap();
     let mut consumer = blocking::Consumer::new(&config(&node, &[])).unwrap();
     consumer.assign([TopicPartition::new("t", 0)]).unwrap();
@@ -500,9 +500,9 @@ fn invalid_consumer_calls_are_rejected_with_a_reason() {
     assigned.assign([partition.clone()]).unwrap();
     assert!(assigned.subscribe(["t"]).is_err());
     let none = [(partition.clone(), Committed::from(Offset(-1)))];
-    for refused in [assigned.seek(&partition, Offset(-1)), block_on(assigned.commit_offsets(none.into()))] {
+    for rejected in [assigned.seek(&partition, Offset(-1)), block_on(assigned.commit_offsets(none.into()))] {
         assert_eq!(
-            refused.unwrap_err().to_string(),
+            rejected.unwrap_err().to_string(),
             "invalid offset -1 for partition t-0: must not be negative"
         );
     }
@@ -632,11 +632,11 @@ fn a_topic_that_is_created_later_is_read_soon() {
         ["a", "b"].map(|group| Consumer::new(&config(&node, &[("group.id", group)])).unwrap());
     by_hand.assign([TopicPartition::new("t", 0)]).unwrap();
     member.subscribe(["t"]).unwrap();
-    let asked = node.inject(Fault::on(ApiKey::Metadata).delay(Duration::ZERO));
+    let requested = node.inject(Fault::on(ApiKey::Metadata).delay(Duration::ZERO));
     for consumer in [&mut by_hand, &mut member] {
         assert!(block_on(consumer.poll(2 * POLL)).unwrap().is_empty());
     }
-    assert!(asked.hits() < 30, "{} requests for metadata in four seconds", asked.hits());
+    assert!(requested.hits() < 30, "{} requests for metadata in four seconds", requested.hits());
     Topic::create(&node, "t", 1).fill(0, 0, 5, Codec::None);
     let begun = Instant::now();
     for consumer in [&mut by_hand, &mut member] {

@@ -132,16 +132,16 @@ fn unresponsive_broker_is_avoided_for_requests_to_any_broker() {
     }
     let hour = Duration::from_secs(3600);
     let silent = cluster.broker(1).inject(Fault::on(ApiKey::DescribeCluster).delay(hour));
-    let ask = |target| client.call(target, DescribeClusterRequest::default());
-    let ask_any = || (0..10).for_each(|_| drop(block_on(ask(Target::Any)).unwrap()));
-    let mut waiting = pin!(ask(Target::Node(NodeId(1))));
+    let request = |target| client.call(target, DescribeClusterRequest::default());
+    let request_any = || (0..10).for_each(|_| drop(block_on(request(Target::Any)).unwrap()));
+    let mut waiting = pin!(request(Target::Node(NodeId(1))));
     assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     while silent.hits() == 0 {
         std::thread::yield_now();
     }
-    ask_any();
+    request_any();
     assert!(block_on(waiting).unwrap_err().to_string().contains("no answer within 1000 ms"));
-    ask_any();
+    request_any();
     assert_eq!(silent.hits(), 1);
 }
 
@@ -160,20 +160,20 @@ fn a_connection_is_closed_when_it_was_not_used_for_long_and_no_sooner() {
         peer.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         std::io::copy(&mut peer, &mut broker).unwrap();
     });
-    let ask = |timeout_ms| {
+    let request = |timeout_ms| {
         let options = CallOptions { timeout: Some(Duration::from_millis(timeout_ms)), ..Default::default() };
         block_on(client.call_with(Target::Any, DescribeClusterRequest::default(), options)).unwrap();
     };
-    ask(900);
+    request(900);
     let (begun, delay) = (Instant::now(), Duration::from_millis(1200));
     node.inject(Fault::on(ApiKey::DescribeCluster).delay(delay));
-    ask(20_000);
+    request(20_000);
     closed.join().unwrap();
     assert!(begun.elapsed() >= delay + Duration::from_millis(1000));
 }
 
 /// Returns the client's error, within 300 ms, for a peer that responds to the first request in this way.
-fn error_of(answer: &'static [u8]) -> String {
+fn error_of(response: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -181,7 +181,7 @@ fn error_of(answer: &'static [u8]) -> String {
             let mut stream = stream.unwrap();
             // Read the first request. The client alone interprets the response.
             let _ = stream.read(&mut [0; 1024]);
-            let _ = stream.write_all(answer);
+            let _ = stream.write_all(response);
         }
     });
     error_at(address)
@@ -218,8 +218,8 @@ fn peers_that_are_no_brokers_are_named_as_such() {
     assert!(silent.contains("fetching metadata took longer than 300 ms; last failure: "), "{silent}");
     assert!(silent.contains("is this the port of a Kafka broker, or of an HTTP server?"), "{silent}");
     drop(listener);
-    let nobody = error_at(address);
-    assert!(nobody.contains("Connection refused"), "{nobody}");
+    let unreachable = error_at(address);
+    assert!(unreachable.contains("Connection refused"), "{unreachable}");
 }
 
 #[test]

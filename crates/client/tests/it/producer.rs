@@ -31,10 +31,10 @@ fn stored(client: &Client, topic: &str, partition: i32) -> (Vec<Stored>, Vec<usi
         }];
         let topics = vec![FetchTopic { topic_id: topic.id, partitions, ..Default::default() }];
         let request = FetchRequest { max_bytes: 1 << 20, topics, ..Default::default() };
-        let answer = block_on(client.call(Target::Node(NodeId(1)), request)).unwrap();
-        let answer = &answer.responses[0].partitions[0];
-        assert_eq!(answer.error_code, 0);
-        let bytes = answer.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
+        let response = block_on(client.call(Target::Node(NodeId(1)), request)).unwrap();
+        let response = &response.responses[0].partitions[0];
+        assert_eq!(response.error_code, 0);
+        let bytes = response.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
         if bytes.is_empty() {
             return (records, batches);
         }
@@ -218,8 +218,8 @@ fn broker_honours_lz4_levels_when_recompressing() {
     assert!(fast > brokers && brokers > hard, "{fast}, {brokers} and {hard} bytes");
     assert_eq!(size("level-3", Some("3")), brokers);
     for level in ["0", "18"] {
-        let refused = create("never", Some(level)).unwrap_err().to_string();
-        assert!(refused.contains("compression.lz4.level"), "{refused}");
+        let rejected = create("never", Some(level)).unwrap_err().to_string();
+        assert!(rejected.contains("compression.lz4.level"), "{rejected}");
     }
 }
 
@@ -453,7 +453,7 @@ fn records_without_a_key_avoid_an_unresponsive_broker() {
 fn expired_records_report_the_last_broker_error() {
     let broker = block_on(TestBroker::start());
     let code = ErrorCode::NotEnoughReplicas;
-    let refused = broker.inject(Fault::on(ApiKey::Produce).error(code));
+    let rejected = broker.inject(Fault::on(ApiKey::Produce).error(code));
     let pairs = [("batch.size", "1"), ("request.timeout.ms", "500"), ("delivery.timeout.ms", "1000")];
     let config = ClientConfig::from_pairs(pairs).unwrap().with("bootstrap.servers", broker.address());
     let producer = Producer::new(&config.unwrap()).unwrap();
@@ -464,7 +464,7 @@ fn expired_records_report_the_last_broker_error() {
         let Error::TimedOut { last: Some(last), .. } = error else { panic!("{error}") };
         assert_eq!(last.code(), Some(code));
     }
-    assert!(refused.hits() <= 6, "{} attempts", refused.hits());
+    assert!(rejected.hits() <= 6, "{} attempts", rejected.hits());
 }
 
 /// They must not use up other topics' memory: new sends fail, and so do the records sent earlier.
@@ -647,14 +647,14 @@ fn a_broker_that_goes_and_comes_back_gets_every_record_once_and_in_order() {
 fn delivery_callback_runs_once_per_record_and_may_panic() {
     let node = start("");
     let producer = Producer::new(&node.config()).unwrap();
-    let (told, heard) = std::sync::mpsc::channel();
+    let (reported, received) = std::sync::mpsc::channel();
     block_on(async {
         for i in 0..50_i64 {
-            let told = told.clone();
+            let reported = reported.clone();
             let value = i.to_string();
             let record = Record::to("t").value(&value).partition(0);
             let done = move |outcome: Result<RecordMetadata, Error>| {
-                told.send((i, outcome.unwrap().offset.0)).unwrap();
+                reported.send((i, outcome.unwrap().offset.0)).unwrap();
                 assert!(i != 7, "the application's mistake");
             };
             producer.send_with(record, done).await.unwrap();
@@ -662,19 +662,19 @@ fn delivery_callback_runs_once_per_record_and_may_panic() {
         producer.flush().await.unwrap();
     });
     // In their order, and all before the flush came back.
-    assert!(heard.try_iter().eq((0..50).map(|i| (i, i))));
+    assert!(received.try_iter().eq((0..50).map(|i| (i, i))));
 
     // The broker no longer responds, but accepted records still get their callbacks.
     drop(node);
-    let told_last = told.clone();
+    let reported_last = reported.clone();
     let last = Record::to("t").value("last").partition(0);
     let done = move |outcome: Result<RecordMetadata, Error>| {
         assert!(outcome.is_err());
-        told_last.send((50, -1)).unwrap();
+        reported_last.send((50, -1)).unwrap();
     };
     block_on(producer.send_with(last, done)).unwrap();
     block_on(producer.close(Duration::from_millis(50))).unwrap_err();
-    assert_eq!(heard.recv_timeout(Duration::from_secs(20)).unwrap(), (50, -1));
+    assert_eq!(received.recv_timeout(Duration::from_secs(20)).unwrap(), (50, -1));
 }
 
 /// Here the client's thread is kept by a function of another producer.

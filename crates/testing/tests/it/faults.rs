@@ -28,14 +28,14 @@ async fn error_fault_applies_the_given_number_of_times_to_its_partition() {
     assert_eq!(wire.fetch("t", 0).unwrap(), Err(ErrorCode::KafkaStorageError));
     assert_eq!(wire.fetch("other", 0).unwrap().unwrap().1, 1);
     broker.inject(Fault::on(ApiKey::Heartbeat).error(ErrorCode::RebalanceInProgress));
-    let answer = wire.ask(4, &HeartbeatRequest { group_id: "g".into(), ..Default::default() }).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::RebalanceInProgress.code());
+    let response = wire.request(4, &HeartbeatRequest { group_id: "g".into(), ..Default::default() }).unwrap();
+    assert_eq!(response.error_code, ErrorCode::RebalanceInProgress.code());
     broker.inject(Fault::on(ApiKey::DescribeGroups).error(ErrorCode::CoordinatorLoadInProgress));
     let request = DescribeGroupsRequest { groups: vec!["a".into(), "b".into()], ..Default::default() };
-    let answer = wire.ask(5, &request).unwrap();
-    let refused: Vec<_> = answer.groups.iter().map(|group| (&*group.group_id, group.error_code)).collect();
+    let response = wire.request(5, &request).unwrap();
+    let rejected: Vec<_> = response.groups.iter().map(|group| (&*group.group_id, group.error_code)).collect();
     let code = ErrorCode::CoordinatorLoadInProgress.code();
-    assert_eq!(refused, [("a", code), ("b", code)]);
+    assert_eq!(rejected, [("a", code), ("b", code)]);
     broker.heal();
     assert_eq!(wire.fetch("t", 0).unwrap().unwrap().1, 2);
 }

@@ -60,14 +60,14 @@ async fn advancing_time_expires_group_sessions() {
     };
     let members = || {
         let request = DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() };
-        Wire::to(&broker).ask(5, &request).unwrap().groups[0].members.len()
+        Wire::to(&broker).request(5, &request).unwrap().groups[0].members.len()
     };
     let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
     while members() == 0 {
         assert!(began.elapsed() < Duration::from_secs(10), "no member could join the group");
         // The first request makes the broker a coordinator.
-        Wire::to(&broker).ask(4, &find).unwrap();
-        Wire::to(&broker).ask(3, &join).unwrap();
+        Wire::to(&broker).request(4, &find).unwrap();
+        Wire::to(&broker).request(3, &join).unwrap();
     }
     broker.advance(session).await;
     while members() > 0 {
@@ -107,6 +107,6 @@ async fn advancing_time_expires_records() {
     assert_eq!(wire.fetch("t", 0).unwrap(), Err(ErrorCode::OffsetOutOfRange));
     let partition = DeleteRecordsPartition { partition_index: 0, offset: -1 };
     let topic = DeleteRecordsTopic { name: "t".into(), partitions: vec![partition] };
-    let answer = wire.ask(2, &DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000 }).unwrap();
-    assert_eq!(answer.topics[0].partitions[0].low_watermark, 2, "{answer:?}");
+    let response = wire.request(2, &DeleteRecordsRequest { topics: vec![topic], timeout_ms: 1000 }).unwrap();
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 2, "{response:?}");
 }

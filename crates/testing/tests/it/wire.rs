@@ -21,7 +21,7 @@ impl Wire {
     }
 
     /// Returns the response, or the error that ended the connection.
-    pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+    pub fn request<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         for segment in encode_request(request, version, 7, Some("test".into())).expect("encode a request") {
             if let Segment::Bytes(bytes) = segment {
                 self.0.write_all(&bytes)?;
@@ -31,9 +31,10 @@ impl Wire {
         self.0.read_exact(&mut length)?;
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         self.0.read_exact(&mut frame)?;
-        let (correlation_id, answer) = decode_response::<R>(Bytes::from(frame), version).expect("a response");
+        let (correlation_id, response) =
+            decode_response::<R>(Bytes::from(frame), version).expect("a response");
         assert_eq!(correlation_id, 7);
-        Ok(answer)
+        Ok(response)
     }
 
     pub fn create_topic(&mut self, name: &str, replicas: i16) {
@@ -44,8 +45,8 @@ impl Wire {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let answer = self.ask(7, &request).expect("a response");
-        assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+        let response = self.request(7, &request).expect("a response");
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     }
 
     /// The leader of a topic's first partition, as this broker knows it.
@@ -57,8 +58,8 @@ impl Wire {
     pub fn partition(&mut self, topic: &str) -> Option<MetadataResponsePartition> {
         let topic = MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let answer = self.ask(12, &request).expect("a response");
-        answer.topics[0].partitions.first().cloned()
+        let response = self.request(12, &request).expect("a response");
+        response.topics[0].partitions.first().cloned()
     }
 
     /// Produces one record; its offset, or the error.
@@ -72,8 +73,8 @@ impl Wire {
         let topic = TopicProduceData { name: topic.into(), partition_data: vec![data], ..Default::default() };
         let request =
             ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() };
-        let answer = self.ask(9, &request)?;
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = self.request(9, &request)?;
+        let partition = &response.responses[0].partition_responses[0];
         Ok(checked(partition.error_code).map(|()| partition.base_offset))
     }
 
@@ -93,8 +94,8 @@ impl Wire {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.ask(12, &request)?;
-        let partition = &answer.responses[0].partitions[0];
+        let response = self.request(12, &request)?;
+        let partition = &response.responses[0].partitions[0];
         let bytes = match &partition.records {
             Some(Records::Bytes(bytes)) => bytes.len(),
             _ => 0,

@@ -179,16 +179,16 @@ fn the_buffer_counts_what_waits() {
 #[test]
 fn only_the_awaited_response_is_exempt_from_the_buffer_limit() {
     let mut buffer = FetchBuffer::default();
-    let answer = || Log::new().batch(1, Codec::None, None).fetched(0, None);
+    let response = || Log::new().batch(1, Codec::None, None).fetched(0, None);
     assert!(buffer.take_first(|_| true).is_none());
-    buffer.push(answer());
+    buffer.push(response());
     assert_eq!(buffer.size_of(|_| true), 0);
     // As for a paused partition: data that is skipped repeatedly must not pile up.
     assert!(buffer.take_first(|_| false).is_none());
-    buffer.push(answer());
+    buffer.push(response());
     let bytes = buffer.size_of(|_| true);
     assert!(bytes > 0 && buffer.take_first(|_| true).is_some());
-    buffer.push(answer());
+    buffer.push(response());
     assert_eq!(buffer.size_of(|_| true), 2 * bytes);
 }
 

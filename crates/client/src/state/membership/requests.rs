@@ -14,7 +14,7 @@ use crate::state::assignors::{self, Member, Subscription};
 const PROTOCOL_TYPE: &str = "consumer";
 
 /// Decodes the members in the leader's JoinGroup response. Returns `None` if a subscription is unreadable.
-pub(super) fn members(answer: &JoinGroupResponse) -> Option<Vec<Member>> {
+pub(super) fn members(response: &JoinGroupResponse) -> Option<Vec<Member>> {
     let member = |member: &ottla_protocol::api::join_group::JoinGroupResponseMember| {
         Some(Member {
             member_id: member.member_id.clone(),
@@ -22,7 +22,7 @@ pub(super) fn members(answer: &JoinGroupResponse) -> Option<Vec<Member>> {
             subscription: assignors::decode_subscription(member.metadata.clone()).ok()?,
         })
     };
-    answer.members.iter().map(member).collect()
+    response.members.iter().map(member).collect()
 }
 
 impl Membership {

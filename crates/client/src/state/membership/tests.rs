@@ -39,8 +39,8 @@ fn followed(member: &Membership, generation: i32) -> JoinGroupResponse {
 
 /// A member that follows in generation `generation` and is assigned `assigned`.
 fn follow(member: &mut Membership, now: Millis, generation: i32, assigned: &[i32]) -> Vec<Action> {
-    let answer = followed(member, generation);
-    let actions = member.step(now, Event::Joined(member.attempt, Ok(answer)));
+    let response = followed(member, generation);
+    let actions = member.step(now, Event::Joined(member.attempt, Ok(response)));
     assert!(
         matches!(&actions[..], [Action::Sync(_, request)] if request.assignments.is_empty()),
         "{actions:?}"
@@ -58,8 +58,8 @@ fn sync(member: &mut Membership, now: Millis, partitions: &[i32]) -> Vec<Action>
 }
 
 fn heartbeat(member: &mut Membership, now: Millis, error: ErrorCode) -> Vec<Action> {
-    let answer = HeartbeatResponse { error_code: error.code(), ..Default::default() };
-    member.step(now, Event::Heartbeat(member.attempt, Ok(answer)))
+    let response = HeartbeatResponse { error_code: error.code(), ..Default::default() };
+    member.step(now, Event::Heartbeat(member.attempt, Ok(response)))
 }
 
 /// Subscribed and polled, with a coordinator: the first JoinGroup is in flight.
@@ -85,12 +85,12 @@ fn stable(assignor: Assignor, assigned: &[i32]) -> Membership {
 #[test]
 fn a_new_member_is_sent_back_for_its_id() {
     let mut member = joining(config(&[Assignor::Range]));
-    let answer = JoinGroupResponse {
+    let response = JoinGroupResponse {
         error_code: ErrorCode::MemberIdRequired.code(),
         member_id: "me".into(),
         ..Default::default()
     };
-    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
+    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(response)));
     assert!(matches!(&actions[..], [Action::Join(_, request)] if request.member_id == "me"), "{actions:?}");
 }
 
@@ -104,7 +104,7 @@ fn the_leader_assigns_when_it_knows_the_topics_and_again_when_they_grow() {
         group_instance_id: None,
         metadata: metadata.clone(),
     };
-    let answer = JoinGroupResponse {
+    let response = JoinGroupResponse {
         generation_id: 1,
         protocol_name: Some("range".into()),
         leader: "me".into(),
@@ -112,7 +112,7 @@ fn the_leader_assigns_when_it_knows_the_topics_and_again_when_they_grow() {
         members: vec![listed("me"), listed("other")],
         ..Default::default()
     };
-    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
+    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(response)));
     assert_eq!(actions, [Action::WatchTopics(vec!["t".into()])]);
     // `u` is not the group's.
     let topics = |count, rack: &str| {
@@ -132,8 +132,8 @@ fn the_leader_assigns_when_it_knows_the_topics_and_again_when_they_grow() {
 #[test]
 fn leader_rejoins_when_its_coordinator_is_lost() {
     let mut member = joining(config(&[Assignor::Range]));
-    let answer = JoinGroupResponse { leader: "me".into(), ..followed(&member, 1) };
-    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
+    let response = JoinGroupResponse { leader: "me".into(), ..followed(&member, 1) };
+    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(response)));
     assert_eq!(actions, [Action::WatchTopics(Vec::new())]);
     assert_eq!(heartbeat(&mut member, NOW, ErrorCode::NotCoordinator), []);
     assert_eq!(member.step(NOW, Event::Topics(Topics::new())), []);
@@ -165,8 +165,8 @@ fn cooperative_members_give_up_what_moves_and_join_again() {
     let actions = member.step(NOW, Event::Released);
     let [Action::Assign(added), Action::Join(_, request)] = &actions[..] else { panic!("{actions:?}") };
     assert_eq!(*added, partitions(&[2]));
-    let said = assignors::decode_subscription(request.protocols[0].metadata.clone()).unwrap();
-    assert_eq!((said.owned, said.generation), (partitions(&[1, 2]), 6));
+    let error_event = assignors::decode_subscription(request.protocols[0].metadata.clone()).unwrap();
+    assert_eq!((error_event.owned, error_event.generation), (partitions(&[1, 2]), 6));
 }
 
 #[test]
@@ -191,11 +191,11 @@ fn error_for_an_earlier_generation_does_not_end_the_membership() {
     let mut member = stable(Assignor::CooperativeSticky, &[0]);
     heartbeat(&mut member, NOW, ErrorCode::RebalanceInProgress);
     for code in [ErrorCode::IllegalGeneration, ErrorCode::NotCoordinator] {
-        assert_eq!(member.step(NOW, Event::CoordinatorSaid(5, code)), []);
+        assert_eq!(member.step(NOW, Event::CoordinatorError(5, code)), []);
     }
     assert_eq!(follow(&mut member, NOW, 6, &[0, 1]), [Action::Assign(partitions(&[1]))]);
-    assert_eq!(member.step(NOW, Event::CoordinatorSaid(5, ErrorCode::IllegalGeneration)), []);
-    let lost = member.step(NOW, Event::CoordinatorSaid(6, ErrorCode::IllegalGeneration));
+    assert_eq!(member.step(NOW, Event::CoordinatorError(5, ErrorCode::IllegalGeneration)), []);
+    let lost = member.step(NOW, Event::CoordinatorError(6, ErrorCode::IllegalGeneration));
     assert_eq!(lost, [Action::Lose(partitions(&[0, 1]))]);
 }
 
@@ -212,9 +212,9 @@ fn a_fenced_instance_never_joins_again() {
 #[test]
 fn rejected_member_retries_at_the_next_poll() {
     let mut member = joining(config(&[Assignor::Range]));
-    let refused =
+    let rejected =
         JoinGroupResponse { error_code: ErrorCode::GroupMaxSizeReached.code(), ..Default::default() };
-    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(refused)));
+    let actions = member.step(NOW, Event::Joined(member.attempt, Ok(rejected)));
     assert_eq!(actions, [Action::Fail(ErrorCode::GroupMaxSizeReached)]);
     assert_eq!(member.step(NOW + 10_000, Event::Tick), []);
     member.polled(NOW + 10_000);
@@ -269,9 +269,9 @@ fn silent_coordinator_is_rediscovered_within_the_session_timeout() {
 #[test]
 fn member_rejoins_when_coordinator_is_lost_during_sync_group() {
     let mut member = joining(config(&[Assignor::Range]));
-    let answer = followed(&member, 5);
-    let asked = member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
-    let [Action::Sync(attempt, _)] = &asked[..] else { panic!("{asked:?}") };
+    let response = followed(&member, 5);
+    let requested = member.step(NOW, Event::Joined(member.attempt, Ok(response)));
+    let [Action::Sync(attempt, _)] = &requested[..] else { panic!("{requested:?}") };
     assert_eq!(heartbeat(&mut member, NOW, ErrorCode::NetworkException), []);
     assert_eq!(member.step(NOW + 200, Event::Tick), [Action::FindCoordinator]);
     let actions = member.step(NOW + 200, Event::Coordinator(Ok(NodeId(2))));
@@ -295,16 +295,16 @@ fn responses_to_an_abandoned_attempt_are_ignored() {
 #[test]
 fn an_assignment_that_cannot_be_read_is_an_error() {
     let mut member = joining(config(&[Assignor::Range]));
-    let answer = JoinGroupResponse {
+    let response = JoinGroupResponse {
         generation_id: 1,
         protocol_name: Some("range".into()),
         leader: "other".into(),
         member_id: "me".into(),
         ..Default::default()
     };
-    member.step(NOW, Event::Joined(member.attempt, Ok(answer)));
-    let answer = SyncGroupResponse { assignment: Bytes::from_static(b"?"), ..Default::default() };
-    let actions = member.step(NOW, Event::Synced(member.attempt, Ok(answer)));
+    member.step(NOW, Event::Joined(member.attempt, Ok(response)));
+    let response = SyncGroupResponse { assignment: Bytes::from_static(b"?"), ..Default::default() };
+    let actions = member.step(NOW, Event::Synced(member.attempt, Ok(response)));
     assert_eq!(actions, [Action::Fail(ErrorCode::InconsistentGroupProtocol)]);
 }
 
@@ -330,7 +330,7 @@ proptest! {
                 6..9 => Event::Synced(member.attempt, Ok(assigned(&(0..4).filter(|p| n >> p & 1 == 1).collect::<Vec<_>>()))),
                 9 => {
                     let codes = [ErrorCode::RebalanceInProgress, ErrorCode::UnknownMemberId, ErrorCode::IllegalGeneration, ErrorCode::NotCoordinator];
-                    Event::CoordinatorSaid(member.generation, codes[usize::from(n) % codes.len()])
+                    Event::CoordinatorError(member.generation, codes[usize::from(n) % codes.len()])
                 }
                 10 => Event::Joined(member.attempt, Err(ErrorCode::NetworkException)),
                 _ => { now = now + i64::from(n) * 30_000; Event::Tick }

@@ -75,11 +75,11 @@ fn a_new_leader_that_lacks_what_was_read_takes_the_consumer_back() {
 fn validation_response_from_a_former_leader_is_ignored() {
     let (mut positions, _) = reading(ResetPolicy::Latest);
     positions.see_leader(&t(0), leader(2, 4), WALL);
-    let asked_former = positions.due(NOW, WALL, true)[0].1;
+    let former_request = positions.due(NOW, WALL, true)[0].1;
     positions.see_leader(&t(0), leader(3, 5), WALL);
     let due = positions.due(NOW, WALL, true);
     assert_eq!(due[0].2, Due::Validate { leader: leader(3, 5).unwrap(), epoch: LeaderEpoch(3) });
-    assert!(!positions.validated(&t(0), asked_former, Some(at(30, 3)), WALL));
+    assert!(!positions.validated(&t(0), former_request, Some(at(30, 3)), WALL));
     assert_eq!(positions.fetch_from(&t(0), NOW), None, "the new leader has not responded");
     assert!(!positions.validated(&t(0), due[0].1, Some(at(30, 3)), WALL));
     assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().offset, Offset(10));
@@ -92,11 +92,11 @@ fn without_a_policy_a_truncation_is_an_error_until_a_seek() {
     let run = positions.due(NOW, WALL, true)[0].1;
     assert!(positions.validated(&t(0), run, Some(at(8, 2)), WALL));
     let error = PositionError::Truncated { offset: Offset(10), diverges: Some(at(8, 2)) };
-    assert_eq!(positions.due(NOW, WALL, true), [(t(0), run, Due::Tell(error))]);
+    assert_eq!(positions.due(NOW, WALL, true), [(t(0), run, Due::Report(error))]);
     assert_eq!(positions.due(NOW, WALL, true), []);
-    positions.told(&t(0), run, NOW + 1);
+    positions.error_reported(&t(0), run, NOW + 1);
     assert_eq!((positions.due(NOW, WALL, true), positions.next_retry(NOW)), (vec![], Some(NOW + 1)));
-    assert_eq!(positions.due(NOW + 1, WALL, true)[0].2, Due::Tell(error));
+    assert_eq!(positions.due(NOW + 1, WALL, true)[0].2, Due::Report(error));
     positions.seek(&t(0), at(8, -1));
     assert_eq!(positions.due(NOW + 1, WALL, true), []);
     assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().offset, Offset(8));
@@ -120,7 +120,7 @@ fn failed_partition_is_fetched_again_after_the_error_is_reported() {
     let (mut positions, run) = reading(ResetPolicy::Latest);
     positions.failed(&t(0), run, Millis::MAX);
     assert_eq!(positions.fetch_from(&t(0), NOW), None);
-    positions.told(&t(0), run, NOW + 1);
+    positions.error_reported(&t(0), run, NOW + 1);
     assert_eq!(positions.fetch_from(&t(0), NOW), None);
     let from = positions.fetch_from(&t(0), NOW + 1).unwrap();
     assert_eq!((from.offset, positions.is_current(&t(0), run)), (Offset(10), false));
@@ -133,8 +133,8 @@ fn failed_partition_is_fetched_again_after_the_error_is_reported() {
 #[test]
 fn a_topic_that_was_created_again_is_read_as_a_new_one() {
     let (mut positions, run) = reading(ResetPolicy::Earliest);
-    let anew = Leader { topic: Uuid::from_u128(2), ..leader(1, 0).unwrap() };
-    positions.see_leader(&t(0), Some(anew), WALL);
+    let recreated = Leader { topic: Uuid::from_u128(2), ..leader(1, 0).unwrap() };
+    positions.see_leader(&t(0), Some(recreated), WALL);
     assert!(!positions.is_current(&t(0), run));
     assert_eq!(positions.position(&t(0)), None);
     assert_eq!(positions.due(NOW, WALL, true)[0].2, Due::Offset(OffsetSpec::Earliest));
@@ -145,7 +145,7 @@ fn an_offset_out_of_range_is_reset_or_an_error() {
     for (policy, due) in [
         (ResetPolicy::Earliest, Due::Offset(OffsetSpec::Earliest)),
         (ResetPolicy::ByDuration { ms: 1_000 }, Due::Offset(OffsetSpec::At(WALL + -1_000))),
-        (ResetPolicy::None, Due::Tell(PositionError::OutOfRange(Offset(30)))),
+        (ResetPolicy::None, Due::Report(PositionError::OutOfRange(Offset(30)))),
     ] {
         let (mut positions, run) = reading(policy);
         positions.out_of_range(&t(0), run, Offset(10), WALL);

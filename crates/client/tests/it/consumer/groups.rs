@@ -119,8 +119,8 @@ fn unsubscribe_commits_before_leaving_and_not_afterwards() {
 
     assert_eq!(block_on(polling.commit()), Ok(()), "it has nothing to commit");
     let behind = polling.commit_offsets([(partition.clone(), Position::from(Offset(4)).into())].into());
-    let refusal = block_on(behind).unwrap_err();
-    assert_eq!((refusal.code(), refusal.is_abortable()), (Some(ErrorCode::UnknownMemberId), true));
+    let rejection = block_on(behind).unwrap_err();
+    assert_eq!((rejection.code(), rejection.is_abortable()), (Some(ErrorCode::UnknownMemberId), true));
     assert!(block_on(polling.poll(Duration::from_millis(50))).unwrap().is_empty());
     block_on(closing.close()).unwrap();
     assigning.assign([partition.clone()]).unwrap();
@@ -147,19 +147,19 @@ fn a_handler_that_panics_loses_nothing() {
     assert_eq!(read(&mut next, 5).len(), 5);
 }
 
-type Heard = (&'static str, Vec<i32>);
+type Notified = (&'static str, Vec<i32>);
 
 /// The callbacks that members received, in order.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<Heard>>>);
+struct Callbacks(Arc<Mutex<Vec<Notified>>>);
 
-impl Told {
+impl Callbacks {
     fn push(&self, what: &'static str, partitions: &[TopicPartition]) {
         self.0.lock().push((what, partitions.iter().map(|partition| partition.partition).collect()));
     }
 }
 
-impl RebalanceListener for Told {
+impl RebalanceListener for Callbacks {
     async fn assigned(&mut self, _: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
         self.push("assigned", partitions);
     }
@@ -197,7 +197,7 @@ fn members_share_the_partitions_through_every_assignor() {
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
     for strategy in ["range", "roundrobin", "sticky", "cooperative-sticky"] {
-        let told = Told::default();
+        let reported = Callbacks::default();
         let member = || {
             let pairs = [
                 ("group.id", strategy),
@@ -206,7 +206,7 @@ fn members_share_the_partitions_through_every_assignor() {
                 ("heartbeat.interval.ms", "50"),
             ];
             let mut consumer = Consumer::new(&config(&node, &pairs)).unwrap();
-            consumer.set_listener(told.clone());
+            consumer.set_listener(reported.clone());
             consumer.subscribe(["t"]).unwrap();
             consumer
         };
@@ -218,15 +218,16 @@ fn members_share_the_partitions_through_every_assignor() {
         let mut second = member();
         let again = settle(&mut [&mut first, &mut second]);
         assert_eq!(again, [], "{strategy}: what was committed is not read again");
-        let mut told = std::mem::take(&mut *told.0.lock());
-        assert_eq!(told.remove(0), ("assigned", vec![0, 1, 2, 3]), "{strategy}");
-        let (what, partitions) = told.remove(0);
+        let mut reported = std::mem::take(&mut *reported.0.lock());
+        assert_eq!(reported.remove(0), ("assigned", vec![0, 1, 2, 3]), "{strategy}");
+        let (what, partitions) = reported.remove(0);
         let cooperative = strategy == "cooperative-sticky";
-        let given_up = if cooperative && what == "assigned" { told.remove(0) } else { (what, partitions) };
+        let given_up =
+            if cooperative && what == "assigned" { reported.remove(0) } else { (what, partitions) };
         assert_eq!(
             (given_up.0, given_up.1.len()),
             ("revoked", if cooperative { 2 } else { 4 }),
-            "{strategy}: {told:?}"
+            "{strategy}: {reported:?}"
         );
         block_on(second.close()).unwrap();
         settle(&mut [&mut first]);
@@ -239,11 +240,11 @@ fn close_notifies_the_listener_and_stream_yields_single_records() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
-    let told = Told::default();
+    let reported = Callbacks::default();
     // Only the listener commits the positions.
     let pairs = [("group.id", "g"), ("enable.auto.commit", "false")];
     let mut consumer = Consumer::new(&config(&node, &pairs)).unwrap();
-    consumer.set_listener(told.clone());
+    consumer.set_listener(reported.clone());
     consumer.subscribe(["t"]).unwrap();
     let mut stream = consumer.into_stream();
     let mut seen = BTreeSet::new();
@@ -255,7 +256,7 @@ fn close_notifies_the_listener_and_stream_yields_single_records() {
     assert_eq!(seen.len(), 20);
     let consumer = block_on(stream.into_consumer());
     block_on(consumer.close()).unwrap();
-    assert_eq!(*told.0.lock(), [("assigned", vec![0, 1, 2, 3]), ("revoked", vec![0, 1, 2, 3])]);
+    assert_eq!(*reported.0.lock(), [("assigned", vec![0, 1, 2, 3]), ("revoked", vec![0, 1, 2, 3])]);
     let next = Consumer::new(&config(&node, &pairs)).unwrap();
     let partitions: Vec<_> = (0..4).map(|partition| topic.partition(partition)).collect();
     let committed = block_on(next.committed(&partitions)).unwrap();
@@ -268,9 +269,9 @@ fn manual_assignment_survives_leaving_the_group() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 2);
     (0..2).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
-    let told = Told::default();
+    let reported = Callbacks::default();
     let mut consumer = Consumer::new(&config(&node, &[("group.id", "g")])).unwrap();
-    consumer.set_listener(told.clone());
+    consumer.set_listener(reported.clone());
     consumer.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut consumer, 10).len(), 10);
     let left = node.inject(Fault::on(ApiKey::LeaveGroup).delay(Duration::ZERO));
@@ -284,7 +285,7 @@ fn manual_assignment_survives_leaving_the_group() {
     consumer.seek(&topic.partition(0), Offset(3)).unwrap();
     assert_eq!(read(&mut consumer, 2), [(0, 3), (0, 4)]);
     assert_eq!(consumer.assignment(), [topic.partition(0)].into());
-    assert_eq!(told.0.lock()[1..], [("revoked", vec![0, 1])]);
+    assert_eq!(reported.0.lock()[1..], [("revoked", vec![0, 1])]);
 }
 
 /// An application that commits by hand does so a last time in its listener, as it would with Java's client.
@@ -357,8 +358,8 @@ fn rejected_member_rejoins_on_an_immediate_next_poll() {
     let mut consumer = Consumer::new(&config).unwrap();
     consumer.subscribe(["t"]).unwrap();
     for _ in 0..20 {
-        let refused = block_on(consumer.poll(10 * POLL)).unwrap_err();
-        assert_eq!(refused.code(), Some(code));
+        let rejected = block_on(consumer.poll(10 * POLL)).unwrap_err();
+        assert_eq!(rejected.code(), Some(code));
     }
     assert_eq!(block_on(consumer.poll(10 * POLL)).unwrap().len(), 1);
 }
@@ -396,10 +397,10 @@ fn partitions_wait_for_what_their_listener_waits_for() {
 }
 
 /// Waits briefly in each callback.
-struct Hesitant(Told);
+struct Hesitant(Callbacks);
 
 impl Hesitant {
-    async fn hear(&self, what: &'static str, partitions: &[TopicPartition]) {
+    async fn on_callback(&self, what: &'static str, partitions: &[TopicPartition]) {
         self.0.push(what, partitions);
         let mut waited = false;
         let moment = poll_fn(|context| {
@@ -412,12 +413,12 @@ impl Hesitant {
 
 impl RebalanceListener for Hesitant {
     async fn assigned(&mut self, rebalance: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
-        self.hear("assigned", partitions).await;
+        self.on_callback("assigned", partitions).await;
         partitions.iter().for_each(|partition| rebalance.seek(partition, Offset(3)).unwrap());
     }
 
     async fn revoked(&mut self, rebalance: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
-        self.hear("revoked", partitions).await;
+        self.on_callback("revoked", partitions).await;
         rebalance.commit_positions(partitions);
     }
 }
@@ -429,29 +430,29 @@ fn listener_callback_resumes_after_a_dropped_poll() {
     let node = start(GROUPS);
     let topic = Topic::create(&node, "t", 4);
     (0..4).for_each(|partition| topic.fill(partition, 0, 5, Codec::None));
-    let told = Told::default();
+    let reported = Callbacks::default();
     let pairs = [("group.id", "g"), ("enable.auto.commit", "false"), ("heartbeat.interval.ms", "50")];
     let mut first = Consumer::new(&config(&node, &pairs)).unwrap();
-    first.set_listener(Hesitant(told.clone()));
+    first.set_listener(Hesitant(reported.clone()));
     first.subscribe(["t"]).unwrap();
-    let drop_when_told = |consumer: &mut Consumer, count| {
+    let drop_on_callback = |consumer: &mut Consumer, count| {
         let mut poll = pin!(consumer.poll(100 * POLL));
         block_on(poll_fn(|context| {
             assert!(poll.as_mut().poll(context).is_pending());
-            if told.0.lock().len() < count { Poll::Pending } else { Poll::Ready(()) }
+            if reported.0.lock().len() < count { Poll::Pending } else { Poll::Ready(()) }
         }));
     };
-    drop_when_told(&mut first, 1);
+    drop_on_callback(&mut first, 1);
     assert!(read(&mut first, 8).iter().all(|(_, offset)| *offset >= 3));
     let mut second = Consumer::new(&config(&node, &pairs)).unwrap();
     second.subscribe(["t"]).unwrap();
     block_on(second.poll(Duration::ZERO)).unwrap();
-    drop_when_told(&mut first, 2);
+    drop_on_callback(&mut first, 2);
     assert_eq!(first.assignment().len(), 4);
     settle(&mut [&mut first, &mut second]);
-    let told = told.0.lock();
-    assert_eq!(told[..2], ["assigned", "revoked"].map(|what| (what, vec![0, 1, 2, 3])));
-    assert_eq!((told[2].0, told[2].1.len()), ("assigned", 2));
+    let reported = reported.0.lock();
+    assert_eq!(reported[..2], ["assigned", "revoked"].map(|what| (what, vec![0, 1, 2, 3])));
+    assert_eq!((reported[2].0, reported[2].1.len()), ("assigned", 2));
     let partitions = [0, 1, 2, 3].map(|partition| topic.partition(partition));
     let committed = block_on(second.committed(&partitions)).unwrap();
     assert_eq!(committed.values().map(|committed| committed.offset.0).collect::<Vec<_>>(), [5; 4]);
@@ -468,9 +469,9 @@ fn an_application_that_does_not_poll_loses_its_place_and_gets_it_back() {
         ("session.timeout.ms", "300"),
         ("heartbeat.interval.ms", "50"),
     ];
-    let told = Told::default();
+    let reported = Callbacks::default();
     let mut slow = Consumer::new(&config(&node, &pairs)).unwrap();
-    slow.set_listener(told.clone());
+    slow.set_listener(reported.clone());
     slow.subscribe(["t"]).unwrap();
     assert_eq!(read(&mut slow, 3).len(), 3);
     // The other gets the partition as soon as the slow one is out.
@@ -484,13 +485,13 @@ fn an_application_that_does_not_poll_loses_its_place_and_gets_it_back() {
     };
     let committed = offset(&slow);
     let stale = [(topic.partition(0), Committed { offset: Offset(1), ..committed.clone() })];
-    let refused = [block_on(slow.commit()), block_on(slow.commit_offsets(stale.into()))];
-    assert_eq!(refused.map(|refused| refused.unwrap_err().code()), [Some(ErrorCode::UnknownMemberId); 2]);
+    let rejected = [block_on(slow.commit()), block_on(slow.commit_offsets(stale.into()))];
+    assert_eq!(rejected.map(|rejected| rejected.unwrap_err().code()), [Some(ErrorCode::UnknownMemberId); 2]);
     assert_eq!(offset(&slow), committed);
     topic.fill(0, 3, 1, Codec::None);
     assert_eq!(read(&mut slow, 1), [(0, 3)]);
-    let told: Vec<&str> = told.0.lock().iter().map(|(what, _)| *what).collect();
-    assert_eq!(told, ["assigned", "lost", "assigned"]);
+    let reported: Vec<&str> = reported.0.lock().iter().map(|(what, _)| *what).collect();
+    assert_eq!(reported, ["assigned", "lost", "assigned"]);
 }
 
 #[test]
@@ -714,13 +715,13 @@ fn closing_a_consumer_breaks_no_connection_that_others_use() {
     assert_eq!(read(&mut consumer, 1).len(), 1);
     let slow = node.inject(Fault::on(ApiKey::DescribeCluster).times(1).delay(3 * POLL));
     thread::scope(|scope| {
-        let ask = || block_on(client.call(Target::Node(NodeId(1)), DescribeClusterRequest::default()));
-        let asked = scope.spawn(ask);
+        let request = || block_on(client.call(Target::Node(NodeId(1)), DescribeClusterRequest::default()));
+        let requested = scope.spawn(request);
         while slow.hits() == 0 {
             thread::yield_now();
         }
         block_on(consumer.close()).unwrap();
-        assert_eq!(asked.join().unwrap().map(|answer| answer.error_code), Ok(0));
+        assert_eq!(requested.join().unwrap().map(|response| response.error_code), Ok(0));
     });
 }
 
