@@ -110,7 +110,8 @@ impl TestCluster {
 
 /// A reserved port: bound but not listening, so the broker can bind it and no other socket is assigned it.
 struct HeldPort {
-    _socket: Socket,
+    /// `None` except on Linux: other systems do not let the broker bind a port that another socket has bound.
+    _socket: Option<Socket>,
     port: u16,
 }
 
@@ -122,7 +123,7 @@ impl HeldPort {
             socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
             let address = socket.local_addr()?.as_socket_ipv4();
             Ok::<_, std::io::Error>(Self {
-                _socket: socket,
+                _socket: cfg!(target_os = "linux").then_some(socket),
                 port: address.map_or(0, |address| address.port()),
             })
         };
