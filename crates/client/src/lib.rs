@@ -35,3 +35,8 @@ pub use ottla_protocol as protocol;
 pub use producer::{Choice, Partitioner, Producer, Receipt, TrySendError};
 pub use record::{Header, Record, RecordMetadata};
 pub use state::metadata;
+
+/// Compiles and runs the examples in the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/rust-client.md")]
+struct Guide;
