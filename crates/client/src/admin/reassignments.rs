@@ -45,7 +45,7 @@ pub enum ReplicationFactorChange {
     /// The new replica list determines the replication factor.
     Allowed,
     /// A reassignment that would change it fails with INVALID_REPLICATION_FACTOR. Brokers before 4.1 do not support
-    /// this check and allow the change.
+    /// this check; with them the call fails and no request is sent.
     Refused,
 }
 

@@ -163,7 +163,7 @@ impl ConfigBuilder {
         /// Sets how long `send` waits for buffer space or metadata. Default: 60 seconds.
         max_block: Duration => "max.block.ms", |time| time.as_millis();
         /// Sets whether the producer is idempotent, so that retries neither duplicate nor reorder records. Default:
-        /// true.
+        /// true, unless `acks`, `retries` or `max.in.flight.requests.per.connection` conflicts with it.
         idempotence: bool => "enable.idempotence", |on| on;
         /// Sets the consumer group. Default: none.
         group: &str => "group.id", |id| id;

@@ -36,9 +36,9 @@ pub enum Assignor {
 /// What members do with their partitions while a rebalance runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RebalanceProtocol {
-    /// Everything is given up before joining.
+    /// Members revoke all partitions before joining.
     Eager,
-    /// Members keep what they have; what moves is given up, and assigned in the next rebalance.
+    /// Members revoke only the partitions that move, which are then assigned in the next rebalance.
     Cooperative,
 }
 
@@ -48,7 +48,7 @@ pub type Racks = BTreeSet<Arc<str>>;
 /// The topics of a group by name, with the racks of each of their partitions.
 pub type Topics = BTreeMap<Arc<str>, Vec<Racks>>;
 
-/// What a member says of itself when it joins.
+/// A member's subscription, as sent in JoinGroup.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Subscription {
     pub topics: Vec<Arc<str>>,
@@ -147,7 +147,7 @@ impl Assignor {
     }
 }
 
-/// Where a member runs, if it says so.
+/// Returns a member's rack, if it has one.
 fn rack_of(member: &Member) -> Option<&str> {
     member.subscription.rack.as_deref().filter(|rack| !rack.is_empty())
 }

@@ -1,5 +1,5 @@
-//! Memory that batches are decompressed into, used again when their records are gone: steady reading neither allocates
-//! nor faults pages, and nothing is zeroed twice.
+//! A pool of decompression buffers. A buffer is reused once its records are dropped, so steady consumption causes no
+//! allocations or page faults, and no memory is zeroed twice.
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_model::{ErrorCode, TopicPartition, Uuid};
 use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 
-/// What one Fetch request says about its session.
+/// The session fields of one Fetch request.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SessionPart {
     pub session_id: i32,

@@ -95,7 +95,7 @@ enum State {
     /// The leader waits for the topics of the group.
     Leading(Vec<Member>),
     Syncing,
-    /// Assigned; what was taken away is being given up.
+    /// The assignment has arrived, and the application is releasing the revoked partitions.
     Completing {
         added: Vec<TopicPartition>,
         rejoin: bool,
@@ -164,7 +164,7 @@ impl Membership {
         }
     }
 
-    /// What is assigned, without what is being given up.
+    /// Returns the assigned partitions, excluding those being revoked.
     pub fn owned(&self) -> &BTreeSet<TopicPartition> {
         &self.owned
     }
@@ -199,7 +199,7 @@ impl Membership {
         !self.polled && self.state != State::Over
     }
 
-    /// Nothing happens by itself before this time.
+    /// Returns the time of the next timer.
     pub fn next_deadline(&self) -> Millis {
         let mut deadline = Millis::MAX;
         if self.state == State::Preparing && self.callbacks == 0 && !self.finding {

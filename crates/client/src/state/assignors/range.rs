@@ -1,8 +1,9 @@
-//! Range: consecutive partitions of each topic, the first members get one more if it does not come out even.
+//! The range assignor: each member gets consecutive partitions of each topic. If they do not divide evenly, the first
+//! members get one more.
 //!
-//! Where members and replicas have racks in common and not every partition is everywhere, members first get partitions
-//! with a replica in their rack, as many as their share allows, and topics with the same members and as many partitions
-//! stay aligned; what is left is dealt as without racks (KIP-881).
+//! If members share racks with replicas and not every partition is in every rack, members first get partitions with a
+//! replica in their rack, up to their share. Topics with the same members and partition count stay aligned. The
+//! remaining partitions are assigned without regard to racks (KIP-881).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +75,7 @@ struct Shares<'a> {
     share: usize,
     /// So many members may have one more.
     extra: usize,
-    /// Whether racks make a difference: some member's has replicas, and not of every partition.
+    /// Whether racks matter: some member's rack has replicas, and not every partition is in every rack.
     by_rack: bool,
 }
 

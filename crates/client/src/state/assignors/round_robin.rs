@@ -1,4 +1,4 @@
-//! Round-robin: partition after partition in the order of their names, member after member that subscribes to it.
+//! The round-robin assignor: partitions, ordered by topic and number, go to the subscribed members in turn.
 
 use ottla_model::TopicPartition;
 

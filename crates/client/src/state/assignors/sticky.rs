@@ -16,7 +16,7 @@ use ottla_model::TopicPartition;
 
 use super::{Member, Racks, Topics, rack_of};
 
-/// What a member says it owned, and in which generation.
+/// The partitions that a member claims to have owned, and their generation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Claim {
     pub owned: Vec<TopicPartition>,

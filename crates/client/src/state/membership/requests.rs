@@ -1,4 +1,4 @@
-//! The requests of a membership, made of its state.
+//! Builds the group requests from a membership's state.
 
 use bytes::Bytes;
 use ottla_model::TopicPartition;
