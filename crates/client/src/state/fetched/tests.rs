@@ -118,7 +118,7 @@ fn broken_bytes_are_an_error_not_a_loss() {
     assert!(fetched.take(9).unwrap().is_some());
     for _ in 0..2 {
         let error = fetched.take(9).unwrap_err().to_string();
-        assert!(error.starts_with("t-0: offset 1: stored checksum"), "{error}");
+        assert!(error.starts_with("t-0: offset 1: checksum mismatch"), "{error}");
     }
     assert_eq!(fetched.position().offset, Offset(1));
 }
