@@ -17,7 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ottla_client::consumer::{Rebalance, RebalanceListener};
+use ottla_admin::selection::{self, Selection};
+use ottla_admin::start::Start;
+use ottla_client::consumer::{OffsetSpec, Rebalance, RebalanceListener};
 use ottla_client::{Admin, Consumer, Records};
 use ottla_model::{Offset, TopicPartition};
 use rustix::event::{self, PollFd, PollFlags, Timespec};
@@ -25,12 +27,11 @@ use rustix::fs::{FileType, fstat};
 
 use self::format::Template;
 pub use self::format::escape;
-use self::start::Start;
 use crate::connect::{self, Options};
 use crate::exit::{Told, usage};
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
-use crate::select::{self, Partitions};
+use crate::select;
 use crate::table::Format;
 
 /// How long a poll may wait before it is looked whether the end is reached.
@@ -41,10 +42,10 @@ pub struct Args {
     #[command(flatten)]
     connection: Options,
     /// Topics, or some partitions of them: orders, orders:0,3-5
-    #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
-    topics: Vec<Partitions>,
+    #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+    topics: Vec<Selection>,
     /// Where to begin: beginning, end, N, -N (so many before the end), @TIME; a group begins at what it has committed
-    #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET")]
+    #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET", value_parser = start::parse)]
     offset: Option<Start>,
     /// Read as a member of this group and commit what was printed
     #[arg(short, long, value_name = "GROUP")]
@@ -76,8 +77,8 @@ pub fn run(args: Args) -> Result<()> {
         let reset = match (&args.group, args.offset) {
             // What retention took away under us is told, not passed over.
             (None, _) => "none",
-            (Some(_), None | Some(Start::Beginning)) => "earliest",
-            (Some(_), Some(Start::End)) => "latest",
+            (Some(_), None | Some(Start::Spec(OffsetSpec::Earliest))) => "earliest",
+            (Some(_), Some(Start::Spec(OffsetSpec::Latest))) => "latest",
             _ => return usage("a group begins at beginning or end where it has committed nothing"),
         };
         let own = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset)];
@@ -140,7 +141,7 @@ impl RebalanceListener for Assigned {
 impl Reading {
     async fn begin(args: &Args, admin: &Admin, mut consumer: Consumer) -> Result<Self> {
         let metadata = admin.metadata().await?;
-        let wanted = select::partitions(&metadata, &args.topics)?;
+        let wanted = selection::partitions(&metadata, &args.topics)?;
         let mut ends = BTreeMap::new();
         let mut total = args.count;
         let assigned = Arc::new(AtomicBool::new(args.group.is_none()));
@@ -158,7 +159,7 @@ impl Reading {
             if args.until_end {
                 ends = consumer.end_offsets(&wanted).await?;
             }
-            args.offset.unwrap_or_default().seek(&mut consumer, &wanted).await?;
+            args.offset.unwrap_or(Start::Spec(OffsetSpec::Earliest)).seek(&mut consumer, &wanted).await?;
             if args.until_end {
                 let mut there = 0;
                 for (partition, end) in &ends {

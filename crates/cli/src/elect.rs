@@ -1,6 +1,7 @@
 //! `ottla elect`: leaders elected anew.
 
 use anyhow::Result;
+use ottla_admin::selection::{self, Selection};
 use ottla_client::admin::ElectionType;
 use ottla_model::ErrorCode;
 
@@ -8,7 +9,7 @@ use crate::confirm::Consent;
 use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::outcomes::Outcomes;
-use crate::select::{self, Partitions};
+use crate::select;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -18,8 +19,8 @@ pub struct Args {
     #[arg(value_enum)]
     kind: Kind,
     /// Topics, or some partitions of them: orders, orders:0,3-5
-    #[arg(value_name = "TOPIC[:PARTITIONS]", required_unless_present = "all")]
-    topics: Vec<Partitions>,
+    #[arg(value_name = "TOPIC[:PARTITIONS]", required_unless_present = "all", value_parser = select::partitions)]
+    topics: Vec<Selection>,
     /// All partitions of the cluster
     #[arg(long, conflicts_with = "topics")]
     all: bool,
@@ -36,7 +37,7 @@ enum Kind {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions = select::partitions(&*admin.metadata().await?, &args.topics)?;
+        let partitions = selection::partitions(&*admin.metadata().await?, &args.topics)?;
         if partitions.is_empty() {
             return usage("there are no partitions");
         }

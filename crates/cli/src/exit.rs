@@ -5,6 +5,7 @@
 use std::io;
 use std::process::ExitCode;
 
+use ottla_admin::Error as AdminError;
 use ottla_client::{ConfigError, Error};
 
 /// The user's mistake, found after the arguments were read: exit code 2.
@@ -71,8 +72,20 @@ pub fn code(error: &anyhow::Error) -> u8 {
         if let Some(error) = cause.downcast_ref() {
             return code_of(error);
         }
+        if let Some(error) = cause.downcast_ref() {
+            return code_of_admin(error);
+        }
     }
     1
+}
+
+fn code_of_admin(error: &AdminError) -> u8 {
+    use AdminError::*;
+    match error {
+        Client(error) | Partition(_, error) | LogDirMove(_, error) => code_of(error),
+        PartitionOutOfRange(..) | UnknownBroker(_) | InvalidBrokerId(_) | TooFewBrokers { .. } | File(_) => 2,
+        _ => 1,
+    }
 }
 
 fn code_of(error: &Error) -> u8 {
@@ -102,6 +115,7 @@ mod tests {
     use std::time::Duration;
 
     use anyhow::Context;
+    use ottla_admin::reassign::file::FileError;
     use ottla_model::ErrorCode;
 
     use super::*;
@@ -121,6 +135,9 @@ mod tests {
         assert_eq!(code(&with_context(Unreachable("no".into()).into())), 3);
         assert_eq!(code(&with_context(anyhow::anyhow!("disk full"))), 1);
         assert_eq!(code(&Told(3).into()), 3);
+        assert_eq!(code(&AdminError::UnknownTopic("t".into()).into()), 1);
+        assert_eq!(code(&AdminError::File(FileError::Format("no".into())).into()), 2);
+        assert_eq!(code(&AdminError::Client(late(None)).into()), 3);
     }
 
     #[test]

@@ -4,14 +4,16 @@ mod describe;
 mod reset;
 
 use anyhow::Result;
+use ottla_admin::groups;
+use ottla_admin::pattern::Glob;
+use ottla_admin::selection::{self, Selection};
 use ottla_client::Admin;
-use ottla_model::ErrorCode;
 
 use self::reset::Reset;
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::outcomes::Outcomes;
-use crate::select::{self, Partitions, Pattern};
+use crate::select;
 use crate::table::{Format, Table};
 
 pub type Args = Actions<Action>;
@@ -21,7 +23,7 @@ pub enum Action {
     /// List groups
     List {
         /// Ids, or patterns with * and ?; all groups without any
-        groups: Vec<Pattern>,
+        groups: Vec<Glob>,
         /// Only groups in this state, such as Stable or Empty
         #[arg(long)]
         state: Option<String>,
@@ -29,7 +31,7 @@ pub enum Action {
     /// Describe groups: what they have committed, how far they lag, who reads what
     Describe {
         /// Ids, or patterns with * and ?; all groups without any
-        groups: Vec<Pattern>,
+        groups: Vec<Glob>,
         /// The members instead of the partitions
         #[arg(long)]
         members: bool,
@@ -38,7 +40,7 @@ pub enum Action {
     Delete {
         /// Ids, or patterns with * and ?
         #[arg(required = true)]
-        groups: Vec<Pattern>,
+        groups: Vec<Glob>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -48,8 +50,8 @@ pub enum Action {
     DeleteOffsets {
         group: String,
         /// Topics, or some partitions of them: orders, orders:0,3-5
-        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
-        topics: Vec<Partitions>,
+        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+        topics: Vec<Selection>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -67,30 +69,18 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-async fn list(admin: &Admin, patterns: &[Pattern], state: Option<&str>, format: Format) -> Result<()> {
-    let groups = admin.list_groups().await?;
-    let chosen = choose(groups.iter().map(|group| group.id.as_str()), patterns)?;
+async fn list(admin: &Admin, patterns: &[Glob], state: Option<&str>, format: Format) -> Result<()> {
     let mut table = Table::new(&["group", "type", "protocol", "state"]);
-    for group in groups.iter().filter(|group| chosen.contains(&group.id)) {
+    for group in groups::list(admin, patterns).await? {
         if state.is_none_or(|state| group.state.eq_ignore_ascii_case(state)) {
-            let text = |text: &String| text.as_str().into();
-            table.row([text(&group.id), text(&group.kind), text(&group.protocol), text(&group.state)]);
+            table.row([group.id, group.kind, group.protocol, group.state].map(Into::into));
         }
     }
     table.print(format)
 }
 
-/// The groups that patterns mean.
-fn choose<'a>(all: impl Iterator<Item = &'a str>, patterns: &[Pattern]) -> Result<Vec<String>> {
-    select::choose(all, patterns, |name| {
-        let message = format!("there is no group {name}");
-        ottla_client::Error::broker(ErrorCode::GroupIdNotFound, Some(message)).into()
-    })
-}
-
-async fn delete(admin: &Admin, patterns: &[Pattern], consent: &Consent, format: Format) -> Result<()> {
-    let groups = admin.list_groups().await?;
-    let chosen = choose(groups.iter().map(|group| group.id.as_str()), patterns)?;
+async fn delete(admin: &Admin, patterns: &[Glob], consent: &Consent, format: Format) -> Result<()> {
+    let chosen: Vec<_> = groups::list(admin, patterns).await?.into_iter().map(|group| group.id).collect();
     let mut outcomes = Outcomes::new();
     if !chosen.is_empty() {
         consent.ask(&format!("delete {} with all offsets", chosen.join(", ")))?;
@@ -104,12 +94,12 @@ async fn delete(admin: &Admin, patterns: &[Pattern], consent: &Consent, format: 
 async fn delete_offsets(
     admin: &Admin,
     group: &str,
-    topics: &[Partitions],
+    topics: &[Selection],
     consent: &Consent,
     format: Format,
 ) -> Result<()> {
     let metadata = admin.metadata().await?;
-    let partitions = select::partitions(&metadata, topics)?;
+    let partitions = selection::partitions(&metadata, topics)?;
     consent.ask(&format!("delete what {group} has committed for {} partitions", partitions.len()))?;
     let mut outcomes = Outcomes::new();
     for (partition, deleted) in admin.delete_offsets(group, &partitions).await? {

@@ -1,12 +1,13 @@
 //! `ottla log-dirs`: the directories of brokers, and what lies in them.
 
 use anyhow::Result;
-use ottla_model::{ErrorCode, NodeId};
+use ottla_admin::pattern::Glob;
+use ottla_admin::selection;
+use ottla_model::ErrorCode;
 use serde_json::Value;
 
 use crate::connect::{self, Actions};
-use crate::exit::{self, Told, usage};
-use crate::select::Pattern;
+use crate::exit::{self, Told};
 use crate::table::Table;
 
 pub type Args = Actions<Action>;
@@ -22,7 +23,7 @@ pub enum Action {
         replicas: bool,
         /// Only replicas of these topics: names, or patterns with * and ?; may be repeated
         #[arg(short, long = "topic", value_name = "TOPIC")]
-        topics: Vec<Pattern>,
+        topics: Vec<Glob>,
     },
 }
 
@@ -33,10 +34,8 @@ pub fn run(args: Args) -> Result<()> {
         let admin = args.connection.admin_with(&config).await?;
         let mut gravest = None;
         let Action::Describe { brokers, replicas, topics } = args.action;
-        let known: Vec<NodeId> = admin.metadata().await?.brokers.keys().copied().collect();
-        if let Some(unknown) = brokers.iter().find(|broker| !known.contains(&NodeId(**broker))) {
-            return usage(format!("there is no live broker {unknown}"));
-        }
+        let metadata = admin.metadata().await?;
+        selection::require_brokers(&metadata, brokers.iter().copied())?;
         let mut directories = Table::new(&[
             "broker",
             "directory",
@@ -49,7 +48,12 @@ pub fn run(args: Args) -> Result<()> {
         ]);
         let mut parts =
             Table::new(&["broker", "directory", "topic", "partition", "size_bytes", "offset_lag", "future"]);
-        for broker in known.into_iter().filter(|broker| brokers.is_empty() || brokers.contains(&broker.0)) {
+        for broker in metadata
+            .brokers
+            .keys()
+            .copied()
+            .filter(|broker| brokers.is_empty() || brokers.contains(&broker.0))
+        {
             let described = match admin.describe_log_dirs(broker).await {
                 Ok(described) => described,
                 Err(error) => {

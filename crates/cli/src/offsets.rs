@@ -1,17 +1,16 @@
 //! `ottla offsets`: where partitions begin and end, how much is between, and which record a time means.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use anyhow::{Context, Result};
-use ottla_client::Admin;
-use ottla_client::admin::OffsetAndTimestamp;
+use anyhow::Result;
+use ottla_admin::offsets::{self, Leaderless};
+use ottla_admin::selection::{self, Selection};
 use ottla_client::consumer::OffsetSpec;
 use ottla_model::{Millis, TopicPartition};
 use serde_json::Value;
 
 use crate::connect::{self, Options};
-use crate::select::{self, Partitions};
+use crate::select;
 use crate::table::Table;
 use crate::utc::Timestamp;
 
@@ -20,8 +19,8 @@ pub struct Args {
     #[command(flatten)]
     connection: Options,
     /// Topics, or some partitions of them: orders, orders:0,3-5; all topics without any
-    #[arg(value_name = "TOPIC[:PARTITIONS]")]
-    topics: Vec<Partitions>,
+    #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+    topics: Vec<Selection>,
     /// One offset of each partition: beginning, end, max-timestamp, or a time for the first record that is not older
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     at: Option<At>,
@@ -50,38 +49,16 @@ impl FromStr for At {
     }
 }
 
-/// Offsets of partitions. One that nobody leads has none, and keeps nobody waiting for the others'.
-pub async fn find(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, Option<OffsetAndTimestamp>>> {
-    let metadata = admin.metadata().await?;
-    let is_led = |place: &&TopicPartition| {
-        metadata.partition(&place.topic, place.partition).is_some_and(|known| known.leader.is_some())
-    };
-    let (led, others): (Vec<_>, Vec<_>) = partitions.iter().partition(is_led);
-    let mut found: BTreeMap<_, _> = others.into_iter().map(|place| (place.clone(), None)).collect();
-    let led: Vec<_> = led.into_iter().cloned().collect();
-    for (place, offset) in admin.list_offsets(&led, spec).await {
-        let offset = match offset {
-            // Its leader has gone meanwhile.
-            Err(error) if error.is_retriable() => None,
-            offset => offset.with_context(|| place.to_string())?,
-        };
-        found.insert(place, offset);
-    }
-    Ok(found)
-}
-
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions = select::partitions(&*admin.metadata().await?, &args.topics)?;
+        let partitions = selection::partitions(&*admin.metadata().await?, &args.topics)?;
         let mut table;
         if let Some(At(spec)) = args.at {
             table = Table::new(&["topic", "partition", "offset", "timestamp", "time"]);
-            for (TopicPartition { topic, partition }, found) in find(&admin, &partitions, spec).await? {
+            for (TopicPartition { topic, partition }, found) in
+                offsets::lookup(&admin, &partitions, spec, Leaderless::Skip).await?
+            {
                 let ms = found.map(|found| found.timestamp.0).filter(|ms| *ms >= 0);
                 let time = ms.map(|ms| Timestamp(ms).to_string());
                 let offset = found.map(|found| found.offset.0);
@@ -89,11 +66,7 @@ pub fn run(args: Args) -> Result<()> {
             }
         } else {
             table = Table::new(&["topic", "partition", "beginning", "end", "records"]);
-            let begins = find(&admin, &partitions, OffsetSpec::Earliest).await?;
-            let mut ends = find(&admin, &partitions, OffsetSpec::Latest).await?;
-            for (place, begin) in begins {
-                let offset = |found: Option<OffsetAndTimestamp>| found.map(|found| found.offset.0);
-                let (begin, end) = (offset(begin), offset(ends.remove(&place).flatten()));
+            for (place, (begin, end)) in offsets::ranges(&admin, &partitions, Leaderless::Skip).await? {
                 let count: Value = end.zip(begin).map(|(end, begin)| end - begin).into();
                 table.row([(&*place.topic).into(), place.partition.into(), begin.into(), end.into(), count]);
             }

@@ -18,7 +18,6 @@ use serde_json::{Value, json};
 
 use self::histogram::Histogram;
 use crate::connect::{self, Actions};
-use crate::select;
 use crate::table::{Format, print_json};
 
 pub type Args = Actions<Action>;
@@ -61,7 +60,7 @@ async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<V
         };
         count = Some(client.retry(client.api_timeout(), "waiting for the topic", find).await?);
     }
-    let count = count.ok_or_else(|| select::no_topic(topic))?;
+    let count = count.ok_or_else(|| ottla_admin::Error::UnknownTopic(topic.into()))?;
     let name: Arc<str> = topic.into();
     Ok((0..count as i32).map(|partition| TopicPartition::new(Arc::clone(&name), partition)).collect())
 }

@@ -12,14 +12,15 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ottla_admin::selection::{self, Selection};
 use ottla_client::{ClientConfig, Header, Producer, Receipt, Record};
 
 use self::input::{Input, OwnedRecord, Text};
 use crate::connect::{self, Options};
-use crate::exit::{self, Told, Unreachable, Usage, usage};
+use crate::exit::{self, Told, Unreachable, Usage};
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
-use crate::select::{self, pair};
+use crate::select::pair;
 
 /// Receipts that nobody has looked at.
 const RECEIPTS_MAX: usize = 100_000;
@@ -77,16 +78,16 @@ pub fn run(args: Args) -> Result<()> {
             config.set(name, value)?;
         }
         let metadata = args.connection.admin_with(&config).await?.metadata().await?;
-        match metadata.topic(&args.topic) {
-            None if !args.create => {
-                let hint = "create it, or say --create where the cluster does that by itself";
-                return Err(select::no_topic(&args.topic).context(hint));
+        let target =
+            Selection { topic: args.topic.clone(), partitions: args.partition.map(|index| vec![index]) };
+        match selection::partitions(&metadata, &[target]) {
+            Err(ottla_admin::Error::UnknownTopic(_)) if args.create => {}
+            Err(error @ ottla_admin::Error::UnknownTopic(_)) => {
+                return Err(error).context(
+                    "create the topic, or pass --create if the cluster creates topics automatically",
+                );
             }
-            Some(topic) if args.partition.is_some_and(|index| index as usize >= topic.partitions.len()) => {
-                let count = topic.partitions.len();
-                return usage(format!("{} has {count} partitions, from 0 on", args.topic));
-            }
-            _ => {}
+            checked => drop(checked?),
         }
         send_all(&args, &config).await
     })

@@ -1,15 +1,16 @@
 //! `ottla quorum`: the voters and observers of the metadata log; voters added and removed.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
+use ottla_admin::quorum::{QuorumView, ReplicaState, parse_endpoint};
 use ottla_client::Admin;
-use ottla_client::admin::{QuorumDescription, VoterEndpoint};
+use ottla_client::admin::VoterEndpoint;
 use ottla_model::{NodeId, Uuid};
 use serde_json::Value;
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::outcomes::Outcomes;
-use crate::table::{Format, Table};
+use crate::table::Table;
 use crate::utc::Timestamp;
 
 pub type Args = Actions<Action>;
@@ -48,22 +49,17 @@ pub enum View {
 
 /// Reads `CONTROLLER://host:9093`; an IPv6 address stands in brackets.
 fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
-    let parse = || {
-        let (listener, address) = text.split_once("://")?;
-        let (host, port) = address.rsplit_once(':')?;
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let whole = !listener.is_empty() && !host.is_empty();
-        let port = port.parse().ok().filter(|port| *port != 0)?;
-        whole.then(|| VoterEndpoint { listener: listener.into(), host: host.into(), port })
-    };
-    parse().ok_or_else(|| "expected LISTENER://HOST:PORT, such as CONTROLLER://10.0.0.4:9093".into())
+    let complete =
+        parse_endpoint(text).filter(|at| !at.listener.is_empty() && !at.host.is_empty() && at.port != 0);
+    complete.ok_or_else(|| "expected LISTENER://HOST:PORT, such as CONTROLLER://10.0.0.4:9093".into())
 }
 
 pub fn run(args: Args) -> Result<()> {
     args.run_anywhere(async |admin, action, format| {
         let mut outcomes = Outcomes::new();
         match action {
-            Action::Describe { view } => return describe(&admin, view, format).await,
+            Action::Describe { view: View::Status } => return status(&admin).await?.print(format),
+            Action::Describe { view: View::Replication } => return replication(&admin).await?.print(format),
             Action::AddVoter { controller, directory, endpoints } => {
                 let added = admin.add_raft_voter(NodeId(controller), directory, &endpoints).await;
                 outcomes.add(&controller.to_string(), "added", added);
@@ -78,53 +74,36 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-async fn describe(admin: &Admin, view: View, format: Format) -> Result<()> {
-    let quorum = admin.describe_quorum().await?;
-    let cluster = admin.describe_cluster().await?;
-    let leader = quorum
-        .current_voters
-        .iter()
-        .find(|voter| voter.replica_id == quorum.leader_id)
-        .ok_or_else(|| anyhow!("the quorum has no leader among its voters"))?;
-    let (end, caught_up) = (leader.log_end_offset, leader.last_caught_up_timestamp);
-    if view == View::Status {
-        let mut table = Table::new(&[
-            "cluster_id",
-            "leader",
-            "leader_epoch",
-            "high_watermark",
-            "log_end_offset",
-            "max_follower_lag",
-            "max_follower_lag_ms",
-            "voters",
-            "observers",
-        ]);
-        let followers = || quorum.current_voters.iter().filter(|voter| voter.replica_id != quorum.leader_id);
-        // Who has never been heard of has an unknown lag.
-        let late = |at: i64| (at >= 0).then_some((caught_up - at).max(0));
-        let ms = followers().try_fold(0, |most, voter| Some(most.max(late(voter.last_caught_up_timestamp)?)));
-        let ids = |replicas: &[_]| replicas.iter().map(id).collect::<Value>();
-        table.row([
-            cluster.cluster_id.as_str().into(),
-            quorum.leader_id.into(),
-            quorum.leader_epoch.into(),
-            quorum.high_watermark.into(),
-            end.into(),
-            followers().map(|voter| end - voter.log_end_offset).max().unwrap_or(0).into(),
-            ms.into(),
-            ids(&quorum.current_voters),
-            ids(&quorum.observers),
-        ]);
-        return table.print(format);
-    }
-    replication(&quorum, end).print(format)
+async fn status(admin: &Admin) -> Result<Table> {
+    let view = QuorumView::fetch(admin).await?;
+    let mut table = Table::new(&[
+        "cluster_id",
+        "leader",
+        "leader_epoch",
+        "high_watermark",
+        "log_end_offset",
+        "max_follower_lag",
+        "max_follower_lag_ms",
+        "voters",
+        "observers",
+    ]);
+    let ids = |replicas: &[ReplicaState]| replicas.iter().map(|replica| replica.replica_id).collect();
+    table.row([
+        admin.describe_cluster().await?.cluster_id.as_str().into(),
+        view.quorum.leader_id.into(),
+        view.quorum.leader_epoch.into(),
+        view.quorum.high_watermark.into(),
+        view.leader.log_end_offset.into(),
+        view.lag(view.slowest_voter()).into(),
+        view.max_follower_lag_ms().into(),
+        ids(&view.quorum.current_voters),
+        ids(&view.quorum.observers),
+    ]);
+    Ok(table)
 }
 
-fn id(replica: &ottla_client::protocol::api::describe_quorum::ReplicaState) -> i32 {
-    replica.replica_id
-}
-
-fn replication(quorum: &QuorumDescription, end: i64) -> Table {
+async fn replication(admin: &Admin) -> Result<Table> {
+    let view = QuorumView::fetch(admin).await?;
     let mut table = Table::new(&[
         "controller",
         "directory",
@@ -134,26 +113,21 @@ fn replication(quorum: &QuorumDescription, end: i64) -> Table {
         "last_fetch",
         "last_caught_up",
     ]);
-    let voters = quorum.current_voters.iter().map(|voter| match voter.replica_id == quorum.leader_id {
-        true => ("leader", voter),
-        false => ("follower", voter),
-    });
-    let mut replicas: Vec<_> =
-        voters.chain(quorum.observers.iter().map(|observer| ("observer", observer))).collect();
+    let mut replicas: Vec<_> = view.replicas().collect();
     replicas.sort_by_key(|(_, replica)| (replica.replica_id, replica.replica_directory_id));
     for (role, replica) in replicas {
         let time = |ms: i64| Value::from((ms >= 0).then(|| Timestamp(ms).to_string()));
         table.row([
             replica.replica_id.into(),
             replica.replica_directory_id.to_string().into(),
-            role.into(),
+            role.name().to_lowercase().into(),
             replica.log_end_offset.into(),
-            (end - replica.log_end_offset).max(0).into(),
+            view.lag(replica).max(0).into(),
             time(replica.last_fetch_timestamp),
             time(replica.last_caught_up_timestamp),
         ]);
     }
-    table
+    Ok(table)
 }
 
 #[cfg(test)]

@@ -2,29 +2,27 @@
 //!
 //! Plans are files in the form that Apache's kafka-reassign-partitions reads and writes.
 
-pub mod plan;
-pub mod throttle;
-
-use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ottla_admin::reassign::file::{self, Dialect, ReassignmentFile};
+use ottla_admin::reassign::rebalance::Rebalance;
+use ottla_admin::reassign::throttle::{self, ThrottlePlan};
+use ottla_admin::reassign::{self, Assignment};
+use ottla_admin::selection::{self, Selection};
 use ottla_client::Admin;
 use ottla_client::admin::{PartitionResults, ReplicationFactorChange};
-use ottla_client::metadata::Metadata;
-use ottla_model::{NodeId, TopicPartition};
-use serde_json::Value;
+use ottla_model::TopicPartition;
 
-use self::plan::{Plan, Rebalance};
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::exit::{Usage, usage};
 use crate::outcomes::Outcomes;
 use crate::progress::Progress;
-use crate::select::{self, Partitions};
+use crate::select;
 use crate::table::{Format, Table, print_json};
 
 /// How often it is looked how far moves have come.
@@ -37,8 +35,8 @@ pub enum Action {
     /// Print a plan that spreads partitions over brokers and moves as little as that takes
     Generate {
         /// Topics, or some partitions of them: orders, orders:0,3-5
-        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
-        topics: Vec<Partitions>,
+        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+        topics: Vec<Selection>,
         /// The brokers that are to have them, such as 1,2,3; all live ones without it
         #[arg(long, value_name = "IDS", value_parser = |ids: &str| select::numbers(ids).map(Brokers))]
         brokers: Option<Brokers>,
@@ -67,8 +65,8 @@ pub enum Action {
     /// Take back moves under way
     Cancel {
         /// Topics, or some partitions of them: orders, orders:0,3-5; all moves without any
-        #[arg(value_name = "TOPIC[:PARTITIONS]")]
-        topics: Vec<Partitions>,
+        #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+        topics: Vec<Selection>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -112,57 +110,55 @@ pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
         Action::Generate { topics, brokers, replication } => {
             let metadata = admin.metadata().await?;
-            let moves = throttle::under_way(&admin.list_partition_reassignments(None).await?);
-            let current = Plan::of(&metadata, select::partitions(&metadata, &topics)?)?.before(&moves);
-            let plan = generate(&metadata, &current, brokers, replication)?;
-            print_json(&plan.to_json())
+            let ongoing = admin.list_partition_reassignments(None).await?;
+            let current = reassign::current(&metadata, &selection::partitions(&metadata, &topics)?)?;
+            let brokers = brokers.map_or_else(|| Vec::from_iter(selection::brokers(&metadata)), |ids| ids.0);
+            selection::require_brokers(&metadata, brokers.iter().copied())?;
+            let replication = replication.map(usize::from);
+            let rebalance = Rebalance { replication, ..Rebalance::over(&metadata, &brokers) };
+            print_json(&file::to_json(&rebalance.plan(&reassign::before(current, &ongoing))?, None))
         }
         Action::Execute { plan, rollback, throttle, wait } => {
-            let plan = Plan::parse(&read(&plan)?).with_context(|| plan.display().to_string())?;
-            let moving = admin.list_partition_reassignments(None).await?;
-            let before = Plan::of(&*admin.metadata().await?, plan.partitions())?;
-            let before = before.before(&throttle::under_way(&moving));
-            if let Some(file) = rollback {
-                let text = serde_json::to_string_pretty(&before.to_json())? + "\n";
-                keep_way_back(&file, &text).with_context(|| format!("write {}", file.display()))?;
+            let target = read(&plan)?;
+            let ongoing = admin.list_partition_reassignments(None).await?;
+            let before =
+                reassign::before(reassign::current(&*admin.metadata().await?, target.keys())?, &ongoing);
+            if let Some(path) = rollback {
+                let text = serde_json::to_string_pretty(&file::to_json(&before, None))? + "\n";
+                keep_way_back(&path, &text).with_context(|| format!("write {}", path.display()))?;
             }
-            let limited = match throttle {
-                // A topic has one list of what is limited, and a broker one rate: both hold for moves under way, too.
-                Some(rate) => {
-                    let coming = plan.moves().map(|(place, to)| (place, before.replicas(place), &to[..]));
-                    let mut moves = throttle::moves(&moving, coming);
-                    // Plans name partitions that stay, as well.
-                    moves.retain(|_, moved| !moved.to.is_empty());
-                    throttle::set(&admin, &moves, rate).await
+            let started = async {
+                if let Some(rate) = throttle {
+                    ThrottlePlan::new(&ongoing)
+                        .with(&before, &target)
+                        .without_unmoved()
+                        .apply(&admin, rate)
+                        .await?;
                 }
-                None => Ok(()),
+                anyhow::Ok(reassign::start(&admin, &target, ReplicationFactorChange::Allowed).await?)
             };
-            let began = match limited {
-                Ok(()) => begin(&admin, &plan).await,
-                Err(error) => Err(error),
-            };
-            let has_begun = began.as_ref().is_ok_and(|began| began.values().any(Result::is_ok));
-            let told = began.and_then(|began| tell(began, "moving", format));
-            if wait && has_begun {
+            let started = started.await;
+            let any_started = started.as_ref().is_ok_and(|results| results.values().any(Result::is_ok));
+            let reported = started.and_then(|results| tell(results, "moving", format));
+            if wait && any_started {
                 if throttle.is_some() {
-                    eprintln!("if this is interrupted, the limit stays until `ottla reassign wait` lifts it");
+                    eprintln!(
+                        "if this command is interrupted, run `ottla reassign wait` to remove the throttle"
+                    );
                 }
                 watch(&admin).await?;
             }
-            // What was refused leaves no limit behind.
-            if throttle.is_some() {
-                let topics = throttle::topics(plan.partitions().chain(moving.into_keys()));
-                match admin.list_partition_reassignments(None).await?.is_empty() {
-                    true => throttle::lift(&admin, &topics).await?,
-                    false => eprintln!("the limit stays until `ottla reassign wait` lifts it"),
-                }
+            // A rejected reassignment must not leave its throttle behind either.
+            let topics = throttle::topics(target.keys().chain(ongoing.keys()));
+            if throttle.is_some() && !throttle::remove_if_idle(&admin, &topics).await? {
+                eprintln!("the throttle stays in place until `ottla reassign wait` removes it");
             }
-            told
+            reported
         }
         Action::List => list(&admin, format).await,
         Action::Wait => {
             watch(&admin).await?;
-            throttle::lift_all(&admin).await
+            Ok(throttle::remove(&admin, None).await?)
         }
         Action::Cancel { topics, consent } => cancel(&admin, &topics, &consent, format).await,
         Action::Throttle { rate: Rate(Some(rate)) } => {
@@ -171,44 +167,23 @@ pub fn run(args: Args) -> Result<()> {
                 eprintln!("no partition is moving: nothing is limited");
                 return Ok(());
             }
-            throttle::set(&admin, &throttle::under_way(&moving), rate).await
+            Ok(ThrottlePlan::new(&moving).apply(&admin, rate).await?)
         }
-        Action::Throttle { rate: Rate(None) } => throttle::lift_all(&admin).await,
+        Action::Throttle { rate: Rate(None) } => Ok(throttle::remove(&admin, None).await?),
     })
 }
 
-fn read(file: &PathBuf) -> Result<String> {
-    if file.as_os_str() != "-" {
-        return fs::read_to_string(file)
-            .map_err(|error| Usage(format!("read {}: {error}", file.display())).into());
-    }
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text).context("read the plan")?;
-    Ok(text)
-}
-
-fn generate(
-    metadata: &Metadata,
-    current: &Plan,
-    brokers: Option<Brokers>,
-    replication: Option<u16>,
-) -> Result<Plan> {
-    let known: Vec<i32> = metadata.brokers.keys().map(|id| id.0).collect();
-    let Brokers(brokers) = brokers.unwrap_or_else(|| Brokers(known.clone()));
-    if let Some(unknown) = brokers.iter().find(|broker| !known.contains(broker)) {
-        return usage(format!("there is no live broker {unknown}"));
-    }
-    let racks =
-        metadata.brokers.values().map(|broker| (broker.id.0, broker.rack.as_deref().map(str::to_owned)));
-    let rebalance = Rebalance { brokers, racks: racks.collect(), replication: replication.map(usize::from) };
-    rebalance.plan(current)
-}
-
-async fn begin(admin: &Admin, plan: &Plan) -> Result<PartitionResults> {
-    let moves = plan
-        .moves()
-        .map(|(place, replicas)| (place.clone(), Some(replicas.iter().map(|id| NodeId(*id)).collect())));
-    Ok(admin.alter_partition_reassignments(&moves.collect(), ReplicationFactorChange::Allowed).await?)
+/// Reads a plan from a file, or from stdin for `-`.
+fn read(path: &Path) -> Result<Assignment> {
+    const EXAMPLE: &str = r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,2]}]}"#;
+    let text = match path.as_os_str() == "-" {
+        true => io::read_to_string(io::stdin()).context("read the plan from stdin")?,
+        false => {
+            fs::read_to_string(path).map_err(|error| Usage(format!("read {}: {error}", path.display())))?
+        }
+    };
+    let target = ReassignmentFile::parse(&text, Dialect::BrokersOnly).and_then(|file| file.target());
+    target.or_else(|error| usage(format!("{}: {error}; expected {EXAMPLE}", path.display())))
 }
 
 fn tell(results: PartitionResults, done: &str, format: Format) -> Result<()> {
@@ -236,42 +211,27 @@ async fn watch(admin: &Admin) -> Result<()> {
 }
 
 async fn list(admin: &Admin, format: Format) -> Result<()> {
-    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Value>();
     let mut table = Table::new(&["topic", "partition", "replicas", "adding", "removing"]);
     for (TopicPartition { topic, partition }, moving) in admin.list_partition_reassignments(None).await? {
         table.row([
             (&*topic).into(),
             partition.into(),
-            ids(&moving.replicas),
-            ids(&moving.adding),
-            ids(&moving.removing),
+            selection::ids(&moving.replicas).into(),
+            selection::ids(&moving.adding).into(),
+            selection::ids(&moving.removing).into(),
         ]);
     }
     table.print(format)
 }
 
-async fn cancel(admin: &Admin, topics: &[Partitions], consent: &Consent, format: Format) -> Result<()> {
-    let moving = admin.list_partition_reassignments(None).await?;
-    let mut partitions: Vec<_> = moving.keys().cloned().collect();
-    if !topics.is_empty() {
-        partitions = select::partitions(&*admin.metadata().await?, topics)?;
-        // Of a topic as a whole those that move are meant, if there are any.
-        let as_whole = |of: &TopicPartition| {
-            topics.iter().any(|named| named.partitions.is_none() && named.topic == *of.topic)
-                && moving.keys().any(|moves| moves.topic == of.topic)
-        };
-        partitions.retain(|place| moving.contains_key(place) || !as_whole(place));
-    }
+async fn cancel(admin: &Admin, topics: &[Selection], consent: &Consent, format: Format) -> Result<()> {
+    let partitions = reassign::to_cancel(admin, topics).await?;
     if partitions.is_empty() {
-        return tell(BTreeMap::new(), "", format);
+        return Outcomes::new().print(format);
     }
     consent.ask(&format!("take back the moves of {} partitions", partitions.len()))?;
-    let topics = throttle::topics(partitions.iter().cloned());
-    let changes = partitions.into_iter().map(|place| (place, None)).collect();
-    let cancelled = admin.alter_partition_reassignments(&changes, ReplicationFactorChange::Allowed).await?;
-    if admin.list_partition_reassignments(None).await?.is_empty() {
-        throttle::lift(admin, &topics).await?;
-    }
+    let cancelled = reassign::cancel(admin, &partitions).await?;
+    throttle::remove_if_idle(admin, &throttle::topics(&partitions)).await?;
     tell(cancelled, "cancelled", format)
 }
 

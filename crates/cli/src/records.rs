@@ -3,12 +3,13 @@
 use std::str::FromStr;
 
 use anyhow::Result;
+use ottla_admin::selection::{self, Selection};
 use ottla_model::Offset;
 
 use crate::confirm::Consent;
 use crate::connect::{self, Actions};
 use crate::exit::{self, Told};
-use crate::select::{self, Partitions};
+use crate::select;
 use crate::table::Table;
 
 pub type Args = Actions<Action>;
@@ -18,8 +19,8 @@ pub enum Action {
     /// Delete the records before an offset
     Delete {
         /// Topics, or some partitions of them: orders, orders:0,3-5
-        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
-        topics: Vec<Partitions>,
+        #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+        topics: Vec<Selection>,
         /// The first offset that stays, or end for none
         #[arg(long, value_name = "OFFSET")]
         before: Before,
@@ -48,7 +49,7 @@ pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
         let Action::Delete { topics, before: Before(before), consent } = args.action;
-        let partitions = select::partitions(&*admin.metadata().await?, &topics)?;
+        let partitions = selection::partitions(&*admin.metadata().await?, &topics)?;
         let which =
             before.map_or("all records".to_owned(), |before| format!("the records before offset {before}"));
         consent.ask(&format!("delete {which} of {} partitions", partitions.len()))?;

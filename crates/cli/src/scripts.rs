@@ -10,7 +10,6 @@ mod get_offsets;
 mod java;
 mod metadata_quorum;
 mod options;
-mod pattern;
 mod reassign_partitions;
 mod server_start;
 mod session;

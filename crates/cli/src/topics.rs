@@ -3,17 +3,19 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_admin::pattern::Glob;
+use ottla_admin::selection;
+use ottla_admin::topics::{self, Detail, Health, TopicView};
 use ottla_client::Admin;
-use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource};
-use ottla_client::metadata::{PartitionMetadata, TopicMetadata};
-use ottla_model::{ErrorCode, NodeId};
+use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
+use ottla_model::ErrorCode;
 use serde_json::{Map, Value, json};
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::exit::usage;
 use crate::outcomes::Outcomes;
-use crate::select::{self, Pattern, pair};
+use crate::select::pair;
 use crate::table::{Format, Table, print_json};
 
 pub type Args = Actions<Action>;
@@ -23,7 +25,7 @@ pub enum Action {
     /// List topics
     List {
         /// Names, or patterns with * and ?; all topics without any
-        topics: Vec<Pattern>,
+        topics: Vec<Glob>,
         /// Leave out topics that the cluster uses itself
         #[arg(long)]
         exclude_internal: bool,
@@ -31,7 +33,7 @@ pub enum Action {
     /// Describe topics with their partitions and the configs set for them
     Describe {
         /// Names, or patterns with * and ?; all topics without any
-        topics: Vec<Pattern>,
+        topics: Vec<Glob>,
         #[command(flatten)]
         filter: Filter,
     },
@@ -59,7 +61,7 @@ pub enum Action {
     Delete {
         /// Names, or patterns with * and ?, which pass over topics that the cluster uses itself
         #[arg(required = true)]
-        topics: Vec<Pattern>,
+        topics: Vec<Glob>,
         /// It is no failure if there is no such topic
         #[arg(long)]
         if_exists: bool,
@@ -109,25 +111,16 @@ pub struct Filter {
 }
 
 impl Filter {
-    fn any(&self) -> bool {
-        self.under_replicated
-            || self.unavailable
-            || self.under_min_isr
-            || self.at_min_isr
-            || self.not_preferred
+    fn conditions(&self) -> Vec<Health> {
+        let all = [
+            (self.under_replicated, Health::UnderReplicated),
+            (self.unavailable, Health::Unavailable),
+            (self.under_min_isr, Health::UnderMinIsr),
+            (self.at_min_isr, Health::AtMinIsr),
+            (self.not_preferred, Health::NotPreferred),
+        ];
+        all.into_iter().filter_map(|(is_set, condition)| is_set.then_some(condition)).collect()
     }
-
-    fn accepts(&self, partition: &PartitionMetadata, min_isr: usize) -> bool {
-        (!self.under_replicated || is_under_replicated(partition))
-            && (!self.unavailable || partition.leader.is_none())
-            && (!self.under_min_isr || partition.leader.is_none() || partition.isr.len() < min_isr)
-            && (!self.at_min_isr || partition.isr.len() == min_isr)
-            && (!self.not_preferred || partition.leader != partition.replicas.first().copied())
-    }
-}
-
-fn is_under_replicated(partition: &PartitionMetadata) -> bool {
-    partition.isr.len() < partition.replicas.len()
 }
 
 /// The replicas of each partition.
@@ -165,19 +158,15 @@ pub fn run(args: Args) -> Result<()> {
             outcomes.add(&topic, "grown", grown);
             outcomes.print(format)
         }
-        Action::Set { topic, configs } => {
-            let changes = configs.into_iter().map(|(name, value)| (name, ConfigChange::Set(value)));
-            alter(&admin, topic, changes.collect(), format).await
-        }
+        Action::Set { topic, configs } => alter(&admin, topic, &configs, &[], format).await,
         Action::Unset { topic, configs, consent } => {
             consent.ask(&format!("give up {} of {topic}", configs.join(", ")))?;
-            let changes = configs.into_iter().map(|name| (name, ConfigChange::Delete));
-            alter(&admin, topic, changes.collect(), format).await
+            alter(&admin, topic, &[], &configs, format).await
         }
     })
 }
 
-async fn list(admin: &Admin, patterns: &[Pattern], exclude_internal: bool, format: Format) -> Result<()> {
+async fn list(admin: &Admin, patterns: &[Glob], exclude_internal: bool, format: Format) -> Result<()> {
     let metadata = admin.metadata().await?;
     let mut table = Table::new(&[
         "topic",
@@ -187,18 +176,15 @@ async fn list(admin: &Admin, patterns: &[Pattern], exclude_internal: bool, forma
         "unavailable",
         "internal",
     ]);
-    for name in select::topics(&metadata, patterns)? {
-        let Some(topic) = metadata.topic(&name).filter(|topic| !(exclude_internal && topic.is_internal))
-        else {
-            continue;
-        };
-        let count = |what: fn(&&PartitionMetadata) -> bool| topic.partitions.iter().filter(what).count();
+    let topics = selection::topics(&metadata, patterns)?.into_iter().map(TopicView::from);
+    for topic in topics.filter(|topic| !(exclude_internal && topic.is_internal)) {
+        let count = |health| topic.partitions.iter().filter(|partition| topic.is(partition, health)).count();
         table.row([
-            name.into(),
+            topic.name.as_str().into(),
             topic.partitions.len().into(),
-            replication_factor(topic).into(),
-            count(|partition| is_under_replicated(partition)).into(),
-            count(|partition| partition.leader.is_none()).into(),
+            topic.replication_factor().into(),
+            count(Health::UnderReplicated).into(),
+            count(Health::Unavailable).into(),
             topic.is_internal.into(),
         ]);
     }
@@ -206,45 +192,31 @@ async fn list(admin: &Admin, patterns: &[Pattern], exclude_internal: bool, forma
     table.print(format)
 }
 
-fn replication_factor(topic: &TopicMetadata) -> usize {
-    topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0)
-}
-
 const PARTITION: &[&str] = &["partition", "leader", "leader_epoch", "replicas", "isr", "offline"];
 
-async fn describe(admin: &Admin, patterns: &[Pattern], filter: &Filter, format: Format) -> Result<()> {
+async fn describe(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Format) -> Result<()> {
     let metadata = admin.metadata().await?;
+    let conditions = filter.conditions();
     let mut described = Vec::new();
-    for name in select::topics(&metadata, patterns)? {
-        let Some(topic) = metadata.topic(&name) else { continue };
-        let resource = Resource { kind: ConfigResourceType::Topic, name: name.clone() };
-        let configs = match admin.describe_configs(&resource).await {
-            // Deleted meanwhile.
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
-            configs => configs?,
-        };
-        let min_isr = configs
-            .iter()
-            .find(|config| config.name == "min.insync.replicas")
-            .and_then(|config| config.value.as_ref()?.parse().ok())
-            .unwrap_or(1);
+    for mut topic in topics::describe(admin, &selection::topics(&metadata, patterns)?, Detail::Basic).await? {
         let mut partitions = Table::new(PARTITION);
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            if filter.accepts(partition, min_isr) {
+        for partition in &topic.partitions {
+            if conditions.iter().all(|condition| topic.is(partition, *condition)) {
                 partitions.row([
-                    index.into(),
-                    partition.leader.map(|leader| leader.0).into(),
-                    partition.leader_epoch.0.into(),
-                    ids(&partition.replicas),
-                    ids(&partition.isr),
-                    ids(&partition.offline),
+                    partition.index.into(),
+                    partition.leader.into(),
+                    partition.leader_epoch.into(),
+                    partition.replicas.clone().into(),
+                    partition.isr.clone().into(),
+                    partition.offline.clone().into(),
                 ]);
             }
         }
-        if partitions.is_empty() && filter.any() {
+        if partitions.is_empty() && !conditions.is_empty() {
             continue;
         }
-        let own = configs.iter().filter(|config| config.is_own(ConfigResourceType::Topic));
+        topic.configs.sort_by(|a, b| a.name.cmp(&b.name));
+        let own = topic.configs.iter().filter(|config| config.is_override);
         let own: Map<String, Value> =
             own.map(|config| (config.name.clone(), config.value.clone().into())).collect();
         described.push((topic, own, partitions));
@@ -253,10 +225,10 @@ async fn describe(admin: &Admin, patterns: &[Pattern], filter: &Filter, format: 
         Format::Json => {
             let objects = described.iter().map(|(topic, configs, partitions)| {
                 json!({
-                    "topic": *topic.name,
+                    "topic": topic.name,
                     "topic_id": topic.id.to_string(),
                     "internal": topic.is_internal,
-                    "replication_factor": replication_factor(topic),
+                    "replication_factor": topic.replication_factor(),
                     "configs": configs,
                     "partitions": partitions.to_json(),
                 })
@@ -270,7 +242,7 @@ async fn describe(admin: &Admin, patterns: &[Pattern], filter: &Filter, format: 
                     .iter()
                     .map(|(name, value)| format!("  {name}={}", value.as_str().unwrap_or_default()))
                     .collect();
-                let (count, replicas) = (topic.partitions.len(), replication_factor(topic));
+                let (count, replicas) = (topic.partitions.len(), topic.replication_factor());
                 writeln!(
                     out,
                     "{}  id={}  partitions={count}  replication={replicas}{}",
@@ -283,10 +255,6 @@ async fn describe(admin: &Admin, patterns: &[Pattern], filter: &Filter, format: 
             Ok(())
         }
     }
-}
-
-fn ids(nodes: &[NodeId]) -> Value {
-    nodes.iter().map(|node| node.0).collect()
 }
 
 async fn create(
@@ -310,20 +278,16 @@ async fn create(
 
 async fn delete(
     admin: &Admin,
-    patterns: &[Pattern],
+    patterns: &[Glob],
     if_exists: bool,
     consent: &Consent,
     format: Format,
 ) -> Result<()> {
     let metadata = admin.metadata().await?;
-    let there = |pattern: &&Pattern| metadata.topics.keys().any(|name| pattern.matches(name));
-    let patterns: Vec<Pattern> =
+    let there = |pattern: &&Glob| metadata.topics.keys().any(|name| pattern.matches(name));
+    let patterns: Vec<Glob> =
         patterns.iter().filter(|pattern| !if_exists || there(pattern)).cloned().collect();
-    // Without patterns all topics would be meant.
-    let mut names = if patterns.is_empty() { Vec::new() } else { select::topics(&metadata, &patterns)? };
-    // Groups would lose their offsets by a pattern that is meant for topics of users.
-    let internal = |name: &str| metadata.topic(name).is_some_and(|topic| topic.is_internal);
-    names.retain(|name| !internal(name) || patterns.iter().any(|pattern| pattern.as_str() == name));
+    let names = topics::to_delete(&metadata, &patterns)?;
     let mut outcomes = Outcomes::new();
     if !names.is_empty() {
         consent.ask(&format!("delete {} with all records", names.join(", ")))?;
@@ -340,15 +304,12 @@ async fn delete(
 async fn alter(
     admin: &Admin,
     topic: String,
-    changes: Vec<(String, ConfigChange)>,
+    set: &[(String, String)],
+    delete: &[String],
     format: Format,
 ) -> Result<()> {
-    select::must_exist(admin, &topic).await?;
-    let mut outcomes = Outcomes::new();
     let resource = Resource { kind: ConfigResourceType::Topic, name: topic };
-    let altered = admin.alter_configs(&resource, &changes).await;
-    outcomes.add(&resource.name, "altered", altered);
-    outcomes.print(format)
+    crate::configs::alter(admin, &resource, &resource.name, set, delete, format).await
 }
 
 #[cfg(test)]

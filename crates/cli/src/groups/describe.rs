@@ -1,29 +1,25 @@
 //! A group with its members, its offsets and its lag.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context, Result};
+use ottla_admin::groups;
+use ottla_admin::pattern::Glob;
+use ottla_client::Admin;
 use ottla_client::admin::{GroupDescription, GroupListing, GroupMember};
-use ottla_client::consumer::OffsetSpec;
-use ottla_client::{Admin, CoordinatorKey};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::exit::{self, Told};
-use crate::offsets;
-use crate::select::Pattern;
 use crate::table::{Format, Table, print_json};
 
 const PARTITION: &[&str] =
     &["topic", "partition", "committed_offset", "log_end_offset", "lag", "member_id", "client_id", "host"];
 const MEMBER: &[&str] = &["member_id", "instance_id", "client_id", "host", "partitions", "assignment"];
 
-pub async fn run(admin: &Admin, patterns: &[Pattern], members: bool, format: Format) -> Result<()> {
-    let listed = admin.list_groups().await?;
-    let chosen = super::choose(listed.iter().map(|group| group.id.as_str()), patterns)?;
+pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format) -> Result<()> {
     let (mut described, mut gravest) = (Vec::new(), None);
-    for group in listed.iter().filter(|group| chosen.contains(&group.id)) {
+    for group in &groups::list(admin, patterns).await? {
         match Described::fetch(admin, group).await.with_context(|| group.id.clone()) {
             Ok(group) => described.push(group),
             // The others are told nevertheless.
@@ -72,39 +68,22 @@ struct Described {
 
 impl Described {
     async fn fetch(admin: &Admin, listed: &GroupListing) -> Result<Self> {
-        let group = match listed.kind.as_str() {
-            "share" | "streams" => as_listed(admin, listed).await?,
-            _ => admin.describe_group(&listed.id).await?,
-        };
-        let owners: BTreeMap<TopicPartition, &GroupMember> = group
-            .members
-            .iter()
-            .flat_map(|member| member.partitions.iter().map(move |partition| (partition.clone(), member)))
-            .collect();
-        let committed = match listed.kind.as_str() {
-            // They commit no offsets: records are acknowledged one by one.
-            "share" => BTreeMap::new(),
-            _ => admin.committed_offsets(&listed.id).await?,
-        };
-        let mut places: Vec<_> = owners.keys().chain(committed.keys()).cloned().collect();
-        places.sort();
-        places.dedup();
-        // What was committed for topics that are gone has no end.
-        let ends = offsets::find(admin, &places, OffsetSpec::Latest).await?;
+        let group = groups::describe(admin, listed).await?;
+        let mut rows =
+            if groups::commits_offsets(listed) { groups::lag(admin, &group).await? } else { Vec::new() };
+        rows.sort_by(|a, b| a.partition.cmp(&b.partition));
+        rows.dedup_by(|a, b| a.partition == b.partition);
         let mut partitions = Table::new(PARTITION);
         let mut total = None;
-        for place in places {
-            let offset = committed.get(&place).map(|committed| committed.offset.0);
-            let end = ends[&place].map(|found| found.offset.0);
-            let lag = offset.zip(end).map(|(offset, end)| (end - offset).max(0));
+        for row in rows {
+            let lag = row.lag().map(|lag| lag.max(0));
             total = lag.map(|lag| lag + total.unwrap_or(0)).or(total);
-            let owner = owners.get(&place);
-            let word = |what: fn(&GroupMember) -> &str| owner.map(|member| what(member)).into();
+            let word = |field: fn(&GroupMember) -> &str| row.owner.map(field).into();
             partitions.row([
-                (&*place.topic).into(),
-                place.partition.into(),
-                offset.into(),
-                end.into(),
+                (&*row.partition.topic).into(),
+                row.partition.partition.into(),
+                row.committed.map(|committed| committed.offset.0).into(),
+                row.end.into(),
                 lag.into(),
                 word(|member| &member.id),
                 word(|member| &member.client_id),
@@ -146,17 +125,4 @@ fn members(group: &GroupDescription) -> Table {
     }
     table.total(&["partitions"]);
     table
-}
-
-/// A group of a protocol whose members this client cannot ask for.
-async fn as_listed(admin: &Admin, listed: &GroupListing) -> Result<GroupDescription> {
-    Ok(GroupDescription {
-        id: listed.id.clone(),
-        coordinator: admin.client().coordinator(&CoordinatorKey::Group(listed.id.as_str().into())).await?,
-        state: listed.state.clone(),
-        assignor: String::new(),
-        epoch: None,
-        assignment_epoch: None,
-        members: Vec::new(),
-    })
 }

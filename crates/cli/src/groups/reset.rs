@@ -1,17 +1,15 @@
 //! `ottla groups reset`: where a group is to go on, shown before it is committed.
 
-use std::collections::BTreeMap;
-
-use anyhow::{Result, bail};
+use anyhow::Result;
+use ottla_admin::offsets::Leaderless;
+use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
+use ottla_admin::selection::{self, Selection};
 use ottla_client::Admin;
-use ottla_client::admin::OffsetAndTimestamp;
-use ottla_client::consumer::OffsetSpec;
-use ottla_model::{ErrorCode, Millis, Offset, TopicPartition};
+use ottla_model::Millis;
 
 use crate::confirm::Consent;
 use crate::exit::usage;
-use crate::offsets;
-use crate::select::{self, Partitions};
+use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
 
@@ -19,8 +17,8 @@ use crate::utc::Timestamp;
 pub struct Reset {
     group: String,
     /// Topics, or some partitions of them: orders, orders:0,3-5; without any, all that the group has committed
-    #[arg(value_name = "TOPIC[:PARTITIONS]")]
-    topics: Vec<Partitions>,
+    #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
+    topics: Vec<Selection>,
     #[command(flatten)]
     to: To,
     /// Only show what would be committed
@@ -50,95 +48,39 @@ struct To {
     shift: Option<i64>,
 }
 
-type Offsets = BTreeMap<TopicPartition, i64>;
-
-pub async fn run(admin: &Admin, reset: &Reset, format: Format) -> Result<()> {
-    must_be_empty(admin, &reset.group).await?;
-    let committed: Offsets = admin
-        .committed_offsets(&reset.group)
-        .await?
-        .into_iter()
-        .map(|(place, committed)| (place, committed.offset.0))
-        .collect();
+pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
+    let to = match args.to {
+        To { to_earliest: true, .. } => ResetTo::Earliest,
+        To { to_time: Some(Timestamp(ms)), .. } => ResetTo::Time(Millis(ms)),
+        To { to_offset: Some(offset), .. } => ResetTo::Offset(offset),
+        To { shift: Some(shift), .. } => ResetTo::Shift(shift),
+        // Clap requires exactly one of the options.
+        _ => ResetTo::Latest,
+    };
+    reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
     let metadata = admin.metadata().await?;
-    let partitions: Vec<_> = match reset.topics.is_empty() {
-        true => committed
-            .keys()
-            .filter(|place| metadata.partition(&place.topic, place.partition).is_some())
-            .cloned()
-            .collect(),
-        false => select::partitions(&metadata, &reset.topics)?,
+    let partitions = if args.topics.is_empty() {
+        let committed = admin.committed_offsets(&args.group).await?.into_keys();
+        committed.filter(|of| metadata.partition(&of.topic, of.partition).is_some()).collect()
+    } else {
+        selection::partitions(&metadata, &args.topics)?
     };
     if partitions.is_empty() {
-        return usage(format!("{} has committed nothing; name the topics", reset.group));
+        return usage(format!("group {} has no committed offsets; name the topics to reset", args.group));
     }
-    let new = target(admin, &reset.to, &partitions, &committed).await?;
+    let plan = ResetPlan::new(admin, &args.group, &partitions, &to, Leaderless::Skip).await?;
     let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset"]);
-    for (place, offset) in &new {
-        let old = committed.get(place).copied();
-        table.row([(&*place.topic).into(), place.partition.into(), old.into(), (*offset).into()]);
+    for (of, reset) in &plan.partitions {
+        table.row([(&*of.topic).into(), of.partition.into(), reset.old.into(), reset.new.into()]);
     }
-    if reset.dry_run {
+    if args.dry_run {
         return table.print(format);
     }
-    let asked = reset.consent.is_open();
-    if asked {
+    let prompts = args.consent.is_open();
+    if prompts {
         table.print(format)?;
     }
-    reset.consent.ask(&format!("reset {} in {} partitions", reset.group, new.len()))?;
-    let commits = new.into_iter().map(|(place, offset)| (place, Offset(offset).into())).collect();
-    admin.commit_offsets(&reset.group, &commits).await?;
-    if asked { Ok(()) } else { table.print(format) }
-}
-
-/// What members commit would be lost, or undo what is committed here.
-async fn must_be_empty(admin: &Admin, group: &str) -> Result<()> {
-    let listed = admin.list_groups().await?;
-    match listed.iter().find(|listed| listed.id == group).map(|listed| listed.state.as_str()) {
-        // A group that does not exist comes into being by its offsets.
-        None | Some("Empty" | "Dead") => Ok(()),
-        Some(state) => {
-            let message = format!("{group} is {state}; stop its members first");
-            Err(ottla_client::Error::broker(ErrorCode::NonEmptyGroup, Some(message)).into())
-        }
-    }
-}
-
-/// The new offsets, within what is there.
-async fn target(
-    admin: &Admin,
-    to: &To,
-    partitions: &[TopicPartition],
-    committed: &Offsets,
-) -> Result<Offsets> {
-    let known = |(place, found): (TopicPartition, Option<OffsetAndTimestamp>)| match found {
-        Some(found) => Ok((place, found.offset.0)),
-        None => bail!("{place} has no leader that knows its offsets"),
-    };
-    let find = async |spec| -> Result<Offsets> {
-        offsets::find(admin, partitions, spec).await?.into_iter().map(known).collect()
-    };
-    let (begins, ends) = (find(OffsetSpec::Earliest).await?, find(OffsetSpec::Latest).await?);
-    let at_time = match to.to_time {
-        Some(Timestamp(ms)) => admin.list_offsets(partitions, OffsetSpec::At(Millis(ms))).await,
-        None => BTreeMap::new(),
-    };
-    let mut new = Offsets::new();
-    for place in partitions {
-        let (begin, end) = (begins[place], ends[place]);
-        let wanted = match to {
-            To { to_earliest: true, .. } => begin,
-            To { to_latest: true, .. } => end,
-            // Nothing that new is there yet.
-            To { to_time: Some(_), .. } => at_time[place].clone()?.map_or(end, |found| found.offset.0),
-            To { to_offset: Some(offset), .. } => *offset,
-            To { shift: Some(shift), .. } => match committed.get(place) {
-                Some(old) => old.saturating_add(*shift),
-                None => bail!("nothing is committed for {place}, so there is nothing to shift"),
-            },
-            _ => return usage("say where to reset to"),
-        };
-        new.insert(place.clone(), wanted.clamp(begin, end));
-    }
-    Ok(new)
+    args.consent.ask(&format!("reset {} in {} partitions", args.group, partitions.len()))?;
+    plan.commit(admin).await?;
+    if prompts { Ok(()) } else { table.print(format) }
 }

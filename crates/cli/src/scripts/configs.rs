@@ -10,7 +10,7 @@ use ottla_client::Error;
 
 use super::java;
 use super::options::{Exit, Options, Outcome};
-use super::session::{Session, properties_of};
+use super::session::{self, properties_of};
 
 pub const OPTIONS: &str = "
     --bootstrap-controller <host:port>  Controllers to ask instead of brokers
@@ -85,6 +85,12 @@ impl From<Error> for Failure {
             Error::Unsupported { .. } => Self::Unserved(java::message(&error)),
             error => Self::Refused(error),
         }
+    }
+}
+
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Self {
+        java::cause(error).map_or_else(|error| Self::Said(error.to_string()), Self::from)
     }
 }
 
@@ -176,11 +182,11 @@ fn act(options: &Options) -> Done {
     if let Some(missing) = file.filter(|path| !Path::new(path).exists()) {
         return Err(Failure::NoFile(missing.to_owned()));
     }
-    let session = Session::open(options).map_err(Exit::message)?;
+    let admin = session::open(options).map_err(Exit::message)?;
     if options.has("describe") {
         return match entities.first().0 {
-            "users" | "clients" | "ips" => quotas::describe(&session, &entities),
-            _ => resources::describe(&session, &entities, options.has("all")),
+            "users" | "clients" | "ips" => quotas::describe(&admin, &entities),
+            _ => resources::describe(&admin, &entities, options.has("all")),
         };
     }
     let (kind, name) = entities.first();
@@ -189,8 +195,8 @@ fn act(options: &Options) -> Done {
     };
     let changes = changes(options)?;
     match kind {
-        "users" | "clients" | "ips" => quotas::alter(&session, &entities, &changes)?,
-        _ => resources::alter(&session, kind, name, &changes)?,
+        "users" | "clients" | "ips" => quotas::alter(&admin, &entities, &changes)?,
+        _ => resources::alter(&admin, kind, name, &changes)?,
     }
     match name {
         "" => println!("Completed updating default config for {kind} in the cluster."),

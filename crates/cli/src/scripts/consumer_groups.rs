@@ -2,16 +2,17 @@
 
 mod delete;
 mod describe;
-mod offsets;
 mod reset;
 
-use ottla_client::Error;
+use ottla_admin::groups::{CONSUMER_TYPES as TYPES, is_consumer_group};
+use ottla_admin::selection::Selection;
 use ottla_client::admin::GroupListing;
 use ottla_client::blocking::block_on;
+use ottla_client::model::ErrorCode;
+use ottla_client::{Admin, Error};
 
 use super::options::{Exit, Options, Outcome};
-use super::session::{self, Session};
-use super::{java, table};
+use super::{java, session, table};
 
 pub const OPTIONS: &str = "
     --group <id>                The group; may be repeated
@@ -70,11 +71,20 @@ impl From<Error> for Failure {
     }
 }
 
-impl From<anyhow::Error> for Failure {
-    fn from(error: anyhow::Error) -> Self {
-        match error.downcast::<Error>() {
-            Ok(error) => Self::Refused(error),
-            Err(error) => Self::Said(format!("{error:#}")),
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Self {
+        use ottla_admin::Error::*;
+        let partitions =
+            |which: &[_], what| Self::Said(format!("The partitions \"{}\" {what}", table::joined(which)));
+        match &java::cause(error) {
+            Ok(error) => Self::Refused(error.clone()),
+            Err(UnknownTopic(_)) => Self::Said(java::message(&ErrorCode::UnknownTopicOrPartition.into())),
+            Err(UnknownPartitions(which)) => partitions(which, "do not exist"),
+            Err(NoLeader(which)) => partitions(which, "have no leader"),
+            Err(NothingToShift(partition)) => Self::Usage(format!(
+                "Cannot shift offset for partition {partition} since there is no current committed offset"
+            )),
+            Err(other) => Self::Said(other.to_string()),
         }
     }
 }
@@ -95,14 +105,14 @@ pub fn run(options: &Options) -> Outcome {
     let timeout_ms = options.number::<u32>("timeout")?.unwrap_or(30_000);
     let mut settings = session::file(options)?;
     settings.push(("default.api.timeout.ms".into(), timeout_ms.to_string()));
-    let session = Session::at(options.value("bootstrap-server")?, settings)?;
+    let admin = session::at_brokers(options.value("bootstrap-server")?, settings)?;
     let action = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
     let outcome = match action.into_iter().find(|action| options.has(action)) {
-        Some("list") => list(&session, options),
-        Some("describe") => describe::describe(&session, options),
-        Some("delete") => delete::groups(&session, options),
-        Some("reset-offsets") => reset::reset(&session, options),
-        _ => delete::offsets(&session, options),
+        Some("list") => list(&admin, options),
+        Some("describe") => describe::describe(&admin, options),
+        Some("delete") => delete::groups(&admin, options),
+        Some("reset-offsets") => reset::reset(&admin, options),
+        _ => delete::offsets(&admin, options),
     };
     match outcome {
         Ok(()) => Ok(()),
@@ -203,18 +213,17 @@ fn check(options: &Options) -> Outcome {
 }
 
 /// The ids that `--group` names, or all.
-fn asked(session: &Session, options: &Options) -> Done<Vec<String>> {
+fn asked(admin: &Admin, options: &Options) -> Done<Vec<String>> {
     match options.has("all-groups") {
-        true => Ok(listed(session, &[], &[])?.into_iter().map(|group| group.id).collect()),
+        true => Ok(listed(admin, &[], &[])?.into_iter().map(|group| group.id).collect()),
         false => Ok(options.values("group").map(str::to_owned).collect()),
     }
 }
 
 const STATES: &[&str] =
     &["Assigning", "CompletingRebalance", "Dead", "Empty", "PreparingRebalance", "Reconciling", "Stable"];
-const TYPES: &[&str] = &["Classic", "Consumer"];
 
-fn list(session: &Session, options: &Options) -> Done {
+fn list(admin: &Admin, options: &Options) -> Done {
     let (with_type, with_state) = (options.has("type"), options.has("state"));
     let filter = |name: &str, what: &str, valid: &[&'static str]| -> Done<Vec<&'static str>> {
         let Some(text) = options.value(name)?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
@@ -230,7 +239,7 @@ fn list(session: &Session, options: &Options) -> Done {
         Failure::Usage(message) => Failure::Usage(message.replace("Valid state are", "Valid states are")),
         said => said,
     })?;
-    let groups = listed(session, &states, &types)?;
+    let groups = listed(admin, &states, &types)?;
     if !with_type && !with_state {
         for group in groups {
             println!("{}", group.id);
@@ -252,43 +261,26 @@ fn list(session: &Session, options: &Options) -> Done {
 }
 
 /// The consumer groups of all brokers, by id.
-fn listed(session: &Session, states: &[&str], types: &[&str]) -> Done<Vec<GroupListing>> {
-    let mut groups = block_on(session.admin.list_groups())?;
-    groups.retain(|group| is_asked_for(group, states, types));
+fn listed(admin: &Admin, states: &[&str], types: &[&str]) -> Done<Vec<GroupListing>> {
+    let mut groups = block_on(admin.list_groups())?;
+    groups.retain(|group| is_consumer_group(group, states, types));
     Ok(groups)
 }
 
-/// Whether a group is one of consumers, in one of these states and of one of these types if there are any.
-fn is_asked_for(group: &GroupListing, states: &[&str], types: &[&str]) -> bool {
-    let is_in = |words: &[&str], word: &str| words.iter().any(|one| one.eq_ignore_ascii_case(word));
-    // Brokers before 3.8 name no types, and have the classic one.
-    let kind = if group.kind.is_empty() { "classic" } else { &group.kind };
-    // Groups of Connect and the like are no consumers; a group that only committed has no protocol.
-    matches!(group.protocol.as_str(), "consumer" | "")
-        && is_in(if types.is_empty() { TYPES } else { types }, kind)
-        && (states.is_empty() || is_in(states, &group.state))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn groups_of_consumers_are_chosen_by_state_and_type() {
-        let is_asked_for = |[kind, protocol, state]: [&str; 3], states: &[&str], types: &[&str]| {
-            let (kind, protocol, state) = (kind.into(), protocol.into(), state.into());
-            is_asked_for(&GroupListing { id: "g".into(), kind, protocol, state }, states, types)
-        };
-        assert!(is_asked_for(["classic", "", "Empty"], &[], &[]));
-        assert!(is_asked_for(["consumer", "consumer", "Stable"], &["Empty", "Stable"], &["Consumer"]));
-        assert!(!is_asked_for(["consumer", "consumer", "Stable"], &["Empty"], &[]));
-        assert!(!is_asked_for(["consumer", "consumer", "Stable"], &[], &["Classic"]));
-        assert!(!is_asked_for(["classic", "connect", "Stable"], &[], &[]));
-        assert!(!is_asked_for(["share", "share", "Stable"], &[], &[]));
-        let of_an_old_broker = ["", "consumer", "Stable"];
-        assert!(
-            is_asked_for(of_an_old_broker, &[], &[]) && is_asked_for(of_an_old_broker, &[], &["Classic"])
-        );
-        assert!(!is_asked_for(of_an_old_broker, &[], &["Consumer"]));
+/// Parses a value of `--topic`: `name` or `name:0,1`.
+fn selection(argument: &str) -> Done<Selection> {
+    let number = |text: &str| {
+        let message = || format!("Invalid partition '{text}' specified in topic arg '{argument}''");
+        text.parse().map_err(|_| Failure::Usage(message()))
+    };
+    match argument.split(':').collect::<Vec<_>>()[..] {
+        [topic] => Ok(Selection { topic: topic.into(), partitions: None }),
+        [topic, numbers] => {
+            let partitions = Some(numbers.split(',').map(number).collect::<Done<_>>()?);
+            Ok(Selection { topic: topic.into(), partitions })
+        }
+        _ => {
+            Err(Failure::Usage(format!("Invalid topic arg '{argument}', expected topic name and partitions")))
+        }
     }
 }

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_admin::pattern::TopicRegex;
+use ottla_admin::selection;
 use ottla_client::admin::OffsetSpec;
 use ottla_client::blocking::block_on;
-use ottla_client::model::{Millis, TopicPartition};
+use ottla_client::model::Millis;
 
-use super::java;
 use super::options::{Exit, Options, Outcome};
-use super::pattern::TopicPattern;
-use super::session::Session;
+use super::{java, session};
 
 pub const OPTIONS: &str = "
     --topic <name>                 A pattern of topics; all without it
@@ -33,22 +33,20 @@ fn print(options: &Options) -> Result<(), String> {
         Some(patterns) => patterns.split(',').map(Filter::parse).collect::<Result<Vec<_>, _>>()?,
         None => vec![Filter::of(options.value("topic")?, options.value("partitions")?)?],
     };
-    let session = Session::open(options).map_err(Exit::message)?;
-    let message = |error| java::message(&error);
+    let admin = session::open(options).map_err(Exit::message)?;
+    let metadata = block_on(admin.metadata()).map_err(|error| java::message(&error))?;
     let excluded = options.has("exclude-internal-topics");
-    let topics = session.topics().map_err(message)?;
-    let topics = topics.into_iter().filter(|(_, topic)| !(excluded && topic.internal));
-    let partitions = topics.flat_map(|(name, topic)| {
-        topic.partitions.into_iter().map(move |partition| TopicPartition::new(name.as_str(), partition))
-    });
-    let partitions: Vec<_> = partitions
+    let topics = selection::topics_by_regex(&metadata, None).into_iter();
+    let partitions: Vec<_> = topics
+        .filter(|topic| !(excluded && topic.is_internal))
+        .flat_map(selection::partitions_of)
         .filter(|place| filters.iter().any(|filter| filter.matches(&place.topic, place.partition)))
         .collect();
     if partitions.is_empty() {
         return Err("Could not match any topic-partitions with the specified filters".into());
     }
     let mut lines = BTreeMap::new();
-    for (place, found) in block_on(session.admin.list_offsets(&partitions, spec)) {
+    for (place, found) in block_on(admin.list_offsets(&partitions, spec)) {
         match found {
             Ok(Some(found)) => {
                 let line = format!("{}:{}:{}", place.topic, place.partition, found.offset);
@@ -91,7 +89,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
 /// Which partitions of which topics.
 #[derive(Debug)]
 struct Filter {
-    topics: TopicPattern,
+    topics: TopicRegex,
     partitions: Partitions,
 }
 
@@ -103,6 +101,10 @@ enum Partitions {
     Range(i32, i32),
 }
 
+fn regex(text: &str) -> Result<TopicRegex, String> {
+    TopicRegex::new(text).map_err(|error| error.to_string())
+}
+
 impl Filter {
     fn of(topic: Option<&str>, partitions: Option<&str>) -> Result<Self, String> {
         let text = partitions.unwrap_or_default();
@@ -112,7 +114,7 @@ impl Filter {
                 "--partitions expects a comma separated list of numeric partition ids, but received: {text}"
             )
         })?;
-        Ok(Self { topics: TopicPattern::new(topic.unwrap_or(".*"))?, partitions: Partitions::These(ids) })
+        Ok(Self { topics: regex(topic.unwrap_or(".*"))?, partitions: Partitions::These(ids) })
     }
 
     /// Reads `topic:partition`, either of them may be missing; a partition is a number, `1-3`, `1-` or `-3`.
@@ -129,7 +131,7 @@ impl Filter {
             None if partitions.is_empty() => Partitions::These(BTreeSet::new()),
             None => Partitions::These(BTreeSet::from([number(partitions, 0)?])),
         };
-        Ok(Self { topics: TopicPattern::new(if topic.is_empty() { ".*" } else { topic })?, partitions })
+        Ok(Self { topics: regex(if topic.is_empty() { ".*" } else { topic })?, partitions })
     }
 
     fn matches(&self, topic: &str, partition: i32) -> bool {

@@ -24,6 +24,14 @@ pub fn exception(error: &Error) -> String {
     format!("org.apache.kafka.common.errors.{class}: {}", message(error))
 }
 
+/// Returns the client's error behind an error of `ottla_admin`, or else the error itself.
+pub fn cause(error: ottla_admin::Error) -> Result<Error, ottla_admin::Error> {
+    match error {
+        ottla_admin::Error::Client(error) | ottla_admin::Error::Partition(_, error) => Ok(error),
+        other => Err(other),
+    }
+}
+
 /// The name of the exception of a code.
 pub fn class(code: ErrorCode) -> String {
     let name = match code {

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use ottla_client::admin::{QuorumDescription, VoterEndpoint};
+use ottla_admin::quorum::{QuorumView, ReplicaState, format_endpoint as url, parse_endpoint};
+use ottla_client::Admin;
+use ottla_client::admin::VoterEndpoint;
 use ottla_client::blocking::block_on;
 use ottla_client::model::{NodeId, Uuid};
-use ottla_client::protocol::api::describe_quorum::ReplicaState;
 
 use super::options::{Exit, Outcome};
-use super::session::{Session, properties_of};
+use super::session::{self, properties_of};
 use super::{java, storage, table};
 use crate::utc::Timestamp;
 
@@ -74,28 +75,28 @@ pub fn run(words: &[String]) -> Outcome {
         Some(file) => properties_of(&file.display().to_string())?,
         None => Vec::new(),
     };
-    let session = match arguments.bootstrap_controller.as_deref() {
-        Some(controllers) => Session::at_controllers(controllers, properties.clone())?,
-        None => Session::at(arguments.bootstrap_server.as_deref(), properties.clone())?,
+    let admin = match arguments.bootstrap_controller.as_deref() {
+        Some(controllers) => session::at_controllers(controllers, properties.clone())?,
+        None => session::at_brokers(arguments.bootstrap_server.as_deref(), properties.clone())?,
     };
     match arguments.command {
         Command::Describe { status: true, replication: true, .. } => {
             failed("Only one of --status or --replication should be specified with describe sub-command")
         }
-        Command::Describe { replication: true, human_readable, .. } => replication(&session, human_readable),
+        Command::Describe { replication: true, human_readable, .. } => replication(&admin, human_readable),
         Command::Describe { status: true, human_readable: true, .. } => {
             failed("The option --human-readable is only supported along with --replication")
         }
-        Command::Describe { status: true, .. } => status(&session),
+        Command::Describe { status: true, .. } => status(&admin),
         Command::Describe { .. } => {
             failed("One of --status or --replication must be specified with describe sub-command")
         }
         Command::AddController { .. } if arguments.command_config.is_none() => failed(
             "You must supply the configuration file of the controller you are adding when using add-controller.",
         ),
-        Command::AddController { dry_run } => add(&session, &properties.into_iter().collect(), dry_run),
+        Command::AddController { dry_run } => add(&admin, &properties.into_iter().collect(), dry_run),
         Command::RemoveController { controller_id, controller_directory_id, dry_run } => {
-            remove(&session, controller_id, &controller_directory_id, dry_run)
+            remove(&admin, controller_id, &controller_directory_id, dry_run)
         }
     }
 }
@@ -108,25 +109,16 @@ fn refused(error: ottla_client::Error) -> Exit {
     Exit::Failed(java::exception(&error))
 }
 
-/// The quorum, and of its voters the leader.
-fn quorum(session: &Session) -> Outcome<(QuorumDescription, ReplicaState)> {
-    let quorum = block_on(session.admin.describe_quorum()).map_err(refused)?;
-    match quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id) {
-        Some(leader) => Ok((quorum.clone(), leader.clone())),
-        None => Err(Exit::Failed("No value present".into())),
-    }
+fn quorum(admin: &Admin) -> Outcome<QuorumView> {
+    let no_leader = |_| Exit::Failed("No value present".into());
+    block_on(QuorumView::fetch(admin)).map_err(|error| java::cause(error).map_or_else(no_leader, refused))
 }
 
-fn status(session: &Session) -> Outcome {
-    let cluster = block_on(session.admin.describe_cluster()).map_err(refused)?;
-    let (quorum, leader) = quorum(session)?;
-    let endpoints = block_on(session.admin.describe_quorum_endpoints()).map_err(refused)?;
-    let last = quorum.current_voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(&leader);
-    let lag_ms = match (leader.last_caught_up_timestamp, last.last_caught_up_timestamp) {
-        _ if last.replica_id == leader.replica_id => 0,
-        (at @ 0.., last @ 0..) => at - last,
-        _ => -1,
-    };
+fn status(admin: &Admin) -> Outcome {
+    let cluster = block_on(admin.describe_cluster()).map_err(refused)?;
+    let view = quorum(admin)?;
+    let endpoints = block_on(admin.describe_quorum_endpoints()).map_err(refused)?;
+    let (quorum, slowest) = (&view.quorum, view.slowest_voter());
     let shown = |replicas: &[ReplicaState]| {
         let replicas: Vec<_> = replicas.iter().map(|replica| shown(replica, &endpoints)).collect();
         format!("[{}]", replicas.join(", "))
@@ -135,8 +127,8 @@ fn status(session: &Session) -> Outcome {
     println!("LeaderId:               {}", quorum.leader_id);
     println!("LeaderEpoch:            {}", quorum.leader_epoch);
     println!("HighWatermark:          {}", quorum.high_watermark);
-    println!("MaxFollowerLag:         {}", leader.log_end_offset - last.log_end_offset);
-    println!("MaxFollowerLagTimeMs:   {lag_ms}");
+    println!("MaxFollowerLag:         {}", view.lag(slowest));
+    println!("MaxFollowerLagTimeMs:   {}", view.lag_ms(slowest).unwrap_or(-1));
     println!("CurrentVoters:          {}", shown(&quorum.current_voters));
     println!("CurrentObservers:       {}", shown(&quorum.observers));
     Ok(())
@@ -157,23 +149,8 @@ fn shown(replica: &ReplicaState, endpoints: &BTreeMap<NodeId, Vec<VoterEndpoint>
     text + "}"
 }
 
-/// An endpoint as `LISTENER://host:port`.
-fn url(endpoint: &VoterEndpoint) -> String {
-    let VoterEndpoint { listener, host, port } = endpoint;
-    if host.contains(':') {
-        format!("{listener}://[{host}]:{port}")
-    } else {
-        format!("{listener}://{host}:{port}")
-    }
-}
-
-fn replication(session: &Session, human_readable: bool) -> Outcome {
-    let (quorum, leader) = quorum(session)?;
-    let is_leader = |voter: &&ReplicaState| voter.replica_id == leader.replica_id;
-    let leading = quorum.current_voters.iter().filter(is_leader).map(|voter| (voter, "Leader"));
-    let followers = quorum.current_voters.iter().filter(|voter| !is_leader(voter));
-    let observers = quorum.observers.iter().map(|observer| (observer, "Observer"));
-    let replicas = leading.chain(followers.map(|voter| (voter, "Follower"))).chain(observers);
+fn replication(admin: &Admin, human_readable: bool) -> Outcome {
+    let view = quorum(admin)?;
     let Timestamp(now) = Timestamp::now();
     let time = |ms: i64| match ms {
         0.. if human_readable => format!("{} ms ago", now - ms),
@@ -189,15 +166,15 @@ fn replication(session: &Session, human_readable: bool) -> Outcome {
         "Status",
     ];
     let mut rows = vec![header.map(str::to_owned)];
-    rows.extend(replicas.map(|(replica, role)| {
+    rows.extend(view.replicas().map(|(role, replica)| {
         [
             replica.replica_id.to_string(),
             replica.replica_directory_id.to_string(),
             replica.log_end_offset.to_string(),
-            (leader.log_end_offset - replica.log_end_offset).to_string(),
+            view.lag(replica).to_string(),
             time(replica.last_fetch_timestamp),
             time(replica.last_caught_up_timestamp),
-            role.to_owned(),
+            role.name().to_owned(),
         ]
     }));
     for row in table::tabbed(&rows) {
@@ -206,7 +183,7 @@ fn replication(session: &Session, human_readable: bool) -> Outcome {
     Ok(())
 }
 
-fn remove(session: &Session, id: i32, directory: &str, dry_run: bool) -> Outcome {
+fn remove(admin: &Admin, id: i32, directory: &str, dry_run: bool) -> Outcome {
     if id < 0 {
         return failed(format!("Invalid negative --controller-id: {id}"));
     }
@@ -216,19 +193,19 @@ fn remove(session: &Session, id: i32, directory: &str, dry_run: bool) -> Outcome
         Err(error) => return failed(format!("Failed to parse --controller-directory-id: {error}")),
     };
     if !dry_run {
-        block_on(session.admin.remove_raft_voter(NodeId(id), directory)).map_err(refused)?;
+        block_on(admin.remove_raft_voter(NodeId(id), directory)).map_err(refused)?;
     }
     let done = if dry_run { "DRY RUN of removing " } else { "Removed " };
     println!("{done} KRaft controller {id} with directory id {directory}");
     Ok(())
 }
 
-fn add(session: &Session, properties: &Properties, dry_run: bool) -> Outcome {
+fn add(admin: &Admin, properties: &Properties, dry_run: bool) -> Outcome {
     let id = controller_id(properties)?;
     let directory = directory_id(&metadata_directory(properties)?)?;
     let endpoints = endpoints(properties)?;
     if !dry_run {
-        block_on(session.admin.add_raft_voter(NodeId(id), directory, &endpoints)).map_err(refused)?;
+        block_on(admin.add_raft_voter(NodeId(id), directory, &endpoints)).map_err(refused)?;
     }
     let done = if dry_run { "DRY RUN of adding" } else { "Added" };
     let endpoints: Vec<_> = endpoints.iter().map(url).collect();
@@ -296,11 +273,9 @@ fn endpoints(properties: &Properties) -> Outcome<Vec<VoterEndpoint>> {
 
 /// Reads `LISTENER://host:port`; without a host it is this machine.
 fn endpoint(text: &str) -> Option<VoterEndpoint> {
-    let (listener, address) = text.split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let host = if host.is_empty() { "localhost" } else { host };
-    Some(VoterEndpoint { listener: listener.to_uppercase(), host: host.to_owned(), port: port.parse().ok()? })
+    let VoterEndpoint { listener, host, port } = parse_endpoint(text)?;
+    let host = if host.is_empty() { "localhost".into() } else { host };
+    Some(VoterEndpoint { listener: listener.to_uppercase(), host, port })
 }
 
 #[cfg(test)]

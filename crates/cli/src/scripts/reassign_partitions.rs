@@ -1,24 +1,26 @@
 //! `kafka-reassign-partitions`: partitions are moved to other brokers and directories, as files of JSON say.
 
 mod directories;
-mod file;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 
+use ottla_admin::reassign::file::{self, Dialect, FileError, ReassignmentFile};
+use ottla_admin::reassign::log_dirs::{LogDirs, Placement};
+use ottla_admin::reassign::rebalance::Rebalance;
+use ottla_admin::reassign::throttle::{self, ThrottlePlan};
+use ottla_admin::reassign::{self, Assignment, Status};
+use ottla_admin::selection;
 use ottla_client::admin::{OngoingReassignment, PartitionResults, ReplicationFactorChange};
 use ottla_client::blocking::block_on;
 use ottla_client::metadata::Metadata;
 use ottla_client::model::{ErrorCode, NodeId, TopicPartition};
 use ottla_client::{Admin, Error};
+use serde_json::Value;
 
-use self::directories::Directories;
-use self::file::Moves;
-use super::java;
 use super::options::{Exit, Options, Outcome};
-use super::session::Session;
-use crate::reassign::plan::{Plan, Rebalance};
-use crate::reassign::throttle;
+use super::table::joined;
+use super::{java, session};
 
 pub const OPTIONS: &str = "
     --bootstrap-controller <host:port>         Controllers to ask instead of brokers, with --cancel and --list
@@ -76,12 +78,52 @@ impl From<Error> for Failure {
     }
 }
 
-impl From<anyhow::Error> for Failure {
-    fn from(error: anyhow::Error) -> Self {
-        match error.downcast::<Error>() {
-            Ok(error) => error.into(),
-            Err(error) => Self::Said(format!("Error: {error:#}")),
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Self {
+        use ottla_admin::Error::*;
+        let unknown = |message| Error::broker(ErrorCode::UnknownTopicOrPartition, Some(message)).into();
+        match error {
+            Client(error) => error.into(),
+            UnknownTopic(topic) => unknown(format!("Topic {topic} not found.")),
+            UnknownPartitions(missing) => {
+                let missing: Vec<_> = missing.iter().map(TopicPartition::to_string).collect();
+                unknown(format!("Unable to find partition: {}", missing.join(", ")))
+            }
+            UnknownBroker(id) => Self::Thrown(REFUSED, format!("Unknown broker id {id}"), None),
+            TooFewBrokers { replicas, brokers, .. } => {
+                let message = match brokers {
+                    0 => {
+                        "All brokers are currently fenced, or have all their log directories cordoned.".into()
+                    }
+                    _ => format!(
+                        "The target replication factor of {replicas} cannot be reached because only {brokers} \
+                         broker(s) are registered."
+                    ),
+                };
+                Self::Thrown(
+                    "org.apache.kafka.common.errors.InvalidReplicationFactorException",
+                    message,
+                    None,
+                )
+            }
+            LogDirMove((id, partition), error) => {
+                let cause = java::exception(&error);
+                let causes = format!("java.util.concurrent.ExecutionException: {cause}\nCaused by: {cause}");
+                Self::Thrown(REFUSED, format!("Failed to alter dir for {partition}-{id}"), Some(causes))
+            }
+            other => Self::Said(format!("Error: {other}")),
         }
+    }
+}
+
+impl From<FileError> for Failure {
+    fn from(error: FileError) -> Self {
+        let class = match error {
+            FileError::Format(_) => OPERATION_FAILED,
+            FileError::Field(_) => "com.fasterxml.jackson.databind.JsonMappingException",
+            FileError::Content(_) | FileError::LogDir(..) => REFUSED,
+        };
+        Self::Thrown(class, error.to_string(), None)
     }
 }
 
@@ -93,18 +135,13 @@ impl From<String> for Failure {
 
 pub type Done<T = ()> = Result<T, Failure>;
 
-/// What Apache's tool throws when it refuses something.
+/// The exceptions that Apache Kafka's tool throws for invalid input.
 const REFUSED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
-
-/// A refusal of the tool itself.
-fn refused<T>(message: impl Into<String>) -> Done<T> {
-    Err(Failure::Thrown(REFUSED, message.into(), None))
-}
+const OPERATION_FAILED: &str = "org.apache.kafka.tools.AdminOperationException";
 
 pub fn run(options: &Options) -> Outcome {
     check(options)?;
-    let session = Session::open(options)?;
-    let admin = &session.admin;
+    let admin = &session::open(options)?;
     let outcome = if options.has("verify") {
         verify(admin, options)
     } else if options.has("generate") {
@@ -184,17 +221,9 @@ fn timeout_ms(options: &Options) -> Done<u64> {
     Ok(number(options, "timeout")?.unwrap_or(10_000))
 }
 
-fn joined(ids: &[i32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-}
-
 /// The letter that makes a word mean several.
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
-}
-
-fn ids(nodes: &[NodeId]) -> Vec<i32> {
-    nodes.iter().map(|node| node.0).collect()
 }
 
 fn list(admin: &Admin) -> Done {
@@ -206,80 +235,59 @@ fn list(admin: &Admin) -> Done {
     for (place, OngoingReassignment { replicas, adding, removing }) in &moving {
         let part = |name: &str, nodes: &[NodeId]| match nodes.is_empty() {
             true => String::new(),
-            false => format!(" {name}: {}.", joined(&ids(nodes))),
+            false => format!(" {name}: {}.", joined(nodes)),
         };
         let (replicas, adding, removing) =
-            (joined(&ids(replicas)), part("adding", adding), part("removing", removing));
+            (joined(replicas), part("adding", adding), part("removing", removing));
         println!("{place}: replicas: {replicas}.{adding}{removing}");
     }
     Ok(())
 }
 
 fn verify(admin: &Admin, options: &Options) -> Done {
-    let moves = Moves::parse(&text(options, "reassignment-json-file")?)?;
-    let moving = block_on(admin.list_partition_reassignments(None))?;
+    let file = ReassignmentFile::parse(&text(options, "reassignment-json-file")?, Dialect::Apache)?;
+    let ongoing = block_on(admin.list_partition_reassignments(None))?;
     let metadata = block_on(admin.metadata())?;
     println!("Status of partition reassignment:");
-    for (place, target) in &moves.partitions {
-        let now = metadata
-            .partition(&place.topic, place.partition)
-            .map_or(Vec::new(), |known| ids(&known.replicas));
-        if moving.contains_key(place) {
-            println!("Reassignment of partition {place} is still in progress.");
-        } else if now == *target {
-            println!("Reassignment of partition {place} is completed.");
-        } else {
-            let (now, target) = (joined(&now), joined(target));
-            println!(
-                "There is no active reassignment of partition {place}, but replica set is {now} rather than {target}."
-            );
+    for (partition, target) in &file.partitions {
+        match reassign::verify(&metadata, &ongoing, partition, target) {
+            Status::InProgress => println!("Reassignment of partition {partition} is still in progress."),
+            Status::Completed => println!("Reassignment of partition {partition} is completed."),
+            Status::Different(now) => println!(
+                "There is no active reassignment of partition {partition}, but replica set is {} rather than {}.",
+                joined(&now),
+                joined(target)
+            ),
         }
     }
-    let directories = Directories::of(admin, &metadata, moves.directories.keys())?;
-    let states: Vec<_> =
-        moves.directories.iter().map(|(replica, target)| directories.state(replica, target)).collect();
-    println!("{}", states.join("\n"));
-    let done = moves.directories.keys().all(|replica| directories.future(replica).is_none());
-    match moving.is_empty() && done && !options.has("preserve-throttles") {
-        true => lift(admin, &metadata, &moves),
+    let dirs = block_on(LogDirs::fetch(admin, &metadata, &file.log_dir_brokers()))?;
+    let states = file.log_dirs.iter().map(|(replica, target)| directories::state(&dirs, replica, target));
+    println!("{}", states.collect::<Vec<_>>().join("\n"));
+    let is_done =
+        ongoing.is_empty() && !file.log_dirs.keys().any(|replica| dirs.future.contains_key(replica));
+    match is_done && !options.has("preserve-throttles") {
+        true => remove_throttles(admin, &metadata, &file),
         false => Ok(()),
     }
 }
 
-/// Lifts the limits of all brokers and of the topics of a file.
-fn lift(admin: &Admin, metadata: &Metadata, moves: &Moves) -> Done {
-    let mut brokers: BTreeSet<i32> = metadata.brokers.keys().map(|id| id.0).collect();
-    brokers.extend(moves.partitions.iter().flat_map(|(_, replicas)| replicas));
-    let names: Vec<_> = brokers.iter().copied().collect();
-    println!("Clearing broker-level throttles on broker{} {}", plural(names.len()), joined(&names));
-    block_on(throttle::lift_brokers(admin, &brokers))?;
-    let topics: BTreeSet<_> = moves.partitions.iter().map(|(place, _)| place.topic.to_string()).collect();
+/// Removes the throttles of all brokers and of the topics in a file.
+fn remove_throttles(admin: &Admin, metadata: &Metadata, file: &ReassignmentFile) -> Done {
+    let mut brokers = selection::brokers(metadata);
+    brokers.extend(file.partitions.iter().flat_map(|(_, replicas)| replicas));
+    let ids = Vec::from_iter(&brokers);
+    println!("Clearing broker-level throttles on broker{} {}", plural(ids.len()), joined(&ids));
+    block_on(throttle::remove_from_brokers(admin, &brokers))?;
+    let topics = throttle::topics(file.partitions.iter().map(|(partition, _)| partition));
     let names = java::hash_order(topics.iter().collect(), |topic| topic);
-    let names: Vec<_> = names.into_iter().map(String::as_str).collect();
-    println!("Clearing topic-level throttles on topic{} {}", plural(names.len()), names.join(","));
-    Ok(block_on(throttle::lift_topics(admin, &topics))?)
+    println!("Clearing topic-level throttles on topic{} {}", plural(names.len()), joined(&names));
+    Ok(block_on(throttle::remove_from_topics(admin, &topics))?)
 }
 
-/// Where these partitions are, all of them there.
-fn current(
-    metadata: &Metadata,
-    partitions: impl Iterator<Item = TopicPartition>,
-) -> Done<BTreeMap<TopicPartition, Vec<i32>>> {
-    let unknown = |message| Error::broker(ErrorCode::UnknownTopicOrPartition, Some(message));
-    let (mut found, mut missing) = (BTreeMap::new(), Vec::new());
-    for place in partitions {
-        if metadata.topic(&place.topic).is_none() {
-            return Err(unknown(format!("Topic {} not found.", place.topic)).into());
-        }
-        match metadata.partition(&place.topic, place.partition) {
-            Some(known) => drop(found.insert(place, ids(&known.replicas))),
-            None => missing.push(place.to_string()),
-        }
-    }
-    match missing.is_empty() {
-        true => Ok(found),
-        false => Err(unknown(format!("Unable to find partition: {}", missing.join(", "))).into()),
-    }
+/// Returns the file that restores an assignment, including the log directories that its replicas are in now.
+fn rollback(admin: &Admin, metadata: &Metadata, current: &Assignment) -> Done<Value> {
+    let dirs = block_on(LogDirs::fetch(admin, metadata, &current.values().flatten().copied().collect()))?;
+    Ok(file::to_json(current, Some(&dirs.current)))
 }
 
 fn execute(admin: &Admin, options: &Options) -> Done {
@@ -287,20 +295,16 @@ fn execute(admin: &Admin, options: &Options) -> Done {
     let (throttle, between) =
         (number(options, "throttle")?, number(options, "replica-alter-log-dirs-throttle")?);
     let timeout_ms = timeout_ms(options)?;
-    let moves = Moves::parse(&text)?;
-    moves.check()?;
+    let file = ReassignmentFile::parse(&text, Dialect::Apache)?;
+    let target = file.target()?;
     let moving = block_on(admin.list_partition_reassignments(None))?;
     if !options.has("additional") && !moving.is_empty() {
         return Err(BUSY.to_owned().into());
     }
     let metadata = block_on(admin.metadata())?;
-    let wanted: BTreeSet<i32> = moves.partitions.iter().flat_map(|(_, replicas)| replicas).copied().collect();
-    if let Some(unknown) = wanted.into_iter().find(|id| metadata.broker(NodeId(*id)).is_none()) {
-        return refused(format!("Unknown broker id {unknown}"));
-    }
-    let now = current(&metadata, moves.partitions.iter().map(|(place, _)| place.clone()))?;
-    let directories = Directories::of_partitions(admin, &metadata, &now)?;
-    let rollback = file::json(&now, |replica| directories.current(replica));
+    selection::require_brokers(&metadata, target.values().flatten().copied().collect::<BTreeSet<_>>())?;
+    let current = reassign::current(&metadata, target.keys())?;
+    let rollback = rollback(admin, &metadata, &current)?;
     println!("Current partition replica assignment\n\n{rollback}\n");
     println!("Save this to use as the --reassignment-json-file option during rollback");
     if throttle.is_some() || between.is_some() {
@@ -310,26 +314,21 @@ fn execute(admin: &Admin, options: &Options) -> Done {
         );
     }
     if let Some(rate) = throttle {
-        let coming = moves.partitions.iter().map(|(place, to)| (place, &now[place][..], &to[..]));
-        block_on(throttle::set(admin, &throttle::moves(&moving, coming), rate))?;
+        block_on(ThrottlePlan::new(&moving).with(&current, &target).apply(admin, rate))?;
         println!("The inter-broker throttle limit was set to {rate} B/s");
     }
     if let Some(rate) = between {
-        let brokers = moves.directories.keys().map(|(broker, _)| *broker).collect();
-        block_on(throttle::set_between_directories(admin, &brokers, rate))?;
+        block_on(throttle::set_log_dir_rate(admin, &file.log_dir_brokers(), rate))?;
         println!("The replica-alter-dir throttle limit was set to {rate} B/s");
     }
     let change = match options.has("disallow-replication-factor-change") {
         true => ReplicationFactorChange::Refused,
         false => ReplicationFactorChange::Allowed,
     };
-    let nodes = |replicas: &Vec<i32>| Some(replicas.iter().map(|id| NodeId(*id)).collect());
-    let changes = moves.partitions.iter().map(|(place, replicas)| (place.clone(), nodes(replicas))).collect();
-    let results = block_on(admin.alter_partition_reassignments(&changes, change))?;
-    fail(&results, |_| "Error reassigning partition(s):".into())?;
-    let names: Vec<_> = changes.keys().map(TopicPartition::to_string).collect();
-    println!("Successfully started partition reassignment{} for {}", plural(names.len()), names.join(","));
-    directories::begin(admin, moves.directories, timeout_ms)
+    fail(&block_on(reassign::start(admin, &target, change))?, |_| "Error reassigning partition(s):".into())?;
+    let started = Vec::from_iter(target.keys());
+    println!("Successfully started partition reassignment{} for {}", plural(started.len()), joined(&started));
+    directories::start(admin, file.log_dirs, timeout_ms)
 }
 
 /// An error if a partition was refused, with what is said of how many.
@@ -347,36 +346,29 @@ fn fail(results: &PartitionResults, said: impl FnOnce(usize) -> String) -> Done 
 fn cancel(admin: &Admin, options: &Options) -> Done {
     let text = text(options, "reassignment-json-file")?;
     let timeout_ms = timeout_ms(options)?;
-    let moves = Moves::parse(&text)?;
-    let named: Vec<_> = moves.partitions.iter().map(|(place, _)| place.clone()).collect();
-    let moving = block_on(admin.list_partition_reassignments(Some(&named)))?;
+    let file = ReassignmentFile::parse(&text, Dialect::Apache)?;
+    let named: Vec<_> = file.partitions.iter().map(|(partition, _)| partition.clone()).collect();
+    let moving = Vec::from_iter(block_on(admin.list_partition_reassignments(Some(&named)))?.into_keys());
     if moving.is_empty() {
         println!("None of the specified partition reassignments are active.");
     } else {
-        let changes = moving.into_keys().map(|place| (place, None)).collect();
-        let results =
-            block_on(admin.alter_partition_reassignments(&changes, ReplicationFactorChange::Allowed))?;
+        let results = block_on(reassign::cancel(admin, &moving))?;
         fail(&results, |count| format!("Error cancelling partition reassignment{} for:", plural(count)))?;
-        let names: Vec<_> = changes.keys().map(TopicPartition::to_string).collect();
         println!(
             "Successfully cancelled partition reassignment{} for: {}",
-            plural(names.len()),
-            names.join(",")
+            plural(moving.len()),
+            joined(&moving)
         );
     }
     let metadata = block_on(admin.metadata())?;
-    let directories = Directories::of(admin, &metadata, moves.directories.keys())?;
-    let back = moves.directories.keys().filter(|replica| directories.future(replica).is_some());
-    let back: BTreeMap<_, _> = back
-        .filter_map(|replica| Some((replica.clone(), directories.current(replica)?.to_owned())))
-        .collect();
+    let back = block_on(LogDirs::fetch(admin, &metadata, &file.log_dir_brokers()))?.rollback(&file.log_dirs);
     match back.is_empty() {
         true => print!("None of the specified partition moves are active."),
-        false => directories::begin(admin, back, timeout_ms)?,
+        false => directories::start(admin, back, timeout_ms)?,
     }
     match options.has("preserve-throttles") {
         true => Ok(()),
-        false => lift(admin, &metadata, &moves),
+        false => remove_throttles(admin, &metadata, &file),
     }
 }
 
@@ -387,46 +379,33 @@ fn generate(admin: &Admin, options: &Options) -> Done {
         id.parse().map_err(|_| Failure::Thrown("java.lang.NumberFormatException", message, None))
     });
     let brokers = parsed.collect::<Done<Vec<i32>>>()?;
-    let twice = file::twice(&brokers);
+    let twice = file::duplicates(&brokers);
     if !twice.is_empty() {
-        return refused(format!("Broker list contains duplicate entries: {twice:?}"));
+        return Err(Failure::Thrown(
+            REFUSED,
+            format!("Broker list contains duplicate entries: {twice:?}"),
+            None,
+        ));
     }
-    let topics = file::topics(&text(options, "topics-to-move-json-file")?)?;
+    let topics = file::parse_topics(&text(options, "topics-to-move-json-file")?)?;
     let metadata = block_on(admin.metadata())?;
-    let places = topics.iter().flat_map(|topic| {
-        let count = metadata.topic(topic).map_or(1, |known| known.partitions.len());
-        (0..count as i32).map(|partition| TopicPartition::new(topic.as_str(), partition))
-    });
-    let now = current(&metadata, places)?;
-    let directories = Directories::of_partitions(admin, &metadata, &now)?;
-    let racks: BTreeMap<_, _> = metadata
-        .brokers
-        .values()
-        .filter(|broker| brokers.contains(&broker.id.0))
-        .map(|broker| (broker.id.0, broker.rack.as_deref().map(str::to_owned)))
-        .map(|(id, rack)| (id, rack.filter(|_| !options.has("disable-rack-aware"))))
-        .collect();
-    if racks.values().any(Option::is_some) && racks.values().any(Option::is_none) {
+    let mut partitions = Vec::new();
+    for topic in &topics {
+        partitions.extend(selection::partitions_of(selection::topic(&metadata, topic)?));
+    }
+    let current = reassign::current(&metadata, &partitions)?;
+    let rollback = rollback(admin, &metadata, &current)?;
+    let mut rebalance = Rebalance::over(&metadata, &brokers);
+    if options.has("disable-rack-aware") {
+        rebalance.racks.values_mut().for_each(|rack| *rack = None);
+    }
+    if rebalance.racks.values().any(Option::is_some) && rebalance.racks.values().any(Option::is_none) {
         let message = "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica \
                        assignment without rack information.";
-        return Err(file::wrong(message));
+        return Err(Failure::Thrown(OPERATION_FAILED, message.into(), None));
     }
-    if let Some(factor) = now.values().map(Vec::len).max().filter(|factor| *factor > racks.len()) {
-        let message = match racks.len() {
-            0 => "All brokers are currently fenced, or have all their log directories cordoned.".to_owned(),
-            brokers => format!(
-                "The target replication factor of {factor} cannot be reached because only {brokers} broker(s) are \
-                 registered."
-            ),
-        };
-        let class = "org.apache.kafka.common.errors.InvalidReplicationFactorException";
-        return Err(Failure::Thrown(class, message, None));
-    }
-    let rebalance = Rebalance { brokers: racks.keys().copied().collect(), racks, replication: None };
-    let proposed = rebalance.plan(&Plan::of(&metadata, now.keys().cloned())?)?;
-    let proposed = proposed.moves().map(|(place, replicas)| (place.clone(), replicas.clone())).collect();
-    let current = file::json(&now, |replica| directories.current(replica));
-    println!("Current partition replica assignment\n{current}\n");
-    println!("Proposed partition reassignment configuration\n{}", file::json(&proposed, |_| None));
+    let proposed = file::to_json(&rebalance.plan(&current)?, Some(&Placement::new()));
+    println!("Current partition replica assignment\n{rollback}\n");
+    println!("Proposed partition reassignment configuration\n{proposed}");
     Ok(())
 }

@@ -2,17 +2,16 @@
 
 mod describe;
 
+use ottla_admin::pattern::TopicRegex;
+use ottla_admin::{selection, topics};
+use ottla_client::admin::NewTopic;
+use ottla_client::blocking::block_on;
+use ottla_client::metadata::{Metadata, TopicMetadata};
 use ottla_client::model::{ErrorCode, Uuid};
-use ottla_client::protocol::api::create_partitions::{
-    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use ottla_client::protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use ottla_client::{Error, Target, admin::NewTopic, blocking::block_on};
+use ottla_client::{Admin, Error};
 
-use super::java;
 use super::options::{Exit, Options, Outcome};
-use super::pattern::{self, TopicPattern};
-use super::session::{Listing, Session};
+use super::{java, session};
 
 pub const OPTIONS: &str = "
     --list                                        Print the names of topics
@@ -56,6 +55,12 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<ottla_admin::Error> for Failure {
+    fn from(error: ottla_admin::Error) -> Self {
+        java::cause(error).map_or_else(|error| Self(error.to_string()), Self::from)
+    }
+}
+
 impl From<String> for Failure {
     fn from(message: String) -> Self {
         Self(message)
@@ -64,13 +69,13 @@ impl From<String> for Failure {
 
 pub fn run(options: &Options) -> Outcome {
     check(options)?;
-    let session = Session::open(options)?;
+    let admin = session::open(options)?;
     let outcome = match ACTIONS.iter().find(|action| options.has(action)) {
-        Some(&"create") => create(&session, options),
-        Some(&"alter") => alter(&session, options),
-        Some(&"list") => list(&session, options),
-        Some(&"delete") => delete(&session, options),
-        _ => describe::describe(&session, options),
+        Some(&"create") => create(&admin, options),
+        Some(&"alter") => alter(&admin, options),
+        Some(&"list") => list(&admin, options),
+        Some(&"delete") => delete(&admin, options),
+        _ => describe::describe(&admin, options),
     };
     outcome.map_err(|Failure(message)| {
         println!("Error while executing topic command : {message}");
@@ -134,7 +139,7 @@ fn check(options: &Options) -> Outcome {
     only_with("exclude-internal", &["list", "describe"], &[])
 }
 
-fn create(session: &Session, options: &Options) -> Result<(), Failure> {
+fn create(admin: &Admin, options: &Options) -> Result<(), Failure> {
     let name = options.value("topic")?.unwrap_or_default().to_owned();
     let partitions = options.number::<i32>("partitions")?;
     let replication_factor = options.number::<i32>("replication-factor")?;
@@ -164,7 +169,7 @@ fn create(session: &Session, options: &Options) -> Result<(), Failure> {
     }
     let replication_factor = replication_factor.and_then(|factor| factor.try_into().ok());
     let topic = NewTopic { name, partitions, replication_factor, assignments, configs };
-    match block_on(session.admin.create_topic(&topic)) {
+    match block_on(admin.create_topic(&topic)) {
         Ok(()) => println!("Created topic {}.", topic.name),
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) && options.has("if-not-exists") => {
         }
@@ -197,57 +202,31 @@ fn assignments(options: &Options) -> Result<Vec<Vec<i32>>, Failure> {
     Ok(partitions)
 }
 
-fn list(session: &Session, options: &Options) -> Result<(), Failure> {
-    let names: Vec<_> = matching(session, options)?.into_iter().map(|(name, _)| name).collect();
+fn list(admin: &Admin, options: &Options) -> Result<(), Failure> {
+    let metadata = block_on(admin.metadata())?;
+    let names: Vec<_> = matching(&metadata, options)?.into_iter().map(|topic| &*topic.name).collect();
     println!("{}", names.join("\n"));
     Ok(())
 }
 
-fn alter(session: &Session, options: &Options) -> Result<(), Failure> {
+fn alter(admin: &Admin, options: &Options) -> Result<(), Failure> {
     let count = options.number::<i32>("partitions")?.unwrap_or_default();
     let assignments = assignments(options)?;
-    let topics = existing(session, options)?;
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let altered = topics.into_iter().map(|(name, topic)| CreatePartitionsTopic {
-        name: name.as_str().into(),
-        count,
-        assignments: (!assignments.is_empty()).then(|| {
-            let new = assignments.iter().skip(topic.partitions.len());
-            new.map(|ids| CreatePartitionsAssignment { broker_ids: ids.clone() }).collect()
-        }),
-    });
-    let request =
-        CreatePartitionsRequest { topics: altered.collect(), timeout_ms: 60_000, validate_only: false };
-    let answer = session.ask(Target::Controller, request)?;
-    for result in answer.results {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+    let metadata = block_on(admin.metadata())?;
+    Ok(block_on(topics::add_partitions(admin, &existing(&metadata, options)?, count, &assignments))?)
 }
 
-fn delete(session: &Session, options: &Options) -> Result<(), Failure> {
-    let topics = existing(session, options)?;
-    if topics.is_empty() {
-        return Ok(());
-    }
-    let state = |(name, _): (String, Listing)| DeleteTopicState {
-        name: Some(name.as_str().into()),
-        ..Default::default()
-    };
-    let topics = topics.into_iter().map(state).collect();
-    let request = DeleteTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() };
-    let answer = session.ask(Target::Controller, request)?;
-    for result in answer.responses {
-        Error::check(result.error_code, result.error_message.as_deref())?;
-    }
-    Ok(())
+/// Tries every topic, and returns the first error.
+fn delete(admin: &Admin, options: &Options) -> Result<(), Failure> {
+    let metadata = block_on(admin.metadata())?;
+    let results =
+        existing(&metadata, options)?.into_iter().map(|topic| block_on(admin.delete_topic(&topic.name)));
+    Ok(results.collect::<Vec<_>>().into_iter().collect::<Result<(), _>>()?)
 }
 
-/// The topics that `--topic` means, or all; an error if it means none that exists, without `--if-exists`.
-fn existing(session: &Session, options: &Options) -> Result<Vec<(String, Listing)>, Failure> {
-    let topics = matching(session, options)?;
+/// Returns the topics that `--topic` matches, or all. Without `--if-exists`, it is an error if none matches.
+fn existing<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a TopicMetadata>, Failure> {
+    let topics = matching(metadata, options)?;
     match options.value("topic")? {
         Some(name) if topics.is_empty() && !name.is_empty() && !options.has("if-exists") => {
             Err(Failure(format!("Topic '{name}' does not exist as expected")))
@@ -256,14 +235,12 @@ fn existing(session: &Session, options: &Options) -> Result<Vec<(String, Listing
     }
 }
 
-fn matching(session: &Session, options: &Options) -> Result<Vec<(String, Listing)>, Failure> {
-    let pattern = options.value("topic")?.map(TopicPattern::new).transpose()?;
-    let exclude_internal = options.has("exclude-internal");
-    let matches = |(name, topic): &(String, Listing)| {
-        let internal = topic.internal || pattern::is_internal(name);
-        pattern.as_ref().is_none_or(|pattern| pattern.matches(name)) && !(exclude_internal && internal)
-    };
-    Ok(session.topics()?.into_iter().filter(matches).collect())
+fn matching<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a TopicMetadata>, Failure> {
+    let regex =
+        options.value("topic")?.map(TopicRegex::new).transpose().map_err(|error| error.to_string())?;
+    let mut topics = selection::topics_by_regex(metadata, regex.as_ref());
+    topics.retain(|topic| !(options.has("exclude-internal") && selection::is_internal(topic)));
+    Ok(topics)
 }
 
 /// The topic of `--topic-id`, if it is given and is no zero.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::Admin;
 use ottla_client::admin::{QuotaEntity, QuotaMatch};
 use ottla_client::blocking::block_on;
 
 use super::super::java;
-use super::super::session::Session;
 use super::{Changes, Done, Entities, said};
 
 /// Quotas of users and clients.
@@ -28,8 +28,8 @@ fn kind_of(kind: &str) -> String {
     .into()
 }
 
-pub fn describe(session: &Session, entities: &Entities) -> Done {
-    for (entity, quotas) in found(session, entities)? {
+pub fn describe(admin: &Admin, entities: &Entities) -> Done {
+    for (entity, quotas) in found(admin, entities)? {
         let whose = KINDS.iter().filter_map(|(kind, shown)| {
             entity.get(*kind).map(|name| match name {
                 Some(name) if !name.is_empty() => format!("{shown} '{name}'"),
@@ -45,7 +45,7 @@ pub fn describe(session: &Session, entities: &Entities) -> Done {
     Ok(())
 }
 
-fn found(session: &Session, entities: &Entities) -> Done<Quotas> {
+fn found(admin: &Admin, entities: &Entities) -> Done<Quotas> {
     if entities.names.len() > entities.types.len() {
         return said("More entity names specified than entity types");
     }
@@ -57,12 +57,12 @@ fn found(session: &Session, entities: &Entities) -> Done<Quotas> {
         };
         (kind_of(kind), wanted)
     });
-    Ok(block_on(session.admin.describe_client_quotas(&filter.collect::<Vec<_>>(), true))?)
+    Ok(block_on(admin.describe_client_quotas(&filter.collect::<Vec<_>>(), true))?)
 }
 
-pub fn alter(session: &Session, entities: &Entities, changes: &Changes) -> Done {
+pub fn alter(admin: &Admin, entities: &Entities, changes: &Changes) -> Done {
     check(entities, changes)?;
-    let now = found(session, entities)?.into_values().next().unwrap_or_default();
+    let now = found(admin, entities)?.into_values().next().unwrap_or_default();
     let unset: Vec<_> = changes.delete.iter().filter(|name| !now.contains_key(*name)).cloned().collect();
     if !unset.is_empty() {
         return said(format!("Invalid config(s): {}", unset.join(",")));
@@ -75,7 +75,7 @@ pub fn alter(session: &Session, entities: &Entities, changes: &Changes) -> Done 
     ops.extend(changes.delete.iter().map(|name| (name.clone(), None)));
     let names = entities.names.iter().map(|name| (!name.is_empty()).then(|| name.clone()));
     let entity = entities.types.iter().map(|kind| kind_of(kind)).zip(names).collect();
-    Ok(block_on(session.admin.alter_client_quotas(&entity, &ops))?)
+    Ok(block_on(admin.alter_client_quotas(&entity, &ops))?)
 }
 
 /// Whether all that is to be changed are quotas of this kind of entities.

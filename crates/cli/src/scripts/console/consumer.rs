@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::io::{Write, stdout};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ottla_admin::start::Start;
 use ottla_client::blocking::block_on;
 use ottla_client::config::CONSUMER;
 use ottla_client::consumer::OffsetSpec;
-use ottla_client::model::{Offset, TopicPartition};
+use ottla_client::model::TopicPartition;
 use ottla_client::{Consumer, Error, RecordRef};
 
 use super::super::options::{Exit, Options, Outcome};
@@ -150,13 +151,7 @@ fn settings(options: &Options) -> Outcome<Properties> {
     Ok(settings)
 }
 
-/// Where `--partition` begins.
-#[derive(Clone, Copy)]
-enum Start {
-    At(Offset),
-    Spec(OffsetSpec),
-}
-
+/// Returns the start position for `--partition`.
 fn start(options: &Options) -> Outcome<Start> {
     let Some(text) = options.value("offset")? else {
         let beginning = options.has("from-beginning");
@@ -166,7 +161,7 @@ fn start(options: &Options) -> Outcome<Start> {
         "earliest" => Ok(Start::Spec(OffsetSpec::Earliest)),
         "latest" => Ok(Start::Spec(OffsetSpec::Latest)),
         _ => match text.parse() {
-            Ok(offset @ 0..) => Ok(Start::At(Offset(offset))),
+            Ok(offset @ 0..) => Ok(Start::Unchecked(offset)),
             _ => Err(Exit::Usage(format!(
                 "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a \
                  non-negative long."
@@ -181,10 +176,7 @@ fn place(consumer: &mut Consumer, options: &Options, start: Start) -> Outcome {
     let placed = match (options.value("topic")?, partition) {
         (Some(topic), Some(partition)) => {
             let partition = TopicPartition { topic: topic.into(), partition };
-            consumer.assign([partition.clone()]).and_then(|()| match start {
-                Start::At(offset) => consumer.seek(&partition, offset),
-                Start::Spec(spec) => consumer.seek_to(&partition, spec),
-            })
+            consumer.assign([partition.clone()]).and_then(|()| block_on(start.seek(consumer, &[partition])))
         }
         (Some(topic), None) => consumer.subscribe([topic]),
         (None, _) => consumer.subscribe_pattern(or(options, "include", "")?),

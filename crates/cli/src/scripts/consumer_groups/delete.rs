@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::Error;
 use ottla_client::blocking::block_on;
 use ottla_client::model::{ErrorCode, TopicPartition};
+use ottla_client::{Admin, Error};
 
 use super::super::options::Options;
-use super::super::session::Session;
 use super::super::{java, table};
-use super::offsets::{named, of_topic};
-use super::{Done, asked, print_error};
+use super::{Done, asked, print_error, selection};
 
-pub fn groups(session: &Session, options: &Options) -> Done {
+pub fn groups(admin: &Admin, options: &Options) -> Done {
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    for group in asked(session, options)? {
-        match block_on(session.admin.delete_group(&group)) {
+    for group in asked(admin, options)? {
+        match block_on(admin.delete_group(&group)) {
             Ok(()) => deleted.push(format!("'{group}'")),
             Err(error) => failed.push((group, error)),
         }
@@ -34,21 +32,23 @@ pub fn groups(session: &Session, options: &Options) -> Done {
     Ok(())
 }
 
-pub fn offsets(session: &Session, options: &Options) -> Done {
+pub fn offsets(admin: &Admin, options: &Options) -> Done {
     let group = options.value("group")?.unwrap_or_default();
-    let metadata = block_on(session.admin.metadata())?;
+    let metadata = block_on(admin.metadata())?;
     let mut outcomes = BTreeMap::<TopicPartition, Option<Error>>::new();
     let mut partitions = Vec::new();
     for argument in options.values("topic") {
-        match named(argument)? {
-            Some(named) => partitions.extend(named),
-            None => match of_topic(&metadata, argument) {
-                Ok(all) => partitions.extend(all),
-                Err(error) => drop(outcomes.insert(TopicPartition::new(argument, -1), Some(error))),
-            },
+        match selection(argument)?.expand(&metadata) {
+            Ok(selected) => partitions.extend(selected),
+            Err(_) => {
+                outcomes.insert(
+                    TopicPartition::new(argument, -1),
+                    Some(ErrorCode::UnknownTopicOrPartition.into()),
+                );
+            }
         }
     }
-    match block_on(session.admin.delete_offsets(group, &partitions)) {
+    match block_on(admin.delete_offsets(group, &partitions)) {
         Ok(results) => {
             match results.values().find_map(|result| result.as_ref().err()?.code()) {
                 None => println!("Request succeeded for deleting offsets from group {group}."),

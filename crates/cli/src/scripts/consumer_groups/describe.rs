@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::{Committed, GroupDescription, GroupMember, OffsetAndTimestamp, OffsetSpec};
+use ottla_admin::groups::{self, PartitionLag};
+use ottla_client::Admin;
+use ottla_client::admin::{GroupDescription, GroupMember};
 use ottla_client::blocking::block_on;
 use ottla_client::model::TopicPartition;
 
 use super::super::options::Options;
-use super::super::session::Session;
 use super::super::table;
 use super::{Done, Failure, asked, print_error};
-use crate::offsets;
 
-pub fn describe(session: &Session, options: &Options) -> Done {
+pub fn describe(admin: &Admin, options: &Options) -> Done {
     let mut groups = BTreeMap::new();
-    for id in asked(session, options)? {
-        let group = block_on(session.admin.describe_group(&id))?;
+    for id in asked(admin, options)? {
+        let group = block_on(admin.describe_group(&id))?;
         groups.insert(id, group);
     }
     let verbose = options.has("verbose");
@@ -23,9 +23,9 @@ pub fn describe(session: &Session, options: &Options) -> Done {
         if options.has("members") {
             members(id, group, verbose)?;
         } else if options.has("state") {
-            state(session, id, group, verbose)?;
+            state(admin, id, group, verbose)?;
         } else {
-            committed(session, id, group, verbose)?;
+            committed(admin, id, group, verbose)?;
         }
     }
     Ok(())
@@ -50,30 +50,12 @@ fn has_rows(id: &str, group: &GroupDescription, rows: usize) -> Done<bool> {
 
 const NONE: &str = "-";
 
-fn committed(session: &Session, id: &str, group: &GroupDescription, verbose: bool) -> Done {
-    let committed = block_on(session.admin.committed_offsets(id))?;
-    let mut members: Vec<_> = group.members.iter().filter(|member| !member.partitions.is_empty()).collect();
-    members.sort_by_key(|member| std::cmp::Reverse(member.partitions.len()));
-    let mut rows: Vec<(TopicPartition, [&str; 3])> = Vec::new();
-    for member in members {
-        let mut assigned = member.partitions.clone();
-        assigned.sort();
-        let whose = [member.id.as_str(), &member.host, &member.client_id];
-        rows.extend(assigned.into_iter().map(|partition| (partition, whose)));
-    }
-    let others: Vec<_> = committed
-        .keys()
-        .filter(|partition| !rows.iter().any(|(row, _)| row == *partition))
-        .cloned()
-        .collect();
-    rows.extend(others.into_iter().map(|partition| (partition, [NONE; 3])));
+fn committed(admin: &Admin, id: &str, group: &GroupDescription, verbose: bool) -> Done {
+    let rows = block_on(groups::lag(admin, group))?;
     if !has_rows(id, group, rows.len())? {
         return Ok(());
     }
-    let places: Vec<_> = rows.iter().map(|(partition, _)| partition.clone()).collect();
-    let ends = block_on(offsets::find(&session.admin, &places, OffsetSpec::Latest))?;
-    let lines = rows.iter().map(|(partition, whose)| line(id, partition, whose, &committed, &ends, verbose));
-    let mut lines: Vec<Vec<String>> = lines.collect();
+    let mut lines: Vec<_> = rows.iter().map(|row| line(id, row, verbose)).collect();
     let mut header = vec![
         "GROUP",
         "TOPIC",
@@ -103,25 +85,17 @@ fn committed(session: &Session, id: &str, group: &GroupDescription, verbose: boo
     Ok(())
 }
 
-fn line(
-    id: &str,
-    partition: &TopicPartition,
-    whose: &[&str; 3],
-    committed: &BTreeMap<TopicPartition, Committed>,
-    ends: &BTreeMap<TopicPartition, Option<OffsetAndTimestamp>>,
-    verbose: bool,
-) -> Vec<String> {
+fn line(id: &str, row: &PartitionLag<'_>, verbose: bool) -> Vec<String> {
     let or_none = |number: Option<i64>| number.map_or(NONE.to_owned(), |number| number.to_string());
-    let current = committed.get(partition);
-    let offset = current.map(|current| current.offset.0);
-    let end = ends[partition].map(|end| end.offset.0);
-    let lag = offset.zip(end).map(|(offset, end)| end - offset);
-    let mut cells = vec![id.to_owned(), partition.topic.to_string(), partition.partition.to_string()];
+    let current = row.committed.as_ref();
+    let mut cells = vec![id.to_owned(), row.partition.topic.to_string(), row.partition.partition.to_string()];
     if verbose {
         cells.push(or_none(current.map(|current| current.leader_epoch.0.into()).filter(|epoch| *epoch >= 0)));
     }
-    cells.extend([or_none(offset), or_none(end), or_none(lag)]);
-    cells.extend(whose.iter().map(|cell| (*cell).to_owned()));
+    cells.extend([current.map(|current| current.offset.0), row.end, row.lag()].map(or_none));
+    cells.extend(
+        row.owner.map_or([NONE; 3], |owner| [&*owner.id, &owner.host, &owner.client_id]).map(str::to_owned),
+    );
     cells
 }
 
@@ -193,18 +167,17 @@ fn assignment(partitions: &[TopicPartition]) -> String {
     }
     let topics = topics.into_iter().map(|(topic, mut numbers)| {
         numbers.sort_unstable();
-        let numbers: Vec<_> = numbers.iter().map(ToString::to_string).collect();
-        format!("{topic}:{}", numbers.join(","))
+        format!("{topic}:{}", table::joined(&numbers))
     });
     let text = topics.collect::<Vec<_>>().join(";");
     if text.is_empty() { NONE.to_owned() } else { text }
 }
 
-fn state(session: &Session, id: &str, group: &GroupDescription, verbose: bool) -> Done {
+fn state(admin: &Admin, id: &str, group: &GroupDescription, verbose: bool) -> Done {
     if !has_rows(id, group, 1)? {
         return Ok(());
     }
-    let metadata = session.client().metadata();
+    let metadata = admin.client().metadata();
     let place = metadata
         .broker(group.coordinator)
         .map(|broker| format!("{}:{}", broker.host, broker.port))

@@ -2,44 +2,42 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::admin::OffsetSpec;
+use ottla_admin::offsets::Leaderless;
+use ottla_admin::reset::{self, Reset, ResetPlan, ResetTo, StateFrom};
+use ottla_admin::selection::require_leaders;
+use ottla_client::Admin;
 use ottla_client::blocking::block_on;
 use ottla_client::consumer::ResetPolicy;
-use ottla_client::metadata::PartitionMetadata;
-use ottla_client::model::{ErrorCode, Millis, Offset, TopicPartition};
+use ottla_client::model::{Millis, TopicPartition};
 
 use super::super::options::Options;
-use super::super::session::Session;
-use super::super::{java, table};
-use super::offsets::{self, named, of_topic};
-use super::{Done, Failure, RESETS, asked, print_error};
+use super::super::table;
+use super::{Done, Failure, RESETS, asked, print_error, selection};
 use crate::utc::Timestamp;
 
 /// New offsets by partition.
 type Plan = BTreeMap<TopicPartition, i64>;
 
-pub fn reset(session: &Session, options: &Options) -> Done {
+pub fn reset(admin: &Admin, options: &Options) -> Done {
     let mut plans = Vec::new();
-    for group in asked(session, options)? {
-        let state = match block_on(session.admin.describe_group(&group)) {
-            // One that does not exist may be given offsets.
-            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => "Dead".into(),
-            group => group?.state,
-        };
-        if state != "Empty" && state != "Dead" {
-            print_error(&format!(
-                "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
-            ));
-            plans.push((group, Plan::new()));
-            continue;
+    for group in asked(admin, options)? {
+        match block_on(reset::require_inactive(admin, &group, StateFrom::Description)) {
+            Err(ottla_admin::Error::GroupActive { state, .. }) => {
+                print_error(&format!(
+                    "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+                ));
+                plans.push((group, Plan::new()));
+                continue;
+            }
+            checked => checked?,
         }
-        let plan = plan(session, options, &group)?;
+        let (to, partitions) = request(admin, options, &group)?;
+        let plan = block_on(ResetPlan::new(admin, &group, &partitions, &to, Leaderless::Wait))?;
+        warn(&to, &partitions, &plan);
         if options.has("execute") {
-            let commits =
-                plan.iter().map(|(place, offset)| (place.clone(), Offset(*offset).into())).collect();
-            block_on(session.admin.commit_offsets(&group, &commits))?;
+            block_on(plan.commit(admin))?;
         }
-        plans.push((group, plan));
+        plans.push((group, plan.partitions.into_iter().map(|(of, reset)| (of, reset.new)).collect()));
     }
     match options.has("export") {
         true => println!("{}", csv(options, &plans)),
@@ -48,9 +46,10 @@ pub fn reset(session: &Session, options: &Options) -> Done {
     Ok(())
 }
 
-fn plan(session: &Session, options: &Options, group: &str) -> Done<Plan> {
+/// Reads from the options to which offsets, and in which partitions, a group is reset.
+fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<TopicPartition>)> {
     let Some(reset) = RESETS.iter().find(|reset| options.has(reset)) else {
-        partitions(session, options, group)?;
+        partitions(admin, options, group)?;
         return Err(Failure::Usage(
             "Option '[reset-offsets]' requires one of the following scenarios: [[shift-by], [from-file], \
              [to-datetime], [by-duration], [to-latest], [to-current], [to-earliest], [to-offset]]"
@@ -61,13 +60,13 @@ fn plan(session: &Session, options: &Options, group: &str) -> Done<Plan> {
         "to-offset" | "shift-by" => options.number::<i64>(reset)?.unwrap_or_default(),
         _ => 0,
     };
-    let partitions = partitions(session, options, group)?;
-    match *reset {
-        "to-offset" => {
-            in_range(session, partitions.into_iter().map(|partition| (partition, number)).collect())
-        }
-        "to-earliest" => offsets::listed(session, &partitions, OffsetSpec::Earliest),
-        "to-latest" => offsets::listed(session, &partitions, OffsetSpec::Latest),
+    let mut partitions = partitions(admin, options, group)?;
+    let to = match *reset {
+        "to-offset" => ResetTo::Offset(number),
+        "shift-by" => ResetTo::Shift(number),
+        "to-earliest" => ResetTo::Earliest,
+        "to-latest" => ResetTo::Latest,
+        "to-current" => ResetTo::Current,
         "to-datetime" => {
             let text = options.value(reset)?.unwrap_or_default();
             let wrong = |reason: &str| Err(Failure::Said(format!("java.text.ParseException: {reason}")));
@@ -79,8 +78,8 @@ fn plan(session: &Session, options: &Options, group: &str) -> Done<Plan> {
             // A time without a zone is one of UTC, in Apache's words too.
             let zone = if clock.contains(['Z', '+', '-']) { "" } else { "Z" };
             match time_of_java(text) {
-                Some(time) => at(session, &partitions, time),
-                None => wrong(&format!("Unparseable date: \"{text}{zone}\"")),
+                Some(time) => ResetTo::Time(Millis(time)),
+                None => return wrong(&format!("Unparseable date: \"{text}{zone}\"")),
             }
         }
         "by-duration" => {
@@ -89,37 +88,18 @@ fn plan(session: &Session, options: &Options, group: &str) -> Done<Plan> {
             else {
                 return Err(Failure::Said("Text cannot be parsed to a Duration".into()));
             };
-            at(session, &partitions, Timestamp::now().0 - ms)
+            ResetTo::Time(Millis(Timestamp::now().0 - ms))
         }
-        "shift-by" => {
-            let committed = block_on(session.admin.committed_offsets(group))?;
-            let shifted = partitions.into_iter().map(|partition| match committed.get(&partition) {
-                Some(current) => Ok((partition, current.offset.0.saturating_add(number))),
-                None => Err(Failure::Usage(format!(
-                    "Cannot shift offset for partition {partition} since there is no current committed offset"
-                ))),
-            });
-            in_range(session, shifted.collect::<Done<_>>()?)
-        }
-        "to-current" => {
-            let committed = block_on(session.admin.committed_offsets(group))?;
-            let (with, without): (Vec<_>, Vec<_>) =
-                partitions.into_iter().partition(|partition| committed.contains_key(partition));
-            let mut plan = offsets::listed(session, &without, OffsetSpec::Latest)?;
-            plan.extend(with.into_iter().map(|partition| {
-                let offset = committed[&partition].offset.0;
-                (partition, offset)
-            }));
-            Ok(plan)
-        }
-        _ => match from_file(options)?.remove(group) {
-            Some(plan) => in_range(session, plan),
-            None => {
+        _ => {
+            let offsets = from_file(options)?.remove(group).unwrap_or_else(|| {
                 print_error(&format!("No reset plan for group {group} found"));
-                Ok(Plan::new())
-            }
-        },
-    }
+                Plan::new()
+            });
+            partitions = offsets.keys().cloned().collect();
+            ResetTo::Offsets(offsets)
+        }
+    };
+    Ok((to, partitions))
 }
 
 /// A time as Java's `SimpleDateFormat` reads it: behind the dot stands a number of milliseconds, so that `.5` is five.
@@ -132,73 +112,43 @@ fn time_of_java(text: &str) -> Option<i64> {
 }
 
 /// The partitions that `--topic` and `--all-topics` mean. Each has a leader.
-fn partitions(session: &Session, options: &Options, group: &str) -> Done<Vec<TopicPartition>> {
-    let metadata = block_on(session.admin.metadata())?;
+fn partitions(admin: &Admin, options: &Options, group: &str) -> Done<Vec<TopicPartition>> {
+    let metadata = block_on(admin.metadata())?;
     let mut partitions = Vec::new();
     if options.has("all-topics") {
-        partitions.extend(block_on(session.admin.committed_offsets(group))?.into_keys());
+        partitions.extend(block_on(admin.committed_offsets(group))?.into_keys());
     } else if options.has("topic") {
         for argument in options.values("topic") {
-            match named(argument)? {
-                Some(named) => partitions.extend(named),
-                None => {
-                    let all = of_topic(&metadata, argument)
-                        .map_err(|error| Failure::Said(java::message(&error)))?;
-                    partitions.extend(all);
-                }
-            }
+            partitions.extend(selection(argument)?.expand(&metadata)?);
         }
     } else if !options.has("from-file") {
         return Err(Failure::Usage(
             "One of the reset scopes should be defined: --all-topics, --topic.".into(),
         ));
     }
-    let refuse = |what: &str, is_wrong: fn(Option<&PartitionMetadata>) -> bool| {
-        let wrong = partitions.iter().filter(|of| is_wrong(metadata.partition(&of.topic, of.partition)));
-        let wrong: Vec<_> = wrong.map(TopicPartition::to_string).collect();
-        match wrong.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::Said(format!("The partitions \"{}\" {what}", wrong.join(",")))),
-        }
-    };
-    refuse("do not exist", |known| known.is_none())?;
-    refuse("have no leader", |known| known.is_some_and(|known| known.leader.is_none()))?;
+    require_leaders(&metadata, &partitions)?;
     Ok(partitions)
 }
 
-/// The offsets of a time; where no record is so late, the end.
-fn at(session: &Session, partitions: &[TopicPartition], time: i64) -> Done<Plan> {
-    let mut plan = offsets::listed(session, partitions, OffsetSpec::At(Millis(time)))?;
-    let missing: Vec<_> =
-        partitions.iter().filter(|partition| !plan.contains_key(partition)).cloned().collect();
-    for TopicPartition { topic, partition } in &missing {
-        println!(
-            "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
-        );
+/// Prints Apache Kafka's warnings about offsets that differ from the requested ones.
+fn warn(to: &ResetTo, partitions: &[TopicPartition], plan: &ResetPlan) {
+    if let ResetTo::Time(_) = to {
+        let empty = partitions.iter().filter(|of| plan.partitions[*of].requested.is_none());
+        for TopicPartition { topic, partition } in empty {
+            println!(
+                "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest known offset."
+            );
+        }
+        return;
     }
-    plan.extend(offsets::listed(session, &missing, OffsetSpec::Latest)?);
-    Ok(plan)
-}
-
-/// Offsets that no partition has become its end or its beginning.
-fn in_range(session: &Session, mut plan: Plan) -> Done<Plan> {
-    let partitions: Vec<_> = plan.keys().cloned().collect();
-    let ends = offsets::listed(session, &partitions, OffsetSpec::Latest)?;
-    let starts = offsets::listed(session, &partitions, OffsetSpec::Earliest)?;
-    for (partition, offset) in &mut plan {
-        let (start, end) = (starts.get(partition).copied(), ends.get(partition).copied());
-        let (bound, word, which) = match (start, end) {
-            (_, Some(end)) if *offset > end => (end, "higher", "latest"),
-            (Some(start), _) if *offset < start => (start, "lower", "earliest"),
-            _ => continue,
-        };
+    for (partition, &Reset { new, requested, .. }) in &plan.partitions {
+        let Some(offset) = requested.filter(|offset| *offset != new) else { continue };
+        let (word, which) = if offset > new { ("higher", "latest") } else { ("lower", "earliest") };
         eprintln!(
             "WARN New offset ({offset}) is {word} than {which} offset for topic partition {partition}. Value will be \
-             set to {bound}"
+             set to {new}"
         );
-        *offset = bound;
     }
-    Ok(plan)
 }
 
 /// The plans of a CSV file: `topic,partition,offset` for one group, with the group before that for several.

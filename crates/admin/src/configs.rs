@@ -1,0 +1,94 @@
+//! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
+
+use std::collections::BTreeSet;
+
+use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigResourceType as Kind, Resource};
+use ottla_client::{Admin, Peers};
+use ottla_protocol::ApiKey;
+
+use crate::{Error, Result, selection};
+
+/// Which configs of a resource [`describe`] returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Every config, including defaults.
+    All,
+    /// The dynamic configs. For a broker these include the cluster-wide defaults.
+    Dynamic,
+    /// Only the dynamic configs set on exactly this resource, as `kafka-configs` shows them.
+    Own,
+}
+
+/// Returns the configs of a resource, sorted by name.
+pub async fn describe(admin: &Admin, resource: &Resource, scope: Scope) -> Result<Vec<ConfigEntry>> {
+    let own_source = match resource.kind {
+        Kind::Topic => "DYNAMIC_TOPIC_CONFIG",
+        Kind::Broker if resource.name.is_empty() => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        Kind::Broker => "DYNAMIC_BROKER_CONFIG",
+        Kind::BrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
+        Kind::ClientMetrics => "DYNAMIC_CLIENT_METRICS_CONFIG",
+        Kind::Group => "DYNAMIC_GROUP_CONFIG",
+    };
+    let mut configs = admin.describe_configs(resource).await?;
+    configs.retain(|config| match scope {
+        Scope::All => true,
+        Scope::Dynamic => config.is_own(resource.kind),
+        Scope::Own => config.source == own_source,
+    });
+    Ok(configs)
+}
+
+/// Returns the built-in default of a config, if the broker reports one.
+pub fn default_value(config: &ConfigEntry) -> Option<&str> {
+    config.synonyms.iter().find(|(source, ..)| *source == "DEFAULT_CONFIG")?.2.as_deref()
+}
+
+/// Deletes and sets configs of a resource in one request. Other configs keep their values.
+pub async fn alter(
+    admin: &Admin,
+    resource: &Resource,
+    set: &[(String, String)],
+    delete: &[String],
+) -> Result<()> {
+    let delete = delete.iter().map(|name| (name.clone(), ConfigChange::Delete));
+    let set = set.iter().map(|(name, value)| (name.clone(), ConfigChange::Set(value.clone())));
+    Ok(admin.alter_configs(resource, &delete.chain(set).collect::<Vec<_>>()).await?)
+}
+
+/// Returns the names of the resources of one kind that exist or have configs.
+pub async fn names(admin: &Admin, kind: Kind) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    match kind {
+        Kind::Topic => {
+            names.extend(admin.metadata().await?.topics.keys().map(ToString::to_string));
+            if admin.client().peers() == Peers::Controllers {
+                let node = "a controller".into();
+                return Err(ottla_client::Error::Unsupported { key: ApiKey::Metadata, node }.into());
+            }
+        }
+        Kind::Broker | Kind::BrokerLogger => {
+            names.extend(admin.metadata().await?.brokers.keys().map(ToString::to_string));
+        }
+        Kind::ClientMetrics | Kind::Group => {
+            names.extend(admin.list_config_resources(&[kind]).await?.into_iter().map(|found| found.name));
+        }
+    }
+    if kind == Kind::Group {
+        names.extend(admin.list_groups().await?.into_iter().map(|group| group.id));
+    }
+    Ok(names)
+}
+
+/// Fails at once if the resource is a topic or broker that does not exist; a request for it might be retried until it
+/// times out. Checks nothing on controllers, which list no topics and reject unknown resources themselves.
+pub async fn require(admin: &Admin, resource: &Resource) -> Result<()> {
+    match resource.kind {
+        _ if admin.client().peers() == Peers::Controllers => Ok(()),
+        Kind::Topic => selection::topic(&*admin.metadata().await?, &resource.name).map(drop),
+        Kind::Broker | Kind::BrokerLogger if !resource.name.is_empty() => {
+            let id = resource.name.parse().map_err(|_| Error::InvalidBrokerId(resource.name.clone()))?;
+            selection::require_brokers(&*admin.metadata().await?, [id])
+        }
+        _ => Ok(()),
+    }
+}

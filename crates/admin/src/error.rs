@@ -1,0 +1,76 @@
+//! The errors of this crate.
+
+use ottla_model::{ErrorCode, TopicPartition};
+
+use crate::reassign::Replica;
+use crate::reassign::file::FileError;
+
+/// The result of this crate's functions.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The reason why a view or a plan could not be built or applied.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum Error {
+    /// A request failed.
+    #[error(transparent)]
+    Client(#[from] ottla_client::Error),
+    /// A request failed for one partition.
+    #[error("{0}: {1}")]
+    Partition(TopicPartition, ottla_client::Error),
+    /// A broker rejected the move of a replica to another log directory.
+    #[error("cannot move {} to another log directory on broker {}: {}", .0.1, .0.0, .1)]
+    LogDirMove(Replica, ottla_client::Error),
+    /// The named topic does not exist.
+    #[error("topic {0} does not exist: {code}", code = ErrorCode::UnknownTopicOrPartition)]
+    UnknownTopic(String),
+    /// These partitions do not exist.
+    #[error("no such partitions: {}: {code}", list(.0), code = ErrorCode::UnknownTopicOrPartition)]
+    UnknownPartitions(Vec<TopicPartition>),
+    /// The caller selected a partition of a topic that has only this many.
+    #[error("partition {} does not exist: topic {} has {} partitions", .0.partition, .0.topic, .1)]
+    PartitionOutOfRange(TopicPartition, usize),
+    /// These partitions have no leader, so their offsets are unknown.
+    #[error("cannot look up offsets: no leader for {}", list(.0))]
+    NoLeader(Vec<TopicPartition>),
+    /// The named group does not exist.
+    #[error("group {0} does not exist: {code}", code = ErrorCode::GroupIdNotFound)]
+    UnknownGroup(String),
+    /// The offsets of a group cannot be reset because it has members.
+    #[error("group {group} is {state}; stop its members first: {code}", code = ErrorCode::NonEmptyGroup)]
+    GroupActive {
+        /// The group id.
+        group: String,
+        /// The group's state, such as `Stable`.
+        state: String,
+    },
+    /// A reset by a relative amount needs a committed offset for this partition.
+    #[error("cannot shift the offset of {0}: the group has no committed offset for it")]
+    NothingToShift(TopicPartition),
+    /// No live broker has this id.
+    #[error("broker {0} is not a live broker of this cluster")]
+    UnknownBroker(i32),
+    /// A broker resource has a name that is not a number.
+    #[error("{0} is not a broker id")]
+    InvalidBrokerId(String),
+    /// A partition needs more replicas than there are brokers to place them on.
+    #[error("cannot place {replicas} replicas of {partition} on {brokers} brokers")]
+    TooFewBrokers {
+        /// The partition with the most replicas.
+        partition: TopicPartition,
+        /// Its replication factor.
+        replicas: usize,
+        /// The number of brokers available.
+        brokers: usize,
+    },
+    /// A reassignment file is invalid.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The description of the metadata quorum does not list its leader as a voter.
+    #[error("the metadata quorum has no leader among its voters")]
+    NoQuorumLeader,
+}
+
+/// Joins values with commas.
+pub(crate) fn list<T: ToString>(values: &[T]) -> String {
+    values.iter().map(T::to_string).collect::<Vec<_>>().join(",")
+}

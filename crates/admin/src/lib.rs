@@ -1,0 +1,20 @@
+//! Plans and views over the admin client: topic health, consumer lag, offset resets, reassignments and the like.
+//!
+//! The `ottla` commands and Apache Kafka's script names share this logic. It prints nothing and reads neither files nor
+//! the clock. Where `ottla` deliberately differs from Apache Kafka's tools, the caller chooses with a parameter.
+
+#![warn(missing_docs)]
+
+pub mod configs;
+mod error;
+pub mod groups;
+pub mod offsets;
+pub mod pattern;
+pub mod quorum;
+pub mod reassign;
+pub mod reset;
+pub mod selection;
+pub mod start;
+pub mod topics;
+
+pub use error::{Error, Result};

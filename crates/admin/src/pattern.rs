@@ -1,0 +1,148 @@
+//! Patterns for topic and group names: globs for `ottla`, regular expressions for Apache Kafka's script names.
+
+use std::str::FromStr;
+
+use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
+use regex::Regex;
+
+/// A pattern that cannot be compiled.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    /// The glob is empty.
+    #[error("a name cannot be empty")]
+    Empty,
+    /// The glob is too large.
+    #[error(transparent)]
+    Glob(#[from] globset::Error),
+    /// The text is not a regular expression. The message is Apache Kafka's.
+    #[error("{0} is an invalid regex.")]
+    Regex(String),
+}
+
+/// A name in which `*` matches any text and `?` any byte. No other character is special.
+#[derive(Clone, Debug)]
+pub struct Glob {
+    text: String,
+    matcher: GlobSet,
+}
+
+/// Ends every glob and name, because globset's path shortcuts treat a final `/` or `.` specially.
+const END: &str = "$";
+
+impl FromStr for Glob {
+    type Err = PatternError;
+
+    fn from_str(text: &str) -> Result<Self, PatternError> {
+        if text.is_empty() {
+            return Err(PatternError::Empty);
+        }
+        let mut escaped = String::new();
+        for character in text.chars() {
+            match character {
+                // `**` would match path components.
+                '*' if escaped.ends_with('*') => {}
+                '[' | ']' | '{' | '}' | '\\' => escaped.extend(['\\', character]),
+                _ => escaped.push(character),
+            }
+        }
+        let glob = GlobBuilder::new(&(escaped + END)).backslash_escape(true).build()?;
+        Ok(Self { text: text.into(), matcher: GlobSetBuilder::new().add(glob).build()? })
+    }
+}
+
+impl Glob {
+    /// Returns the pattern as it was written.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns whether the pattern matches the whole name.
+    pub fn matches(&self, name: &str) -> bool {
+        self.matcher.is_match(format!("{name}{END}"))
+    }
+}
+
+/// Returns the sorted names among `all` that the globs match, or every name if there are no globs.
+///
+/// A glob that equals an existing name selects only that name, because group ids may contain `*` and `?`. A glob
+/// without wildcards must exist; otherwise it is returned as the error.
+pub(crate) fn choose<'a>(all: impl Iterator<Item = &'a str>, globs: &[Glob]) -> Result<Vec<String>, String> {
+    let all: std::collections::BTreeSet<&str> = all.collect();
+    let exists = |glob: &Glob| all.contains(glob.as_str());
+    if let Some(missing) = globs.iter().find(|glob| !glob.text.contains(['*', '?']) && !exists(glob)) {
+        return Err(missing.text.clone());
+    }
+    let selects = |glob: &Glob, name: &str| if exists(glob) { glob.text == name } else { glob.matches(name) };
+    let chosen = all.iter().filter(|name| globs.is_empty() || globs.iter().any(|glob| selects(glob, name)));
+    Ok(chosen.map(|name| (*name).to_owned()).collect())
+}
+
+/// A topic pattern of Apache Kafka's tools: a regular expression in which commas separate alternatives.
+#[derive(Clone, Debug)]
+pub struct TopicRegex(Regex);
+
+impl TopicRegex {
+    /// Compiles the pattern, ignoring spaces and surrounding quotes.
+    pub fn new(text: &str) -> Result<Self, PatternError> {
+        let text = text.trim().replace(',', "|").replace(' ', "");
+        let text = text.trim_matches(['"', '\'']);
+        Regex::new(&format!("^(?:{text})$")).map(Self).map_err(|_| PatternError::Regex(text.into()))
+    }
+
+    /// Returns whether the pattern matches the whole name.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matches(glob: &str, name: &str) -> bool {
+        glob.parse::<Glob>().unwrap().matches(name)
+    }
+
+    #[test]
+    fn glob_matches_whole_names() {
+        assert!(
+            matches("*", "")
+                && matches("*", "orders")
+                && matches("o*s", "orders")
+                && matches("o*d*", "orders")
+        );
+        assert!(matches("order?", "orders") && !matches("order?", "order") && !matches("o*x", "orders"));
+        assert!(!matches("order", "orders") && !matches("orders", "order"));
+        assert!("".parse::<Glob>().is_err());
+    }
+
+    #[test]
+    fn glob_treats_only_star_and_question_mark_as_special() {
+        for literal in ["[ab]", "{a,b}", "a\\", "[", "}", "!a", "a/", "a.", "..", "ü"] {
+            assert!(matches(literal, literal) && !matches(literal, "a"), "{literal}");
+            assert!(matches(&format!("*{literal}"), &format!("x/\n{literal}")), "{literal}");
+        }
+        assert!(!matches("**/a", "a") && !matches("a/**/b", "a/b") && matches("a?b", "a/b"));
+        assert!(matches("*.", "a.") && matches("*.b", "a/.b") && !matches("*.b", "a.b/"));
+    }
+
+    #[test]
+    fn plain_names_must_exist_but_globs_may_match_nothing() {
+        let chosen = |all: &[&str], globs: &[&str]| {
+            choose(all.iter().copied(), &globs.iter().map(|glob| glob.parse().unwrap()).collect::<Vec<_>>())
+        };
+        let all = ["b", "a", "ab"];
+        assert_eq!(chosen(&all, &[]).unwrap(), ["a", "ab", "b"]);
+        assert_eq!(chosen(&all, &["a*", "a"]).unwrap(), ["a", "ab"]);
+        assert_eq!(chosen(&["a", "a*"], &["a*"]).unwrap(), ["a*"]);
+        assert!(chosen(&all, &["x*"]).unwrap().is_empty());
+        assert_eq!(chosen(&all, &["x"]).unwrap_err(), "x");
+    }
+
+    #[test]
+    fn regex_matches_whole_names() {
+        let pattern = TopicRegex::new("'orders, t-.*'").unwrap();
+        assert!(pattern.matches("orders") && pattern.matches("t-1") && !pattern.matches("my-orders"));
+        assert_eq!(TopicRegex::new("t[").unwrap_err().to_string(), "t[ is an invalid regex.");
+    }
+}

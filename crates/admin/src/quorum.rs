@@ -1,0 +1,122 @@
+//! A view of the metadata quorum, and the endpoints with which voters are added.
+
+use ottla_client::Admin;
+use ottla_client::admin::{QuorumDescription, VoterEndpoint};
+pub use ottla_protocol::api::describe_quorum::ReplicaState;
+
+use crate::{Error, Result};
+
+/// The metadata quorum as its leader describes it.
+#[derive(Clone, Debug)]
+pub struct QuorumView {
+    /// The leader's response.
+    pub quorum: QuorumDescription,
+    /// The leader's own entry among the voters.
+    pub leader: ReplicaState,
+}
+
+/// The role of a replica of the metadata log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The active controller.
+    Leader,
+    /// Any other voter.
+    Follower,
+    /// A replica without a vote.
+    Observer,
+}
+
+impl Role {
+    /// Returns the role's name, capitalised as Apache Kafka prints it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "Leader",
+            Self::Follower => "Follower",
+            Self::Observer => "Observer",
+        }
+    }
+}
+
+impl QuorumView {
+    /// Describes the quorum.
+    pub async fn fetch(admin: &Admin) -> Result<Self> {
+        let quorum = admin.describe_quorum().await?;
+        let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
+        Ok(Self { leader: leader.ok_or(Error::NoQuorumLeader)?.clone(), quorum })
+    }
+
+    /// Returns the leader, then the followers, then the observers.
+    pub fn replicas(&self) -> impl Iterator<Item = (Role, &ReplicaState)> {
+        let followers = self.followers().map(|voter| (Role::Follower, voter));
+        let observers = self.quorum.observers.iter().map(|observer| (Role::Observer, observer));
+        [(Role::Leader, &self.leader)].into_iter().chain(followers).chain(observers)
+    }
+
+    fn followers(&self) -> impl Iterator<Item = &ReplicaState> {
+        self.quorum.current_voters.iter().filter(|voter| voter.replica_id != self.leader.replica_id)
+    }
+
+    /// Returns by how many offsets a replica trails the leader.
+    pub fn lag(&self, replica: &ReplicaState) -> i64 {
+        self.leader.log_end_offset - replica.log_end_offset
+    }
+
+    /// Returns the milliseconds since a replica was last caught up, or `None` if that is unknown.
+    pub fn lag_ms(&self, replica: &ReplicaState) -> Option<i64> {
+        match (self.leader.last_caught_up_timestamp, replica.last_caught_up_timestamp) {
+            _ if replica.replica_id == self.leader.replica_id => Some(0),
+            (now @ 0.., then @ 0..) => Some(now - then),
+            _ => None,
+        }
+    }
+
+    /// Returns the first voter with the shortest log, which may be the leader.
+    pub fn slowest_voter(&self) -> &ReplicaState {
+        self.quorum.current_voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(&self.leader)
+    }
+
+    /// Returns the largest [`Self::lag_ms`] of any follower, or `None` if that of any follower is unknown.
+    pub fn max_follower_lag_ms(&self) -> Option<i64> {
+        self.followers().try_fold(0, |most, voter| Some(most.max(self.lag_ms(voter)?)))
+    }
+}
+
+/// Parses `LISTENER://host:port`, with an IPv6 address in brackets. The listener and the host may be empty.
+pub fn parse_endpoint(text: &str) -> Option<VoterEndpoint> {
+    let (listener, address) = text.split_once("://")?;
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    Some(VoterEndpoint { listener: listener.into(), host: host.into(), port: port.parse().ok()? })
+}
+
+/// Formats an endpoint as [`parse_endpoint`] reads it.
+pub fn format_endpoint(VoterEndpoint { listener, host, port }: &VoterEndpoint) -> String {
+    match host.contains(':') {
+        true => format!("{listener}://[{host}]:{port}"),
+        false => format!("{listener}://{host}:{port}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slowest_voter_and_most_delayed_follower_may_differ() {
+        let voter = |(replica_id, log_end_offset, last_caught_up_timestamp)| ReplicaState {
+            replica_id,
+            log_end_offset,
+            last_caught_up_timestamp,
+            ..Default::default()
+        };
+        let current_voters: Vec<_> = [(1, 4, 90), (2, 10, 100), (3, 8, 50)].map(voter).into();
+        let leader = current_voters[1].clone();
+        let mut view =
+            QuorumView { leader, quorum: QuorumDescription { current_voters, ..Default::default() } };
+        assert_eq!(view.replicas().map(|(_, replica)| replica.replica_id).collect::<Vec<_>>(), [2, 1, 3]);
+        assert_eq!((view.lag(view.slowest_voter()), view.lag_ms(view.slowest_voter())), (6, Some(10)));
+        assert_eq!(view.max_follower_lag_ms(), Some(50));
+        view.quorum.current_voters[2].last_caught_up_timestamp = -1;
+        assert_eq!(view.max_follower_lag_ms(), None);
+    }
+}

@@ -1,0 +1,228 @@
+//! The JSON files of `kafka-reassign-partitions`, which `ottla reassign` reads and writes too.
+
+use std::collections::BTreeSet;
+
+use ottla_model::TopicPartition;
+use serde_json::{Value, json};
+
+use super::Assignment;
+use super::log_dirs::Placement;
+use crate::error::list;
+
+/// The log directory that leaves the choice to the broker.
+const ANY: &str = "any";
+
+/// The reason why a file is invalid. Where Apache Kafka's tool has a message for it, the text is the same.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileError {
+    /// The file is not JSON, or its version is not supported.
+    #[error("{0}")]
+    Format(String),
+    /// A field is missing or has the wrong type.
+    #[error("{0}")]
+    Field(String),
+    /// The file is well formed, but cannot be executed.
+    #[error("{0}")]
+    Content(String),
+    /// The file names a log directory for this partition, which [`Dialect::BrokersOnly`] does not allow.
+    #[error("{0}: only `ottla kafka-reassign-partitions` can move a replica to log directory {1}")]
+    LogDir(TopicPartition, String),
+}
+
+type Result<T> = std::result::Result<T, FileError>;
+
+/// The rules by which a file is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Apache Kafka's rules: `version` is optional, and `log_dirs` has one entry per replica.
+    Apache,
+    /// `version` is required, and `log_dirs` may only contain `any`.
+    BrokersOnly,
+}
+
+/// The contents of a reassignment file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReassignmentFile {
+    /// The target replicas, sorted by partition. A partition may occur twice; [`Self::target`] rejects that.
+    pub partitions: Vec<(TopicPartition, Vec<i32>)>,
+    /// The target log directories of the replicas for which the file names one.
+    pub log_dirs: Placement,
+}
+
+impl ReassignmentFile {
+    /// Parses a file.
+    pub fn parse(text: &str, dialect: Dialect) -> Result<Self> {
+        let number = |value: &Value| i32::try_from(value.as_i64()?).ok();
+        let document = document(text, dialect)?;
+        let mut file = Self::default();
+        for entry in entries(&document, "partitions") {
+            let partition =
+                TopicPartition::new(field(entry, "topic", string)?, field(entry, "partition", number)?);
+            let replicas: Vec<i32> =
+                field(entry, "replicas", |ids| ids.as_array()?.iter().map(number).collect())?;
+            if dialect == Dialect::BrokersOnly {
+                if let Some(named) = entries(entry, "log_dirs").find(|directory| *directory != ANY) {
+                    return Err(FileError::LogDir(partition, named.to_string()));
+                }
+            } else if entry.get("log_dirs").is_some() {
+                let dirs: Vec<_> =
+                    field(entry, "log_dirs", |dirs| dirs.as_array()?.iter().map(string).collect())?;
+                if dirs.len() != replicas.len() {
+                    return invalid(format!(
+                        "Size of replicas list {replicas:?} is different from size of log dirs list [{}] for \
+                         partition {partition}",
+                        dirs.join(", ")
+                    ));
+                }
+                let named = replicas.iter().zip(dirs).filter(|(_, directory)| directory != ANY);
+                file.log_dirs.extend(named.map(|(id, directory)| ((*id, partition.clone()), directory)));
+            }
+            file.partitions.push((partition, replicas));
+        }
+        file.partitions.sort_by(|(a, _), (b, _)| a.cmp(b));
+        Ok(file)
+    }
+
+    /// Returns the target assignment. Fails if there are no partitions, or on empty or duplicate entries.
+    pub fn target(&self) -> Result<Assignment> {
+        if self.partitions.is_empty() {
+            return invalid("Partition reassignment list cannot be empty".into());
+        }
+        if self.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
+            return invalid("Partition replica list cannot be empty".into());
+        }
+        let twice = list(&duplicates(self.partitions.iter().map(|(partition, _)| partition)));
+        if !twice.is_empty() {
+            return invalid(format!("Partition reassignment contains duplicate topic partitions: {twice}"));
+        }
+        let twice = self.partitions.iter().filter_map(|(partition, replicas)| {
+            let ids = list(&duplicates(replicas));
+            (!ids.is_empty()).then(|| format!("{partition} contains multiple entries for {ids}"))
+        });
+        match twice.collect::<Vec<_>>().join(". ") {
+            twice if twice.is_empty() => Ok(self.partitions.iter().cloned().collect()),
+            twice => invalid(format!("Partition replica lists may not contain duplicate entries: {twice}")),
+        }
+    }
+
+    /// Returns the brokers for which the file names a log directory.
+    pub fn log_dir_brokers(&self) -> BTreeSet<i32> {
+        self.log_dirs.keys().map(|(broker, _)| *broker).collect()
+    }
+}
+
+/// Builds a reassignment file. With `log_dirs`, each entry lists a directory per replica: the given one, or `any`.
+pub fn to_json(assignment: &Assignment, log_dirs: Option<&Placement>) -> Value {
+    let entries = assignment.iter().map(|(of, replicas)| {
+        let mut entry = json!({"topic": &*of.topic, "partition": of.partition, "replicas": replicas});
+        if let Some(dirs) = log_dirs {
+            let directory = |id: &i32| dirs.get(&(*id, of.clone())).map_or(ANY, String::as_str);
+            entry["log_dirs"] = replicas.iter().map(directory).collect();
+        }
+        entry
+    });
+    json!({"version": 1, "partitions": entries.collect::<Vec<_>>()})
+}
+
+/// Parses the file of `--topics-to-move-json-file`.
+pub fn parse_topics(text: &str) -> Result<Vec<String>> {
+    let document = document(text, Dialect::Apache)?;
+    let topics = entries(&document, "topics").map(|entry| field(entry, "topic", string));
+    let topics = topics.collect::<Result<Vec<_>>>()?;
+    match duplicates(topics.iter().map(String::as_str))[..] {
+        [] => Ok(topics),
+        ref twice => {
+            invalid(format!("List of topics to reassign contains duplicate entries: [{}]", twice.join(", ")))
+        }
+    }
+}
+
+/// Returns the items that occur more than once, sorted.
+pub fn duplicates<T: Ord + Copy>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    Vec::from_iter(items.into_iter().filter(|item| !seen.insert(*item)).collect::<BTreeSet<_>>())
+}
+
+fn invalid<T>(message: String) -> Result<T> {
+    Err(FileError::Content(message))
+}
+
+fn document(text: &str, dialect: Dialect) -> Result<Value> {
+    let value: Value = serde_json::from_str(text).map_err(|error| FileError::Format(error.to_string()))?;
+    match value.get("version").map_or((dialect == Dialect::Apache).then_some(1), Value::as_i64) {
+        Some(1) => Ok(value),
+        _ => Err(FileError::Format(format!("Not supported version field value {}", value["version"]))),
+    }
+}
+
+fn entries<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
+    value.get(name).and_then(Value::as_array).into_iter().flatten()
+}
+
+fn field<T>(entry: &Value, name: &str, read: impl Fn(&Value) -> Option<T>) -> Result<T> {
+    let value = entry.get(name).ok_or_else(|| FileError::Field(format!("No such field exists: `{name}`")))?;
+    read(value).ok_or_else(|| FileError::Field(format!("`{name}` has an invalid value: {value}")))
+}
+
+fn string(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(text: &str, dialect: Dialect) -> Result<Assignment> {
+        ReassignmentFile::parse(text, dialect)?.target()
+    }
+
+    #[test]
+    fn file_with_log_dirs_round_trips() {
+        let text = r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]}]}"#;
+        let file = ReassignmentFile::parse(text, Dialect::Apache).unwrap();
+        assert_eq!(file.partitions, [(TopicPartition::new("a", 0), vec![1, 2])]);
+        assert_eq!(file.log_dirs[&(2, TopicPartition::new("a", 0))], "/d");
+        assert_eq!(to_json(&file.target().unwrap(), Some(&file.log_dirs)).to_string(), text);
+    }
+
+    #[test]
+    fn invalid_files_are_rejected_with_apache_messages() {
+        let message = |text| target(text, Dialect::Apache).unwrap_err().to_string();
+        assert_eq!(message(r#"{"version":2}"#), "Not supported version field value 2");
+        assert_eq!(
+            message(r#"{"partitions":[{"topic":"a","partition":0,"replicas":[1],"log_dirs":[]}]}"#),
+            "Size of replicas list [1] is different from size of log dirs list [] for partition a-0"
+        );
+        assert_eq!(
+            message(r#"{"partitions":[{"topic":"a","partition":0,"replicas":[1,1]}]}"#),
+            "Partition replica lists may not contain duplicate entries: a-0 contains multiple entries for 1"
+        );
+        assert_eq!(
+            parse_topics(r#"{"topics":[{"topic":"a"},{"topic":"a"}]}"#).unwrap_err().to_string(),
+            "List of topics to reassign contains duplicate entries: [a]"
+        );
+    }
+
+    #[test]
+    fn brokers_only_dialect_requires_a_version_and_rejects_log_dirs() {
+        let plan = Assignment::from([
+            (TopicPartition::new("a", 0), vec![1, 2]),
+            (TopicPartition::new("a", 1), vec![2]),
+        ]);
+        for log_dirs in [None, Some(&Placement::new())] {
+            assert_eq!(target(&to_json(&plan, log_dirs).to_string(), Dialect::BrokersOnly).unwrap(), plan);
+        }
+        for invalid in [
+            "",
+            "[]",
+            r#"{"version":2,"partitions":[]}"#,
+            r#"{"version":1,"partitions":[]}"#,
+            r#"{"partitions":[{"topic":"a","partition":0,"replicas":[1]}]}"#,
+            r#"{"version":1,"partitions":[{"topic":"a","partition":0}]}"#,
+            r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,1]}]}"#,
+            r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1],"log_dirs":["/data"]}]}"#,
+        ] {
+            assert!(target(invalid, Dialect::BrokersOnly).is_err(), "{invalid}");
+        }
+    }
+}

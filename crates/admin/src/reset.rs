@@ -1,0 +1,136 @@
+//! Offset resets: a plan of new offsets for a group without members, which the caller can show before committing it.
+
+use std::collections::BTreeMap;
+
+use ottla_client::Admin;
+use ottla_client::admin::OffsetSpec;
+use ottla_model::{ErrorCode, Millis, Offset, TopicPartition};
+
+use crate::offsets::{self, Leaderless};
+use crate::{Error, Result};
+
+/// The offsets to reset to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResetTo {
+    /// The log start offset.
+    Earliest,
+    /// The end offset.
+    Latest,
+    /// The first record at or after this time, or the end offset if there is none.
+    Time(Millis),
+    /// This offset in every partition.
+    Offset(i64),
+    /// One offset per partition. A partition without an entry is left out of the plan.
+    Offsets(BTreeMap<TopicPartition, i64>),
+    /// The committed offset plus this number.
+    Shift(i64),
+    /// The committed offset, even if it is out of range, or the end offset if there is none.
+    Current,
+}
+
+/// The reset of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Reset {
+    /// The offset that is committed now.
+    pub old: Option<i64>,
+    /// The offset to commit.
+    pub new: i64,
+    /// The requested offset, before it was limited to the log's range. `None` if the request yields no offset for this
+    /// partition, so that the end offset is used.
+    pub requested: Option<i64>,
+}
+
+/// The new offsets of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResetPlan {
+    /// The group id.
+    pub group: String,
+    /// The reset of each partition.
+    pub partitions: BTreeMap<TopicPartition, Reset>,
+}
+
+impl ResetPlan {
+    /// Computes the new offsets and changes nothing. With [`Leaderless::Skip`], a partition without a leader fails at
+    /// once with [`Error::NoLeader`].
+    pub async fn new(
+        admin: &Admin,
+        group: &str,
+        partitions: &[TopicPartition],
+        to: &ResetTo,
+        leaderless: Leaderless,
+    ) -> Result<Self> {
+        let committed = admin.committed_offsets(group).await?;
+        let mut ranges = BTreeMap::new();
+        for (partition, range) in offsets::ranges(admin, partitions, leaderless).await? {
+            let (Some(start), Some(end)) = range else { return Err(Error::NoLeader(vec![partition])) };
+            ranges.insert(partition, (start, end));
+        }
+        let at_time = match to {
+            // Skipping would be mistaken for a partition that has no record this recent.
+            ResetTo::Time(time) => {
+                offsets::lookup(admin, partitions, OffsetSpec::At(*time), Leaderless::Wait).await?
+            }
+            _ => BTreeMap::new(),
+        };
+        let mut plan = Self { group: group.into(), partitions: BTreeMap::new() };
+        for partition in partitions {
+            let (start, end) = ranges[partition];
+            let old = committed.get(partition).map(|committed| committed.offset.0);
+            let requested = match to {
+                ResetTo::Earliest => Some(start),
+                ResetTo::Latest => Some(end),
+                ResetTo::Time(_) => at_time[partition].map(|found| found.offset.0),
+                ResetTo::Offset(offset) => Some(*offset),
+                ResetTo::Offsets(offsets) if !offsets.contains_key(partition) => continue,
+                ResetTo::Offsets(offsets) => Some(offsets[partition]),
+                ResetTo::Shift(by) => {
+                    Some(old.ok_or_else(|| Error::NothingToShift(partition.clone()))?.saturating_add(*by))
+                }
+                ResetTo::Current => old,
+            };
+            let new = match (requested, to) {
+                (None, _) => end,
+                (Some(offset), ResetTo::Current) => offset,
+                (Some(offset), _) => offset.max(start).min(end),
+            };
+            plan.partitions.insert(partition.clone(), Reset { old, new, requested });
+        }
+        Ok(plan)
+    }
+
+    /// Commits the new offsets.
+    pub async fn commit(&self, admin: &Admin) -> Result<()> {
+        let offsets = self.partitions.iter().map(|(of, reset)| (of.clone(), Offset(reset.new).into()));
+        Ok(admin.commit_offsets(&self.group, &offsets.collect()).await?)
+    }
+}
+
+/// The request from which [`require_inactive`] takes a group's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFrom {
+    /// ListGroups to every broker, which covers all group types.
+    Listing,
+    /// A description from the group's coordinator, as `kafka-consumer-groups` requests it.
+    Description,
+}
+
+/// Fails with [`Error::GroupActive`] if the group has members, whose commits would race with a reset. A group that
+/// does not exist is inactive: committing offsets creates it.
+pub async fn require_inactive(admin: &Admin, group: &str, source: StateFrom) -> Result<()> {
+    let state = match source {
+        StateFrom::Listing => admin
+            .list_groups()
+            .await?
+            .into_iter()
+            .find(|listed| listed.id == group)
+            .map(|listed| listed.state),
+        StateFrom::Description => match admin.describe_group(group).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
+            described => Some(described?.state),
+        },
+    };
+    match state.filter(|state| state != "Empty" && state != "Dead") {
+        Some(state) => Err(Error::GroupActive { group: group.into(), state }),
+        None => Ok(()),
+    }
+}

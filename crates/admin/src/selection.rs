@@ -1,0 +1,106 @@
+//! Resolves the topics, partitions and brokers that a user names against the cluster's metadata.
+
+use std::collections::BTreeSet;
+
+use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
+use ottla_model::{NodeId, TopicPartition};
+
+use crate::pattern::{self, Glob, TopicRegex};
+use crate::{Error, Result};
+
+/// Returns the metadata of a topic, or [`Error::UnknownTopic`].
+pub fn topic<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a TopicMetadata> {
+    metadata.topic(name).map(|topic| &**topic).ok_or_else(|| Error::UnknownTopic(name.into()))
+}
+
+/// Returns the topics that the globs match, sorted by name; all topics if there are no globs. A glob without wildcards
+/// must name an existing topic.
+pub fn topics<'a>(metadata: &'a Metadata, globs: &[Glob]) -> Result<Vec<&'a TopicMetadata>> {
+    let names = pattern::choose(metadata.topics.keys().map(|name| &**name), globs);
+    names.map_err(Error::UnknownTopic)?.iter().map(|name| topic(metadata, name)).collect()
+}
+
+/// Returns the topics that the regex matches, sorted by name; all topics without a regex.
+pub fn topics_by_regex<'a>(metadata: &'a Metadata, regex: Option<&TopicRegex>) -> Vec<&'a TopicMetadata> {
+    let all = metadata.topics.values().map(|topic| &**topic);
+    let mut topics: Vec<_> =
+        all.filter(|topic| regex.is_none_or(|regex| regex.matches(&topic.name))).collect();
+    topics.sort_by_key(|topic| &topic.name);
+    topics
+}
+
+/// Returns whether the broker marks the topic as internal, or Apache Kafka's tools know its name as internal.
+pub fn is_internal(topic: &TopicMetadata) -> bool {
+    topic.is_internal
+        || matches!(&*topic.name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
+}
+
+/// Returns all partitions of a topic, in order.
+pub fn partitions_of(topic: &TopicMetadata) -> impl Iterator<Item = TopicPartition> {
+    (0..topic.partitions.len() as i32).map(|index| TopicPartition::new(topic.name.clone(), index))
+}
+
+/// A topic with some or all of its partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition numbers, or `None` for all partitions.
+    pub partitions: Option<Vec<i32>>,
+}
+
+impl Selection {
+    /// Returns the selected partitions. Partitions that are listed by number are not checked for existence.
+    pub fn expand(&self, metadata: &Metadata) -> Result<Vec<TopicPartition>> {
+        Ok(match &self.partitions {
+            Some(numbers) => numbers.iter().map(|index| TopicPartition::new(&*self.topic, *index)).collect(),
+            None => partitions_of(topic(metadata, &self.topic)?).collect(),
+        })
+    }
+}
+
+/// Returns the selected partitions, sorted and without duplicates; every partition of the cluster if there are no
+/// selections. Fails if a topic or partition does not exist.
+pub fn partitions(metadata: &Metadata, selections: &[Selection]) -> Result<Vec<TopicPartition>> {
+    let mut found = BTreeSet::new();
+    for selection in selections {
+        let count = topic(metadata, &selection.topic)?.partitions.len();
+        for partition in selection.expand(metadata)? {
+            if partition.partition as usize >= count {
+                return Err(Error::PartitionOutOfRange(partition, count));
+            }
+            found.insert(partition);
+        }
+    }
+    if selections.is_empty() {
+        found.extend(metadata.topics.values().flat_map(|topic| partitions_of(topic)));
+    }
+    Ok(found.into_iter().collect())
+}
+
+/// Fails with [`Error::UnknownPartitions`] or [`Error::NoLeader`] unless every partition exists and has a leader.
+pub fn require_leaders(metadata: &Metadata, partitions: &[TopicPartition]) -> Result<()> {
+    let reject = |error: fn(_) -> Error, is_bad: fn(Option<&PartitionMetadata>) -> bool| {
+        let bad = partitions.iter().filter(|of| is_bad(metadata.partition(&of.topic, of.partition)));
+        let bad: Vec<_> = bad.cloned().collect();
+        if bad.is_empty() { Ok(()) } else { Err(error(bad)) }
+    };
+    reject(Error::UnknownPartitions, |known| known.is_none())?;
+    reject(Error::NoLeader, |known| known.is_some_and(|known| known.leader.is_none()))
+}
+
+/// Fails with [`Error::UnknownBroker`] for the first id that is not a live broker.
+pub fn require_brokers(metadata: &Metadata, ids: impl IntoIterator<Item = i32>) -> Result<()> {
+    let unknown = ids.into_iter().find(|id| metadata.broker(NodeId(*id)).is_none());
+    unknown.map_or(Ok(()), |id| Err(Error::UnknownBroker(id)))
+}
+
+/// Returns the ids of the live brokers.
+pub fn brokers(metadata: &Metadata) -> BTreeSet<i32> {
+    metadata.brokers.keys().map(|id| id.0).collect()
+}
+
+/// Converts node ids to plain numbers.
+pub fn ids(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0).collect()
+}
