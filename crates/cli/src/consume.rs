@@ -30,7 +30,7 @@ pub use self::format::escape;
 use crate::connect::{self, Options};
 use crate::exit::{Told, usage};
 use crate::interrupt::Interrupt;
-use crate::progress::Progress;
+use crate::progress;
 use crate::select;
 use crate::table::Format;
 
@@ -118,7 +118,7 @@ struct Reading {
     out: Box<dyn Write>,
     /// Whether it goes to stdout, whose reader may go.
     to_stdout: bool,
-    progress: Option<Progress>,
+    progress: Option<indicatif::ProgressBar>,
 }
 
 /// Knows whether the group has given out partitions; some members get none.
@@ -195,7 +195,7 @@ impl Reading {
             null: args.null.clone(),
             out,
             to_stdout: args.to.is_none(),
-            progress: unseen.then(|| Progress::new("records", total)),
+            progress: unseen.then(|| progress::bar("records", total)),
         })
     }
 
@@ -259,8 +259,8 @@ impl Reading {
             }
         }
         self.out.flush()?;
-        if let Some(progress) = &mut self.progress {
-            progress.at(self.printed);
+        if let Some(progress) = &self.progress {
+            progress.set_position(self.printed);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use self::input::{Input, OwnedRecord, Text};
 use crate::connect::{self, Options};
 use crate::exit::{self, Told, Unreachable, Usage};
 use crate::interrupt::Interrupt;
-use crate::progress::Progress;
+use crate::progress;
 use crate::select::pair;
 
 /// Receipts that nobody has looked at.
@@ -136,7 +136,7 @@ async fn read(
     };
     // Who types sees how far it has come, and the line would be in the way.
     let typed = args.files.is_empty() && source.is_terminal();
-    let mut progress = (!typed).then(|| Progress::new("records", None));
+    let progress = (!typed).then(|| progress::bar("records", None));
     let mut count = 0;
     let mut send = async |place: String, own: OwnedRecord| {
         let fixed = args.headers.iter().map(|(name, value)| Header::new(name, value.as_bytes()));
@@ -153,8 +153,8 @@ async fn read(
         // The other side ends only after this one.
         let _ = receipts.send((place, taken));
         count += 1;
-        if let Some(progress) = &mut progress {
-            progress.at(count);
+        if let Some(progress) = &progress {
+            progress.set_position(count);
         }
     };
     let stop_if_lost = |place: &str| match is_lost.load(Ordering::Relaxed) {

@@ -1,81 +1,69 @@
-//! How far long work has come, on stderr, when a person looks at it: count, rate and the time that is left.
+//! A progress bar on stderr with count, rate and remaining time. It is drawn only on a terminal.
 
-use std::io::{self, IsTerminal, Write};
-use std::time::{Duration, Instant};
+use std::fmt::Write;
 
-/// How often the line changes.
-const EVERY: Duration = Duration::from_millis(200);
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressState, ProgressStyle};
 
-/// A line that is rewritten in place, and gone in the end.
-pub struct Progress {
-    unit: &'static str,
-    total: Option<u64>,
-    begun: Instant,
-    shown: Option<Instant>,
-    visible: bool,
-}
+const REDRAWS_PER_SECOND: u8 = 5;
 
-impl Progress {
-    /// Nothing is shown where stderr is no terminal.
-    pub fn new(unit: &'static str, total: Option<u64>) -> Self {
-        let visible = io::stderr().is_terminal();
-        Self { unit, total, begun: Instant::now(), shown: None, visible }
-    }
-
-    /// Shows what is done by now.
-    pub fn at(&mut self, done: u64) {
-        let now = Instant::now();
-        if !self.visible || self.shown.is_some_and(|shown| now - shown < EVERY) {
-            return;
-        }
-        self.shown = Some(now);
-        let line = line(self.unit, done, self.total, self.begun.elapsed());
-        let _ = write!(io::stderr(), "\r\x1b[K{line}");
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.shown.is_some() {
-            let _ = write!(io::stderr(), "\r\x1b[K");
-        }
-    }
-}
-
-fn line(unit: &str, done: u64, total: Option<u64>, after: Duration) -> String {
-    let rate = done as f64 / after.as_secs_f64().max(1e-3);
-    // Of what is slower, the time that is left says more.
-    let speed = if rate < 1.0 { String::new() } else { format!(", {rate:.0}/s") };
-    let Some(total) = total.filter(|total| *total > 0) else { return format!("{done} {unit}{speed}") };
-    let percent = done as f64 * 100.0 / total as f64;
-    let left = match rate > 0.0 {
-        true => format!(", {} left", time(total.saturating_sub(done) as f64 / rate)),
-        false => String::new(),
+/// Creates a bar that counts `unit`s and clears itself when it is dropped.
+pub fn bar(unit: &'static str, total: Option<u64>) -> ProgressBar {
+    let total = total.filter(|total| *total > 0);
+    let template = match total {
+        Some(_) => "{pos} of {len} {msg} ({percent} %){rate}, {eta} left {wide_bar}",
+        None => "{pos} {msg}{rate}",
     };
-    format!("{done} of {total} {unit} ({percent:.0} %){speed}{left}")
-}
-
-fn time(seconds: f64) -> String {
-    let seconds = seconds.round() as u64;
-    match seconds {
-        0..=59 => format!("{seconds} s"),
-        60..=3599 => format!("{}:{:02} min", seconds / 60, seconds % 60),
-        _ => format!("{}:{:02} h", seconds / 3600, seconds / 60 % 60),
-    }
+    let rate = |state: &ProgressState, out: &mut dyn Write| {
+        // Below one per second, the remaining time is more useful.
+        if state.per_sec() >= 1.0 {
+            let _ = write!(out, ", {:.0}/s", state.per_sec());
+        }
+    };
+    let style = ProgressStyle::with_template(template).expect("the progress template is valid");
+    ProgressBar::with_draw_target(total, ProgressDrawTarget::stderr_with_hz(REDRAWS_PER_SECOND))
+        .with_style(style.with_key("rate", rate))
+        .with_message(unit)
+        .with_finish(ProgressFinish::AndClear)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+    use std::sync::mpsc::{Sender, channel};
+
     use super::*;
 
+    /// A terminal that passes on the text written to it.
+    #[derive(Debug)]
+    struct Screen(Sender<String>);
+
+    #[rustfmt::skip]
+    impl indicatif::TermLike for Screen {
+        fn width(&self) -> u16 { 200 }
+        fn move_cursor_up(&self, _: usize) -> io::Result<()> { Ok(()) }
+        fn move_cursor_down(&self, _: usize) -> io::Result<()> { Ok(()) }
+        fn move_cursor_right(&self, _: usize) -> io::Result<()> { Ok(()) }
+        fn move_cursor_left(&self, _: usize) -> io::Result<()> { Ok(()) }
+        fn write_line(&self, text: &str) -> io::Result<()> { self.write_str(text) }
+        fn write_str(&self, text: &str) -> io::Result<()> { self.0.send(text.into()).map_err(io::Error::other) }
+        fn clear_line(&self) -> io::Result<()> { Ok(()) }
+        fn flush(&self) -> io::Result<()> { Ok(()) }
+    }
+
     #[test]
-    fn rate_and_time_left() {
-        let after = Duration::from_secs(2);
-        assert_eq!(line("records", 10, None, after), "10 records, 5/s");
-        assert_eq!(line("records", 10, Some(1000), after), "10 of 1000 records (1 %), 5/s, 3:18 min left");
-        assert_eq!(line("records", 0, Some(10), after), "0 of 10 records (0 %)");
-        assert_eq!(line("records", 0, Some(0), after), "0 records");
-        assert_eq!(line("partitions", 1, Some(3), after), "1 of 3 partitions (33 %), 4 s left");
-        assert_eq!(time(7260.0), "2:01 h");
+    fn bar_shows_rate_and_with_a_total_also_percent_and_time_left() {
+        for (done, total, expected) in [
+            (1_000_000, None, r"1000000 records, [0-9]+/s"),
+            (1_000_000, Some(4_000_000), r"1000000 of 4000000 records \(25 %\), [0-9]+/s, [0-9]+\w left"),
+            (0, Some(10), r"0 of 10 records \(0 %\), \w+ left"),
+            (0, Some(0), r"0 records *$"),
+        ] {
+            let (screen, written) = channel();
+            let bar = bar("records", total);
+            bar.set_draw_target(ProgressDrawTarget::term_like(Box::new(Screen(screen))));
+            bar.set_position(done);
+            let text: String = written.try_iter().collect();
+            assert!(regex::Regex::new(expected).unwrap().is_match(&text), "{text}");
+        }
     }
 }

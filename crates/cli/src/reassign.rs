@@ -21,7 +21,7 @@ use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::exit::{Usage, usage};
 use crate::outcomes::Outcomes;
-use crate::progress::Progress;
+use crate::progress;
 use crate::select;
 use crate::table::{Format, Table, print_json};
 
@@ -206,7 +206,7 @@ async fn watch(admin: &Admin) -> Result<()> {
             return Ok(());
         }
         total = left.max(total);
-        progress.get_or_insert_with(|| Progress::new("partitions", Some(total))).at(total - left);
+        progress.get_or_insert_with(|| progress::bar("partitions", Some(total))).set_position(total - left);
     }
 }
 

@@ -5,6 +5,7 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use comfy_table::{CellAlignment, presets};
 use serde_json::{Map, Value};
 
 /// How results are printed.
@@ -78,18 +79,24 @@ impl Table {
             self.rows.iter().any(|row| row[at].is_number())
                 && self.rows.iter().all(|row| row[at].is_number() || row[at].is_null())
         };
-        let width = |at: usize| texts.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
-        let shape: Vec<_> = (0..self.columns.len()).map(|at| (width(at), is_number(at))).collect();
-        for row in &texts {
-            let mut line = indent.to_owned();
-            for (at, (text, (width, number))) in row.iter().zip(&shape).enumerate() {
-                let gap = if at == 0 { "" } else { "  " };
-                match number {
-                    true => line.push_str(&format!("{gap}{text:>width$}")),
-                    false => line.push_str(&format!("{gap}{text:<width$}")),
-                }
+        // comfy-table would wrap a wider cell, but programs expect one line per row.
+        let lines: Vec<String> = if texts.iter().flatten().any(|text| text.len() > 65_000) {
+            texts.iter().map(|row| row.join("  ")).collect()
+        } else {
+            let mut table = comfy_table::Table::new();
+            table.load_style(presets::NOTHING).add_rows(texts);
+            for (at, column) in table.column_iter_mut().enumerate() {
+                column.set_padding((0, 2));
+                column.set_cell_alignment(if is_number(at) {
+                    CellAlignment::Right
+                } else {
+                    CellAlignment::Left
+                });
             }
-            writeln!(out, "{}", line.trim_end())?;
+            table.lines().collect()
+        };
+        for line in lines {
+            writeln!(out, "{indent}{}", line.trim_end())?;
         }
         Ok(())
     }
@@ -146,6 +153,15 @@ mod tests {
             "",
         ];
         assert_eq!(lines(&table), expected.join("\n"));
+    }
+
+    #[test]
+    fn very_wide_cell_stays_on_its_line() {
+        for width in [60_000, 70_000] {
+            let mut table = Table::new(&["value", "count"]);
+            table.row([json!("x".repeat(width)), json!(12345)]);
+            assert_eq!(lines(&table).lines().skip(1).collect::<Vec<_>>(), ["x".repeat(width) + "  12345"]);
+        }
     }
 
     #[test]

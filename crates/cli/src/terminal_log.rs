@@ -44,7 +44,6 @@ struct Clock;
 
 impl FormatTime for Clock {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        write!(writer, "{}", utc::Timestamp(now.as_millis() as i64))
+        write!(writer, "{}", utc::Timestamp::now())
     }
 }

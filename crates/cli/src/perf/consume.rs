@@ -7,7 +7,7 @@ use ottla_client::consumer::OffsetSpec;
 
 use super::{Histogram, Report};
 use crate::connect::Options;
-use crate::progress::Progress;
+use crate::progress;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -36,7 +36,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         consumer.seek_to(partition, OffsetSpec::Earliest)?;
     }
     let wanted = args.records.unwrap_or(there);
-    let mut progress = Progress::new("records", Some(wanted));
+    let progress = progress::bar("records", Some(wanted));
     let (mut records, mut bytes, mut latencies) = (0, 0, Histogram::default());
     let begun = Instant::now();
     let mut elapsed = Duration::ZERO;
@@ -56,7 +56,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
             bytes += (record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len)) as u64;
         }
         elapsed = begun.elapsed();
-        progress.at(records);
+        progress.set_position(records);
     }
     drop(progress);
     consumer.close().await?;

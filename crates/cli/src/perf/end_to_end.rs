@@ -8,7 +8,7 @@ use ottla_client::{Producer, Record};
 
 use super::{Histogram, Report, produce};
 use crate::connect::Options;
-use crate::progress::Progress;
+use crate::progress;
 use crate::utc::Timestamp;
 
 /// How long a record may be on its way.
@@ -47,7 +47,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     // Others may write into the topic too.
     let own = Timestamp::now().0 as u64 * 1_000_000;
     let mut value = produce::value(args.size as usize);
-    let mut progress = Progress::new("records", Some(args.records));
+    let progress = progress::bar("records", Some(args.records));
     let mut latencies = Histogram::default();
     let begun = Instant::now();
     for number in 0..args.records {
@@ -65,7 +65,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         }
         latencies.record(sent.elapsed());
         receipt.await?;
-        progress.at(number + 1);
+        progress.set_position(number + 1);
     }
     let elapsed = begun.elapsed();
     drop(progress);

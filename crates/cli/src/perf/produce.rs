@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::{Histogram, Report};
 use crate::connect::Options;
-use crate::progress::Progress;
+use crate::progress;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -51,7 +51,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let watched = Arc::clone(&arrivals);
     let watcher = std::thread::spawn(move || watched.watch(waiting));
     let value = value(args.size);
-    let mut progress = Progress::new("records", Some(args.records));
+    let progress = progress::bar("records", Some(args.records));
     let begun = Instant::now();
     for count in 0..args.records {
         if let Some(rate) = args.rate {
@@ -62,7 +62,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         let receipt = producer.send(Record::to(&args.topic).value(&value)).await;
         // The other side ends only after this one.
         let _ = receipts.send((sent, receipt));
-        progress.at(arrivals.done());
+        progress.set_position(arrivals.done());
         if arrivals.failed.load(Ordering::Relaxed) > 0 {
             // What comes next would fail as well.
             break;

@@ -120,7 +120,8 @@ fn shell(
     let path = std::env::var("PATH").unwrap_or_default();
     let mut command = process::bound("sh");
     command.arg("-c").arg(script).current_dir(home).env("PATH", format!("{}:{path}", bin.display()));
-    command.env("OTTLA_BOOTSTRAP", bootstrap).env("WEB", web);
+    // Progress is not drawn on a terminal of unknown type.
+    command.env("OTTLA_BOOTSTRAP", bootstrap).env("WEB", web).env("TERM", "xterm");
     let output = process::output(command, LIMIT)?;
     if brand != Brand::Ottla {
         wire::await_applied(bootstrap)?;

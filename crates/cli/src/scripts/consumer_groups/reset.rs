@@ -159,20 +159,31 @@ fn from_file(options: &Options) -> Done<BTreeMap<String, Plan>> {
     let groups: Vec<_> = options.values("group").collect();
     let mut plans = BTreeMap::<String, Plan>::new();
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        let cells: Vec<_> = line.split(',').map(|cell| cell.trim().trim_matches('"')).collect();
-        let (group, topic, partition, offset) = match (&cells[..], &groups[..]) {
-            ([topic, partition, offset], [group]) => (*group, topic, partition, offset),
-            ([group, topic, partition, offset], _) => (*group, topic, partition, offset),
-            _ => ("", &"", &"", &""),
-        };
-        let (Ok(partition), Ok(offset)) = (partition.parse(), offset.parse()) else {
+        // Splitting at every comma tolerates stray quotes. Quoting is needed only for a comma in a group id.
+        let entry = [false, true].into_iter().find_map(|quoting| entry(line, quoting, &groups));
+        let Some((group, partition, offset)) = entry else {
             let expected =
                 if groups.len() == 1 { "topic,partition,offset" } else { "group,topic,partition,offset" };
             return Err(Failure::Said(format!("{path}:{}: `{line}` is not {expected}", number + 1)));
         };
-        plans.entry(group.to_owned()).or_default().insert(TopicPartition::new(*topic, partition), offset);
+        plans.entry(group).or_default().insert(partition, offset);
     }
     Ok(plans)
+}
+
+/// Parses a line of the CSV file. The group may be omitted if the options name exactly one.
+fn entry(line: &str, quoting: bool, groups: &[&str]) -> Option<(String, TopicPartition, i64)> {
+    let mut reader = csv::ReaderBuilder::new();
+    reader.has_headers(false).quoting(quoting).trim(csv::Trim::All).terminator(csv::Terminator::Any(b'\n'));
+    let record = reader.from_reader(line.as_bytes()).into_records().next()?.ok()?;
+    let cells: Vec<_> =
+        record.iter().map(|cell| if quoting { cell } else { cell.trim_matches('"') }).collect();
+    let (([topic, partition, offset], [group]) | ([group, topic, partition, offset], _)) =
+        (&cells[..], groups)
+    else {
+        return None;
+    };
+    Some(((*group).to_owned(), TopicPartition::new(*topic, partition.parse().ok()?), offset.parse().ok()?))
 }
 
 /// The form that [`from_file`] reads with the same options.
@@ -190,7 +201,8 @@ fn csv(options: &Options, plans: &[(String, Plan)]) -> String {
     text
 }
 
-/// A cell as Apache's tools write it: in quotes where that may be needed, and where it is long.
+/// Quotes a cell as Apache Kafka's tool does: where needed, and if it is longer than 24 bytes. The `csv` crate has no
+/// such quoting style.
 fn cell(text: &str) -> String {
     if text.len() > 24 || text.contains([',', '"', '\n']) || text.is_empty() {
         return format!("\"{}\"", text.replace('"', "\"\""));
@@ -216,7 +228,17 @@ fn print(plans: &[(String, Plan)]) {
 
 #[cfg(test)]
 mod tests {
-    use super::time_of_java;
+    use super::*;
+
+    #[test]
+    fn csv_line_may_have_spaces_quotes_and_a_group() {
+        let expected = |group: &str| Some((group.to_owned(), TopicPartition::new("t", 1), 5));
+        for line in ["t,1,5", r#" "t" , 1,"5" "#, r#""t,1,5""#, "g,t,1,5"] {
+            assert_eq!(entry(line, false, &["g"]), expected("g"), "{line}");
+        }
+        assert_eq!(entry(&format!("{},t,1,5", cell("a,b")), true, &[]), expected("a,b"));
+        assert_eq!((entry("t,1,5", false, &[]), entry("t,1,x", true, &["g"])), (None, None));
+    }
 
     /// As `org.apache.kafka.common.utils.Utils.getDateTime` of 4.4.0 reads them.
     #[test]
