@@ -1,4 +1,4 @@
-//! `ottla cluster`: its id, its brokers, and forgetting one that is gone.
+//! `ottla cluster`: prints the cluster id, and lists and unregisters brokers.
 
 use std::io::{self, Write};
 
@@ -19,9 +19,9 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// Print the id of the cluster
     Id,
-    /// List the brokers, those too that are fenced
+    /// List the brokers, including fenced ones
     Brokers,
-    /// Forget a broker that is gone for good
+    /// Unregister a broker that has been shut down permanently
     Unregister {
         broker: i32,
         #[command(flatten)]
@@ -40,10 +40,10 @@ pub fn run(args: Args) -> Result<()> {
         }
         Action::Brokers => brokers(&admin, format).await,
         Action::Unregister { broker, consent } => {
-            consent.ask(&format!("forget broker {broker}"))?;
+            consent.confirm(&format!("unregister broker {broker}"))?;
             let mut outcomes = Outcomes::new();
-            let forgotten = admin.unregister_broker(NodeId(broker)).await;
-            outcomes.add(&broker.to_string(), "unregistered", forgotten);
+            let result = admin.unregister_broker(NodeId(broker)).await;
+            outcomes.add(&broker.to_string(), "unregistered", result);
             outcomes.print(format)
         }
     })
@@ -51,9 +51,7 @@ pub fn run(args: Args) -> Result<()> {
 
 async fn brokers(admin: &Admin, format: Format) -> Result<()> {
     if admin.client().peers() == Peers::Controllers {
-        return Err(
-            Usage("only brokers know the brokers: give --bootstrap instead of controllers".into()).into()
-        );
+        return Err(Usage("controllers cannot list the brokers: use --bootstrap".into()).into());
     }
     let mut cluster = admin.describe_cluster().await?;
     let metadata = admin.metadata().await?;

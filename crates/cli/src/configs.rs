@@ -1,4 +1,4 @@
-//! `ottla configs`: the configs of topics, brokers, groups and more: where each comes from, set, given up.
+//! `ottla configs`: describes, sets and deletes the configs of topics, brokers, groups and other resources.
 
 use anyhow::Result;
 use ottla_admin::configs::{self, Scope};
@@ -19,18 +19,18 @@ pub enum Action {
     Describe {
         #[command(flatten)]
         resource: ResourceName,
-        /// Those with defaults too
+        /// Include static configs and defaults
         #[arg(short, long)]
         all: bool,
     },
-    /// Set configs of a resource, and leave the others
+    /// Set configs of a resource; its other configs are unchanged
     Set {
         #[command(flatten)]
         resource: ResourceName,
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
     },
-    /// Give up configs that were set for a resource
+    /// Delete dynamic configs of a resource
     Delete {
         #[command(flatten)]
         resource: ResourceName,
@@ -45,7 +45,7 @@ pub enum Action {
 pub struct ResourceName {
     #[arg(value_name = "TYPE")]
     kind: Kind,
-    /// The topic, the broker's id, the group …; default for what holds for all brokers
+    /// The topic name, broker id, group id or subscription name; `default` for the defaults of all brokers
     name: String,
 }
 
@@ -79,7 +79,7 @@ pub fn run(args: Args) -> Result<()> {
             alter(&admin, &resource.resource(), &resource.name, &configs, &[], format).await
         }
         Action::Delete { resource, configs, consent } => {
-            consent.ask(&format!("give up {} of {}", configs.join(", "), resource.name))?;
+            consent.confirm(&format!("delete the configs {} of {}", configs.join(", "), resource.name))?;
             alter(&admin, &resource.resource(), &resource.name, &[], &configs, format).await
         }
     })

@@ -1,4 +1,4 @@
-//! Asking before something is destroyed.
+//! The confirmation prompt for destructive commands.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -8,32 +8,32 @@ use crate::exit::usage;
 
 #[derive(clap::Args)]
 pub struct Consent {
-    /// Do it without asking
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
 }
 
 impl Consent {
-    /// Whether somebody is there to be asked, and to be shown what it is about.
+    /// Returns whether [`Self::confirm`] will prompt on a terminal.
     pub fn is_open(&self) -> bool {
         !self.yes && io::stdin().is_terminal()
     }
 
-    /// Returns if the user agrees. Where nobody can be asked, `--yes` has to have been said.
-    pub fn ask(&self, what: &str) -> Result<()> {
+    /// Succeeds if the user confirms. Without a terminal, `--yes` is required.
+    pub fn confirm(&self, what: &str) -> Result<()> {
         if self.yes {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            return usage(format!("{what}: nobody can be asked here; say --yes to do it"));
+            return usage(format!("{what}: stdin is not a terminal; pass --yes to confirm"));
         }
         eprint!("{what}? [y/N] ");
-        io::stderr().flush().context("ask")?;
+        io::stderr().flush().context("write the prompt")?;
         let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer).context("read the answer")?;
+        io::stdin().lock().read_line(&mut answer).context("read the confirmation")?;
         match answer.trim().to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => bail!("not agreed to; nothing was done"),
+            _ => bail!("not confirmed; nothing was changed"),
         }
     }
 }

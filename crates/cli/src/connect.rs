@@ -1,4 +1,4 @@
-//! How commands reach a cluster: the options that all of them share, and one place where connecting fails.
+//! The connection options that all commands share, and the first contact with the cluster.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -10,27 +10,27 @@ use ottla_client::{Admin, Client, ClientConfig, Peers};
 use crate::exit::{Unreachable, Usage};
 use crate::table::Format;
 
-/// How long it may go on after a server has failed before that is said; each has had its turn by then.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long one may take to answer that does not fail.
-const PATIENCE_MAX: Duration = Duration::from_secs(15);
+/// How long to keep trying after the first failure, so that every bootstrap server is tried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for a server that neither fails nor responds.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args, Clone)]
 pub struct Options {
-    /// Brokers to begin with, host:port, several separated by commas [default: $OTTLA_BOOTSTRAP or localhost:9092]
+    /// Bootstrap brokers as host:port, separated by commas [default: $OTTLA_BOOTSTRAP or localhost:9092]
     #[arg(short, long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap: Option<String>,
-    /// Controllers to ask instead of brokers, host:port, several separated by commas; for quorum, features, configs and
+    /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs and
     /// cluster id
     #[arg(long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap_controller: Option<String>,
-    /// The brokers to begin with where neither options nor settings name any.
+    /// The bootstrap brokers to use if neither an option nor a config names any.
     #[arg(skip = std::env::var("OTTLA_BOOTSTRAP").unwrap_or_else(|_| "localhost:9092".into()))]
     pub bootstrap_default: String,
-    /// A properties file with settings of Kafka's clients
+    /// A properties file with Kafka client configs
     #[arg(short = 'c', long, global = true, value_name = "FILE", help_heading = "Connection")]
     pub client_config: Option<PathBuf>,
-    /// One setting of Kafka's clients; may be repeated, and overrides the file
+    /// A Kafka client config; may be repeated, and overrides the file
     #[arg(
         short = 'X',
         long = "setting",
@@ -39,12 +39,12 @@ pub struct Options {
         help_heading = "Connection"
     )]
     pub settings: Vec<String>,
-    /// How results are printed
+    /// The output format
     #[arg(long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT", help_heading = "Connection")]
     pub output: Format,
 }
 
-/// The arguments of a command that has actions of its own.
+/// The arguments of a command with subcommands.
 #[derive(clap::Args)]
 pub struct Actions<A: clap::Subcommand> {
     #[command(flatten)]
@@ -54,13 +54,13 @@ pub struct Actions<A: clap::Subcommand> {
 }
 
 impl<A: clap::Subcommand> Actions<A> {
-    /// Runs an action with an admin client that has reached its cluster.
+    /// Runs an action with an admin client that is connected to the brokers.
     pub fn run(self, command: impl AsyncFnOnce(Admin, A, Format) -> Result<()>) -> Result<()> {
         let Self { connection, action } = self;
         run(async move { command(connection.admin().await?, action, connection.output).await })
     }
 
-    /// The same of a command that controllers can answer too.
+    /// Like [`Self::run`], for a command that controllers can serve too.
     pub fn run_anywhere(self, command: impl AsyncFnOnce(Admin, A, Format) -> Result<()>) -> Result<()> {
         let Self { connection, action } = self;
         let config = connection.config_anywhere(&[])?;
@@ -69,32 +69,28 @@ impl<A: clap::Subcommand> Actions<A> {
 }
 
 impl Options {
-    /// The settings of a client of brokers; `own` are the command's, which options of the user override.
+    /// Returns the config for a client of brokers. `own` holds the command's defaults, which the user can override.
     pub fn config(&self, own: &[(&str, &str)]) -> Result<ClientConfig> {
         let config = self.config_anywhere(own)?;
         if !config.text("bootstrap.controllers").is_empty() {
-            return Err(Usage(
-                "only brokers know what is asked for here: give --bootstrap instead of controllers".into(),
-            )
-            .into());
+            return Err(Usage("this command needs brokers, not controllers: use --bootstrap".into()).into());
         }
         Ok(config)
     }
 
-    /// The settings of a client of brokers or of controllers.
+    /// Returns the config for a client of brokers or controllers.
     fn config_anywhere(&self, own: &[(&str, &str)]) -> Result<ClientConfig> {
         let mut config = match &self.client_config {
-            Some(file) => settings_of(file).with_context(|| format!("the settings of {}", file.display()))?,
+            Some(file) => settings_of(file).with_context(|| format!("client config {}", file.display()))?,
             None => ClientConfig::default(),
         };
         for setting in &self.settings {
-            let (name, value) = setting
-                .split_once('=')
-                .ok_or_else(|| Usage(format!("-X {setting}: a setting is NAME=VALUE")))?;
+            let (name, value) =
+                setting.split_once('=').ok_or_else(|| Usage(format!("-X {setting}: expected NAME=VALUE")))?;
             config.set(name.trim(), value)?;
         }
         if self.bootstrap.is_some() || self.bootstrap_controller.is_some() {
-            // Either takes the place of whatever the settings name.
+            // Either option replaces both configs.
             config.set("bootstrap.servers", self.bootstrap.as_deref().unwrap_or_default())?;
             config.set("bootstrap.controllers", self.bootstrap_controller.as_deref().unwrap_or_default())?;
         }
@@ -103,7 +99,7 @@ impl Options {
         }
         let defaults = [
             ("client.id", "ottla"),
-            // A port that takes connections and says nothing is told sooner than Kafka's clients would.
+            // Report a port that accepts connections but never responds sooner than Kafka's clients do.
             ("socket.connection.setup.timeout.ms", "5000"),
         ];
         let own = defaults.iter().chain(own);
@@ -115,12 +111,12 @@ impl Options {
         Ok(config)
     }
 
-    /// An admin client that has reached its cluster.
+    /// Returns an admin client that is connected to the brokers.
     pub async fn admin(&self) -> Result<Admin> {
         self.admin_with(&self.config(&[])?).await
     }
 
-    /// As [`Self::admin`], with settings that other clients of the command have too.
+    /// Like [`Self::admin`], with a config that the command's other clients share.
     pub async fn admin_with(&self, config: &ClientConfig) -> Result<Admin> {
         let admin = Admin::new(config)?;
         reach(admin.client(), config).await?;
@@ -128,7 +124,7 @@ impl Options {
     }
 }
 
-/// The settings in a file, which may be that of a Java application: what its classes do here others do, or nobody.
+/// Reads a config file. It may belong to a Java application, so configs that only apply there are skipped.
 fn settings_of(file: &Path) -> Result<ClientConfig> {
     const OF_JAVA: &[&str] = &[
         "group.protocol",
@@ -146,23 +142,23 @@ fn settings_of(file: &Path) -> Result<ClientConfig> {
     Ok(ClientConfig::from_pairs(known.map(|pair| (pair.name, pair.value)))?)
 }
 
-/// Waits until a broker has answered, and not for long when none does.
+/// Waits for the first metadata response, and fails quickly if no server responds.
 async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
     let mut failing_since = None;
-    let limit = PATIENCE_MAX.min(config.millis("default.api.timeout.ms"));
-    let mut looks = tokio::time::interval(Duration::from_millis(50));
-    let answered = client.updated_metadata_within(limit);
-    let mut answered = std::pin::pin!(answered);
+    let limit = CONNECT_TIMEOUT.min(config.millis("default.api.timeout.ms"));
+    let mut ticks = tokio::time::interval(Duration::from_millis(50));
+    let response = client.updated_metadata_within(limit);
+    let mut response = std::pin::pin!(response);
     let failure = loop {
         tokio::select! {
             biased;
-            answer = &mut answered => match answer {
+            result = &mut response => match result {
                 Ok(_) => return Ok(()),
                 Err(error) => break client.metadata_failure().unwrap_or(error),
             },
-            _ = looks.tick() => match client.metadata_failure() {
+            _ = ticks.tick() => match client.metadata_failure() {
                 Some(failure)
-                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE.min(limit) =>
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= RETRY_TIMEOUT.min(limit) =>
                 {
                     break failure;
                 }
@@ -174,10 +170,10 @@ async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
         Peers::Brokers => ("broker", config.text("bootstrap.servers")),
         Peers::Controllers => ("controller", config.text("bootstrap.controllers")),
     };
-    Err(Unreachable(format!("no Kafka {node} answers at {servers}: {failure}")).into())
+    Err(Unreachable(format!("cannot reach a Kafka {node} at {servers}: {failure}")).into())
 }
 
-/// Runs a command that speaks to a cluster.
+/// Runs an asynchronous command to completion.
 pub fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
@@ -200,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_user_says_wins() {
+    fn options_override_configs_and_configs_override_defaults() {
         let config = options(None, &[]).config(&[("acks", "1")]).unwrap();
         assert_eq!((config.text("bootstrap.servers"), config.text("acks")), ("d:1", "1"));
         let config =
@@ -213,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_be_that_of_a_java_application() {
+    fn config_file_may_contain_java_only_configs() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "acks=1\nkey.serializer=org.apache.StringSerializer\n").unwrap();
         assert_eq!(settings_of(file.path()).unwrap().text("acks"), "1");
@@ -222,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn controllers_are_for_commands_that_they_can_answer() {
+    fn controllers_are_rejected_by_commands_that_need_brokers() {
         let options =
             Options { bootstrap_controller: Some("c:1".into()), ..options(None, &["bootstrap.servers=b:1"]) };
         let config = options.config_anywhere(&[]).unwrap();
@@ -231,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_are_wrong_use() {
+    fn invalid_configs_are_usage_errors() {
         for setting in ["acks", "acks=2", "akcs=1"] {
             let error = options(None, &[setting]).config(&[]).unwrap_err();
             assert_eq!(crate::exit::code(&error), 2, "{error}");

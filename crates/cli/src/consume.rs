@@ -1,7 +1,7 @@
-//! `ottla consume`: records of topics, in a format of the user's, as long as there are some or until enough.
+//! `ottla consume`: prints the records of topics until it is stopped or reaches a limit.
 //!
-//! Partitions are read by hand, from where `--offset` says, or as a member of a group, which commits what was printed
-//! and nothing else.
+//! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
+//! records that were printed.
 
 mod envelope;
 mod format;
@@ -28,46 +28,46 @@ use rustix::fs::{FileType, fstat};
 use self::format::Template;
 pub use self::format::escape;
 use crate::connect::{self, Options};
-use crate::exit::{Told, usage};
+use crate::exit::{Reported, usage};
 use crate::interrupt::Interrupt;
 use crate::progress;
 use crate::select;
 use crate::table::Format;
 
-/// How long a poll may wait before it is looked whether the end is reached.
+/// How long a poll may wait before the end condition is checked again.
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     connection: Options,
-    /// Topics, or some partitions of them: orders, orders:0,3-5
+    /// Topics with optional partitions: orders, orders:0,3-5
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
-    /// Where to begin: beginning, end, N, -N (so many before the end), @TIME; a group begins at what it has committed
+    /// Where to start: beginning, end, N, -N (N records before the end) or @TIME; a group starts at its committed
+    /// offsets
     #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET", value_parser = start::parse)]
     offset: Option<Start>,
-    /// Read as a member of this group and commit what was printed
+    /// Read as a member of this group, and commit the records that were printed
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// End where the partitions end now
+    /// Stop at the current end of the partitions
     #[arg(short = 'e', long)]
     until_end: bool,
-    /// End after so many records
+    /// Stop after N records
     #[arg(short = 'n', long, value_name = "N")]
     count: Option<u64>,
-    /// How a record is printed: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, %K and
-    /// %S lengths of key and value (-1 for none), %R the value's length in four bytes, %% a percent sign; \n, \r, \t,
-    /// \\, \xHH
+    /// The record format: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, %K and %S key
+    /// and value length (-1 for null), %R value length as four bytes, %% a percent sign; \n, \r, \t, \\, \xHH
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "output")]
     format: Option<Template>,
-    /// What is printed for a key or value that is none
+    /// The text to print for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
-    /// Records of transactions only when they are committed
+    /// Print transactional records only once they are committed
     #[arg(long)]
     read_committed: bool,
-    /// Write into this file
+    /// Write to this file instead of stdout
     #[arg(short = 'O', long, value_name = "FILE")]
     to: Option<PathBuf>,
 }
@@ -75,15 +75,19 @@ pub struct Args {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let reset = match (&args.group, args.offset) {
-            // What retention took away under us is told, not passed over.
+            // Report records that retention deletes while we read, instead of skipping them.
             (None, _) => "none",
             (Some(_), None | Some(Start::Spec(OffsetSpec::Earliest))) => "earliest",
             (Some(_), Some(Start::Spec(OffsetSpec::Latest))) => "latest",
-            _ => return usage("a group begins at beginning or end where it has committed nothing"),
+            _ => {
+                return usage(
+                    "with --group, --offset must be beginning or end; it applies to partitions without a committed offset",
+                );
+            }
         };
         let own = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset)];
         let mut config = args.connection.config(&own)?;
-        // The options say more than the settings of a file, which may be those of another consumer.
+        // Options override the config file, which may belong to another consumer.
         config.set("group.id", args.group.as_deref().unwrap_or_default())?;
         if args.group.is_none() {
             config.set("enable.auto.commit", "false")?;
@@ -99,16 +103,16 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-/// What is read, how much is left, and where it goes.
+/// The state of a running `ottla consume`.
 struct Reading {
     admin: Admin,
     consumer: Consumer,
-    /// All partitions of the topics, whoever reads them.
+    /// All selected partitions, including those assigned to other members.
     wanted: Vec<TopicPartition>,
     group: Option<String>,
-    /// Whether it is known which partitions are ours.
+    /// Whether this consumer has received its assignment.
     assigned: Arc<AtomicBool>,
-    /// Where each partition ends for us, as it was when we got it; empty without `--until-end`.
+    /// The end offset of each partition when it was assigned; empty without `--until-end`.
     ends: BTreeMap<TopicPartition, Offset>,
     until_end: bool,
     left: u64,
@@ -116,12 +120,12 @@ struct Reading {
     template: Option<Template>,
     null: String,
     out: Box<dyn Write>,
-    /// Whether it goes to stdout, whose reader may go.
+    /// Whether the output is stdout, which its reader may close.
     to_stdout: bool,
     progress: Option<indicatif::ProgressBar>,
 }
 
-/// Knows whether the group has given out partitions; some members get none.
+/// Tracks whether the group has completed an assignment, which may be empty for this member.
 struct Assigned(Arc<AtomicBool>);
 
 impl RebalanceListener for Assigned {
@@ -148,7 +152,7 @@ impl Reading {
         if args.group.is_some() {
             if let Some(part) = args.topics.iter().find(|topic| topic.partitions.is_some()) {
                 return usage(format!(
-                    "a group gives out the partitions of {}; name the topic alone",
+                    "the group assigns the partitions of {}; with --group, name the topic without partitions",
                     part.topic
                 ));
             }
@@ -168,7 +172,7 @@ impl Reading {
                 total = Some(total.unwrap_or(u64::MAX).min(there));
             }
         }
-        // Records that a person sees, or another command's words about them, would stand in the line of progress.
+        // Show progress only when writing to a file. Output on a terminal, also through a pipe, would garble it.
         let (out, unseen): (Box<dyn Write>, bool) = match &args.to {
             Some(file) => {
                 let file = File::create(file).with_context(|| format!("create {}", file.display()))?;
@@ -202,26 +206,26 @@ impl Reading {
     async fn run(mut self) -> Result<()> {
         let read = self.read().await;
         self.progress = None;
-        // Whatever ended it, what was printed is committed, and the group left.
+        // Even after an error, commit what was printed and leave the group.
         let closed = self.consumer.close().await;
         read?;
         Ok(closed?)
     }
 
     async fn read(&mut self) -> Result<()> {
-        let mut interrupt = Interrupt::listen().context("listen to signals")?;
+        let mut interrupt = Interrupt::listen().context("install signal handlers")?;
         while self.left > 0 && !self.is_at_end().await? {
             let records = tokio::select! {
                 biased;
-                () = interrupt.asked() => match self.until_end || self.left < u64::MAX - self.printed {
-                    // Some of what was asked for is missing.
-                    true => return Err(Told(interrupt.status().unwrap_or(130)).into()),
+                () = interrupt.received() => match self.until_end || self.left < u64::MAX - self.printed {
+                    // Some of the requested records were not printed.
+                    true => return Err(Reported(interrupt.status().unwrap_or(130)).into()),
                     false => break,
                 },
                 records = self.consumer.poll(POLL) => records?,
             };
             if let Err(error) = self.print(&records) {
-                // How much of them has arrived is not known: none counts as printed.
+                // It is unknown how many of these records were written, so none is committed.
                 for batch in records.batches().iter().rev() {
                     if let Some(first) = batch.iter().next() {
                         self.consumer.seek(batch.partition(), first.offset())?;
@@ -242,8 +246,8 @@ impl Reading {
             let end = self.ends.get(batch.partition()).copied();
             for record in batch {
                 if self.left == 0 || end.is_some_and(|end| record.offset() >= end) {
-                    // Not printed, so not consumed, nor is what other batches bring behind it; and not to be fetched
-                    // again while others are read.
+                    // Rewind so that this record and later batches are not committed, and pause so that they are not
+                    // fetched again while other partitions are read.
                     if left_off.insert(batch.partition()) {
                         self.consumer.seek(batch.partition(), record.offset())?;
                         self.consumer.pause(batch.partition())?;
@@ -283,8 +287,8 @@ impl Reading {
         self.is_settled(&assigned).await
     }
 
-    /// Whether the group has given out all partitions, and we have heard of ours. Of what cooperative members give up,
-    /// newcomers get their share one rebalance after they joined.
+    /// Returns whether the group has assigned all partitions and this member knows its share. With cooperative
+    /// assignment, a new member gets its share one rebalance after it joined.
     async fn is_settled(&self, assigned: &BTreeSet<TopicPartition>) -> Result<bool> {
         let Some(group) = &self.group else { return Ok(true) };
         let group = self.admin.describe_group(group).await?;
@@ -299,12 +303,12 @@ impl Reading {
     }
 }
 
-/// Whether what is written here goes to a file, which nobody looks at meanwhile.
+/// Returns whether the output is a regular file.
 fn is_file(out: impl AsFd) -> bool {
     fstat(out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile)
 }
 
-/// Whether nobody reads any more what is written here: the other end of a pipe is closed.
+/// Returns whether the output is a pipe whose reader has closed it.
 fn is_abandoned(out: impl AsFd) -> bool {
     let mut fds = [PollFd::new(&out, PollFlags::empty())];
     let ready = event::poll(&mut fds, Some(&Timespec::default()));

@@ -1,7 +1,7 @@
-//! `ottla dump`: what lies in a log directory, file by file, readably or as JSON with one line per thing.
+//! `ottla dump`: prints the files of a log directory, as text or as one JSON object per line.
 //!
-//! Owns finding files and telling their kind by name. Reads only; works on the files of a running node too (what is
-//! being written may then look cut off). Damage is shown where it is found and makes the exit code non-zero.
+//! Finds files and identifies their kind by name. It only reads, so it works on a running node too, where a batch that
+//! is being written may appear truncated. Corruption is printed where it is found and makes the exit code non-zero.
 
 mod content;
 mod output;
@@ -21,29 +21,29 @@ use crate::table::Format;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// Files, or directories to look through
+    /// Files, or directories to search recursively
     #[arg(required = true)]
     paths: Vec<PathBuf>,
-    /// How things are printed: readably, or as JSON with one object per line
+    /// The output format: text, or one JSON object per line
     #[arg(long, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     output: Format,
-    /// Print the records of each batch; those of the metadata log and of internal topics are decoded
+    /// Print the records of each batch, decoded for the metadata log and internal topics
     #[arg(long)]
     records: bool,
-    /// Print keys and values in full, not only their beginning (implies --records)
+    /// Print long keys and values in full (implies --records)
     #[arg(long)]
     values: bool,
-    /// Compare index entries with the log beside them
+    /// Check index entries against their segment
     #[arg(long)]
     verify: bool,
 }
 
-/// How much of each batch is wanted.
+/// How much of each batch is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
     Batches,
     Records,
-    /// Records with whole keys and values.
+    /// Records with complete keys and values.
     Values,
 }
 
@@ -65,7 +65,7 @@ pub fn run(args: &Args) -> Result<()> {
         output.finish()
     };
     match dump() {
-        // The reader of a pipe has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if exit::is_broken_pipe(&error) => return Ok(()),
         outcome => outcome?,
     }
@@ -87,7 +87,7 @@ fn directory(dir: &Path, detail: Detail, verify: bool, output: &mut Output) -> R
             false => Ok(()),
         };
         match dumped {
-            // What lies beside it is told nevertheless.
+            // The other files are still printed.
             Err(error) if !exit::is_broken_pipe(&error) => {
                 output.fault(0, format!("{}: {error:#}", path.display()))?;
             }
@@ -97,7 +97,7 @@ fn directory(dir: &Path, detail: Detail, verify: bool, output: &mut Output) -> R
     Ok(())
 }
 
-/// What a file is, by its name.
+/// The kind of a file, by its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     Segment,
@@ -118,7 +118,7 @@ enum Kind {
 impl Kind {
     fn of(path: &Path) -> Option<Self> {
         let name = path.file_name()?.to_str()?;
-        // What is being swapped in or on its way out is read like what it was.
+        // A file that is being swapped in or deleted is read by its original extension.
         let name = [".deleted", ".cleaned", ".swap", ".part"]
             .into_iter()
             .find_map(|suffix| name.strip_suffix(suffix))
@@ -163,7 +163,7 @@ impl Kind {
 
 fn file(path: &Path, detail: Detail, verify: bool, output: &mut Output) -> Result<()> {
     let Some(kind) = Kind::of(path) else {
-        bail!("{}: no file of a log directory by its name", path.display())
+        bail!("{}: the name is not that of a file in a log directory", path.display())
     };
     let size = std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?.len();
     output.begin_file(path, kind.name(), size)?;

@@ -1,4 +1,4 @@
-//! `ottla elect`: leaders elected anew.
+//! `ottla elect`: starts preferred or unclean leader elections.
 
 use anyhow::Result;
 use ottla_admin::selection::{self, Selection};
@@ -15,13 +15,14 @@ use crate::select;
 pub struct Args {
     #[command(flatten)]
     connection: Options,
-    /// preferred: the first replica where it is in sync; unclean: any live one where there is no leader, with losses
+    /// preferred: the first replica, if it is in the ISR; unclean: any live replica of a leaderless partition, which
+    /// may lose records
     #[arg(value_enum)]
     kind: Kind,
-    /// Topics, or some partitions of them: orders, orders:0,3-5
+    /// Topics with optional partitions: orders, orders:0,3-5
     #[arg(value_name = "TOPIC[:PARTITIONS]", required_unless_present = "all", value_parser = select::partitions)]
     topics: Vec<Selection>,
-    /// All partitions of the cluster
+    /// Elect leaders for all partitions of the cluster
     #[arg(long, conflicts_with = "topics")]
     all: bool,
     #[command(flatten)]
@@ -39,24 +40,24 @@ pub fn run(args: Args) -> Result<()> {
         let admin = args.connection.admin().await?;
         let partitions = selection::partitions(&*admin.metadata().await?, &args.topics)?;
         if partitions.is_empty() {
-            return usage("there are no partitions");
+            return usage("the cluster has no partitions");
         }
         let kind = match args.kind {
             Kind::Preferred => ElectionType::Preferred,
             Kind::Unclean => {
                 let count = partitions.len();
-                args.consent.ask(&format!(
-                    "elect unclean leaders of {count} partitions; records that only others have are lost"
+                args.consent.confirm(&format!(
+                    "elect unclean leaders for {count} partitions and lose the records that they lack"
                 ))?;
                 ElectionType::Unclean
             }
         };
         let mut outcomes = Outcomes::new();
-        let asked = (!args.all).then_some(&partitions[..]);
-        for (partition, elected) in admin.elect_leaders(kind, asked).await? {
+        let selected = (!args.all).then_some(&partitions[..]);
+        for (partition, elected) in admin.elect_leaders(kind, selected).await? {
             let name = partition.to_string();
             match elected {
-                // It is led as it should be.
+                // The partition already has the right leader.
                 Err(error) if error.code() == Some(ErrorCode::ElectionNotNeeded) => {
                     outcomes.add(&name, "unchanged", Ok::<_, anyhow::Error>(()));
                 }

@@ -1,6 +1,6 @@
-//! How the process ends: 0 done, 1 refused or failed, 2 wrong use, 3 no broker could be reached.
+//! Exit codes: 0 success, 1 failure, 2 usage error, 3 no broker reachable.
 //!
-//! The only place that turns an error into an exit code; commands say by the type of an error whose fault it is.
+//! This is the only place that maps errors to exit codes. A command selects the code by the type of its error.
 
 use std::io;
 use std::process::ExitCode;
@@ -8,47 +8,47 @@ use std::process::ExitCode;
 use ottla_admin::Error as AdminError;
 use ottla_client::{ConfigError, Error};
 
-/// The user's mistake, found after the arguments were read: exit code 2.
+/// A usage error that is found after the arguments were parsed: exit code 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Usage(pub String);
 
-/// No broker answers where one was expected: exit code 3.
+/// No broker responds: exit code 3.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreachable(pub String);
 
-/// What went wrong stands on stderr already; only the exit code is left to tell.
+/// An error that has already been printed on stderr. Only its exit code is left.
 #[derive(Debug, thiserror::Error)]
-#[error("failures were told before")]
-pub struct Told(pub u8);
+#[error("the errors have already been reported")]
+pub struct Reported(pub u8);
 
-/// An error of wrong use.
+/// Returns a usage error.
 pub fn usage<T>(reason: impl Into<String>) -> anyhow::Result<T> {
     Err(Usage(reason.into()).into())
 }
 
-/// Prints what went wrong, a line for each thing, and gives the exit code.
+/// Prints the error, if there is one, and returns the exit code.
 pub fn end(outcome: anyhow::Result<()>) -> ExitCode {
     let Err(error) = outcome else { return ExitCode::SUCCESS };
     if is_broken_pipe(&error) {
-        // The reader of a pipe has seen enough.
+        // The reader closed the pipe, as `head` does.
         return ExitCode::SUCCESS;
     }
-    if !error.is::<Told>() {
-        tell(&error);
+    if !error.is::<Reported>() {
+        report(&error);
     }
     ExitCode::from(code(&error))
 }
 
-/// Prints an error on stderr. Settings may be wrong in several places, a line for each.
-pub fn tell(error: &anyhow::Error) {
+/// Prints an error on stderr. Each of its lines, such as one per invalid config, gets the prefix `error:`.
+pub fn report(error: &anyhow::Error) {
     for line in text(error).lines() {
         eprintln!("error: {line}");
     }
 }
 
-/// An error and its causes, without those that it names itself.
+/// Formats an error with its causes, skipping a cause that the text already ends with.
 pub fn text(error: &anyhow::Error) -> String {
     error.chain().map(ToString::to_string).fold(String::new(), |text, cause| match () {
         () if text.is_empty() => cause,
@@ -57,10 +57,10 @@ pub fn text(error: &anyhow::Error) -> String {
     })
 }
 
-/// The exit code of an error.
+/// Returns the exit code for an error.
 pub fn code(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
-        if let Some(Told(code)) = cause.downcast_ref() {
+        if let Some(Reported(code)) = cause.downcast_ref() {
             return *code;
         }
         if cause.is::<Usage>() || cause.is::<ConfigError>() {
@@ -91,14 +91,14 @@ fn code_of_admin(error: &AdminError) -> u8 {
 fn code_of(error: &Error) -> u8 {
     match error {
         Error::Config(_) | Error::Invalid(_) | Error::RecordTooLarge { .. } => 2,
-        // A broker that refused all the time was reached.
+        // A broker that kept returning errors was reachable.
         Error::TimedOut { last: Some(last), .. } => code_of(last),
         Error::Disconnected { .. } | Error::TimedOut { .. } => 3,
         _ => 1,
     }
 }
 
-/// Whether the reader of what is written has gone.
+/// Returns whether the error was caused by a closed pipe.
 pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let broken = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
     error.chain().any(|cause| {
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_tell_whose_fault_it_is() {
+    fn exit_code_depends_on_the_kind_of_error() {
         let with_context = |error: anyhow::Error| Err::<(), _>(error).context("create orders").unwrap_err();
         let disconnected = Error::Disconnected { node: "a:1".into(), reason: "refused".into() };
         assert_eq!(code(&with_context(Error::from(ErrorCode::TopicAlreadyExists).into())), 1);
@@ -134,14 +134,14 @@ mod tests {
         assert_eq!(code(&late(Some(Arc::new(ErrorCode::NotEnoughReplicas.into()))).into()), 1);
         assert_eq!(code(&with_context(Unreachable("no".into()).into())), 3);
         assert_eq!(code(&with_context(anyhow::anyhow!("disk full"))), 1);
-        assert_eq!(code(&Told(3).into()), 3);
+        assert_eq!(code(&Reported(3).into()), 3);
         assert_eq!(code(&AdminError::UnknownTopic("t".into()).into()), 1);
         assert_eq!(code(&AdminError::File(FileError::Format("no".into())).into()), 2);
         assert_eq!(code(&AdminError::Client(late(None)).into()), 3);
     }
 
     #[test]
-    fn a_reader_that_has_gone_is_no_failure() {
+    fn broken_pipe_is_recognised_behind_wrappers() {
         let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
         assert!(is_broken_pipe(&anyhow::Error::from(gone()).context("write records")));
         assert!(is_broken_pipe(&serde_json::Error::io(gone()).into()));

@@ -1,4 +1,4 @@
-//! `ottla features`: the levels of the cluster's features, up and down.
+//! `ottla features`: describes, upgrades and downgrades feature levels.
 
 use anyhow::Result;
 use ottla_client::Admin;
@@ -13,24 +13,24 @@ pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// Describe the features: which levels a broker supports, which one is in force
+    /// Describe the supported and the finalized level of each feature
     Describe,
-    /// Raise levels, all or none
+    /// Raise feature levels; either all change or none does
     Upgrade {
         #[arg(required = true, value_name = "FEATURE=LEVEL", value_parser = level)]
         features: Vec<(String, i16)>,
-        /// Only ask whether it can be
+        /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
     },
-    /// Lower levels, all or none; 0 turns a feature off
+    /// Lower feature levels; either all change or none does, and level 0 disables a feature
     Downgrade {
         #[arg(required = true, value_name = "FEATURE=LEVEL", value_parser = level)]
         features: Vec<(String, i16)>,
-        /// Even where metadata is lost by it
+        /// Downgrade even if metadata is lost
         #[arg(long = "unsafe")]
         lossy: bool,
-        /// Only ask whether it can be
+        /// Validate the change without applying it
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -56,7 +56,7 @@ pub fn run(args: Args) -> Result<()> {
             if !dry_run {
                 let names: Vec<_> =
                     features.iter().map(|(name, level)| format!("{name} to {level}")).collect();
-                consent.ask(&format!("lower {}", names.join(", ")))?;
+                consent.confirm(&format!("downgrade {}", names.join(", ")))?;
             }
             let how = if lossy { UpgradeType::UnsafeDowngrade } else { UpgradeType::SafeDowngrade };
             update(&admin, features, how, dry_run, format).await
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels() {
+    fn feature_level_needs_a_name_and_a_non_negative_number() {
         assert_eq!(level("metadata.version=25"), Ok(("metadata.version".into(), 25)));
         for wrong in ["metadata.version", "=1", "a=-1", "a=x", "a=99999"] {
             assert!(level(wrong).is_err(), "{wrong}");

@@ -1,4 +1,4 @@
-//! `ottla format`, `info` and `random-uuid`: what Kafka's `kafka-storage` does, with its flags.
+//! `ottla format`, `info` and `random-uuid`: the commands of `kafka-storage`, with the same flags.
 
 use std::path::PathBuf;
 
@@ -12,38 +12,38 @@ use crate::utc::Timestamp;
 
 #[derive(clap::Args)]
 pub struct FormatArgs {
-    /// The server.properties of the node; without one, that of a node started without any
+    /// The node's server.properties [default: the built-in single-node config]
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The id of the cluster, the same on all nodes (see random-uuid)
+    /// The cluster id, the same on all nodes (see random-uuid)
     #[arg(short = 't', long, value_name = "ID")]
     cluster_id: String,
-    /// This node is the only controller; more may join
+    /// Make this node the only initial controller; others may join later
     #[arg(short, long, conflicts_with_all = ["initial_controllers", "no_initial_controllers"])]
     standalone: bool,
-    /// The first controllers, the same on all of them: id@host:port:directory-id, separated by commas
+    /// The initial controllers as id@host:port:directory-id, separated by commas; the same on all of them
     #[arg(short = 'I', long, value_name = "CONTROLLERS", conflicts_with = "no_initial_controllers")]
     initial_controllers: Option<String>,
-    /// This controller joins later
+    /// Format a controller that joins an existing quorum later
     #[arg(short = 'N', long)]
     no_initial_controllers: bool,
-    /// Set all features as this release would
+    /// Use the feature levels of this Apache Kafka release
     #[arg(short, long, value_name = "RELEASE")]
     release_version: Option<String>,
     /// Set the level of a feature; may be repeated
     #[arg(short, long = "feature", value_name = "NAME=LEVEL")]
     features: Vec<String>,
-    /// Create a user: SCRAM-SHA-256=[name=alice,password=secret]; may be repeated
+    /// Create a SCRAM user: SCRAM-SHA-256=[name=alice,password=secret]; may be repeated
     #[arg(short = 'S', long = "add-scram", value_name = "CREDENTIAL")]
     scram: Vec<String>,
-    /// Leave directories that are formatted as they are
+    /// Skip directories that are already formatted
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
 }
 
 #[derive(clap::Args)]
 pub struct InfoArgs {
-    /// The server.properties of the node; without one, that of a node started without any
+    /// The node's server.properties [default: the built-in single-node config]
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -99,7 +99,7 @@ pub fn info(args: &InfoArgs) -> Result<()> {
     print!("{text}");
     match fine {
         true => Ok(()),
-        false => bail!("not all directories are usable"),
+        false => bail!("some log directories are not usable"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `ottla groups`: what groups there are, who is in them, how far they have come; offsets reset, groups deleted.
+//! `ottla groups`: lists, describes and deletes groups, and resets or deletes their offsets.
 
 mod describe;
 mod reset;
@@ -22,34 +22,34 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// List groups
     List {
-        /// Ids, or patterns with * and ?; all groups without any
+        /// Group ids, or patterns with * and ? [default: all groups]
         groups: Vec<Glob>,
         /// Only groups in this state, such as Stable or Empty
         #[arg(long)]
         state: Option<String>,
     },
-    /// Describe groups: what they have committed, how far they lag, who reads what
+    /// Describe groups with their committed offsets, lag and assignments
     Describe {
-        /// Ids, or patterns with * and ?; all groups without any
+        /// Group ids, or patterns with * and ? [default: all groups]
         groups: Vec<Glob>,
-        /// The members instead of the partitions
+        /// List the members instead of the partitions
         #[arg(long)]
         members: bool,
     },
-    /// Delete groups without members, and what they have committed
+    /// Delete groups that have no members, with their committed offsets
     Delete {
-        /// Ids, or patterns with * and ?
+        /// Group ids, or patterns with * and ?
         #[arg(required = true)]
         groups: Vec<Glob>,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Commit other offsets for a group without members
+    /// Reset the committed offsets of a group that has no members
     Reset(Reset),
-    /// Delete what a group has committed for partitions
+    /// Delete the committed offsets of a group for some partitions
     DeleteOffsets {
         group: String,
-        /// Topics, or some partitions of them: orders, orders:0,3-5
+        /// Topics with optional partitions: orders, orders:0,3-5
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
         topics: Vec<Selection>,
         #[command(flatten)]
@@ -83,7 +83,7 @@ async fn delete(admin: &Admin, patterns: &[Glob], consent: &Consent, format: For
     let chosen: Vec<_> = groups::list(admin, patterns).await?.into_iter().map(|group| group.id).collect();
     let mut outcomes = Outcomes::new();
     if !chosen.is_empty() {
-        consent.ask(&format!("delete {} with all offsets", chosen.join(", ")))?;
+        consent.confirm(&format!("delete {} with all offsets", chosen.join(", ")))?;
     }
     for group in chosen {
         outcomes.add(&group, "deleted", admin.delete_group(&group).await);
@@ -100,7 +100,7 @@ async fn delete_offsets(
 ) -> Result<()> {
     let metadata = admin.metadata().await?;
     let partitions = selection::partitions(&metadata, topics)?;
-    consent.ask(&format!("delete what {group} has committed for {} partitions", partitions.len()))?;
+    consent.confirm(&format!("delete the offsets of {group} for {} partitions", partitions.len()))?;
     let mut outcomes = Outcomes::new();
     for (partition, deleted) in admin.delete_offsets(group, &partitions).await? {
         outcomes.add(&partition.to_string(), "deleted", deleted);

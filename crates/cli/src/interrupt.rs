@@ -1,5 +1,5 @@
-//! Ctrl-C and SIGTERM for commands that have something to finish: the first one ends what they read, so that they send,
-//! commit and leave as at its end; a second one ends the process.
+//! Ctrl-C and SIGTERM for commands that must finish their work. The first signal ends the input, so that the command
+//! flushes, commits and leaves its group as usual. A second signal exits the process.
 
 use std::io::{self, PipeReader, Read};
 use std::os::fd::AsFd;
@@ -10,16 +10,16 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// Hears what asks the process to stop.
+/// A listener for SIGINT and SIGTERM.
 #[derive(Clone)]
 pub struct Interrupt {
-    asked: watch::Receiver<Option<u8>>,
-    /// Closed at the other end by the first signal, for who waits for files.
+    status: watch::Receiver<Option<u8>>,
+    /// The first signal closes the other end of this pipe, which wakes a thread that is polling a file.
     open: Arc<PipeReader>,
 }
 
 impl Interrupt {
-    /// From now on signals end nothing by themselves.
+    /// Installs the handlers. From then on, the first signal no longer terminates the process.
     pub fn listen() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_io().build()?;
         let listen = |kind| {
@@ -28,7 +28,7 @@ impl Interrupt {
         };
         let (mut interrupt, mut terminate) =
             (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-        let (tell, asked) = watch::channel(None);
+        let (sender, status) = watch::channel(None);
         let (open, writer) = io::pipe()?;
         std::thread::spawn(move || {
             runtime.block_on(async {
@@ -38,26 +38,26 @@ impl Interrupt {
                         _ = terminate.recv() => 143,
                     }
                 };
-                tell.send_replace(Some(next().await));
+                sender.send_replace(Some(next().await));
                 drop(writer);
                 std::process::exit(next().await.into());
             })
         });
-        Ok(Self { asked, open: Arc::new(open) })
+        Ok(Self { status, open: Arc::new(open) })
     }
 
-    /// The exit code that tells of the signal, if one has come.
+    /// Returns the exit code for the signal, if one was received.
     pub fn status(&self) -> Option<u8> {
-        *self.asked.borrow()
+        *self.status.borrow()
     }
 
     /// Waits for a signal.
-    pub async fn asked(&mut self) {
-        // The other end is there as long as the process.
-        let _ = self.asked.wait_for(Option::is_some).await;
+    pub async fn received(&mut self) {
+        // The sender lives as long as the process.
+        let _ = self.status.wait_for(Option::is_some).await;
     }
 
-    /// A file that cannot be read any more when a signal has come, also while it is waited for.
+    /// Wraps a file so that reads fail after a signal, including a read that is already waiting.
     pub fn reader<F: Read + AsFd>(&self, file: F) -> impl Read + use<F> {
         Reader { file, open: Arc::clone(&self.open) }
     }

@@ -1,4 +1,4 @@
-//! `ottla log-dirs`: the directories of brokers, and what lies in them.
+//! `ottla log-dirs`: describes the log directories of brokers and the replicas in them.
 
 use anyhow::Result;
 use ottla_admin::pattern::Glob;
@@ -7,18 +7,18 @@ use ottla_model::ErrorCode;
 use serde_json::Value;
 
 use crate::connect::{self, Actions};
-use crate::exit::{self, Told};
+use crate::exit::{self, Reported};
 use crate::table::Table;
 
 pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// Describe the directories of brokers, or the replicas in them
+    /// Describe the log directories of brokers, or the replicas in them
     Describe {
-        /// Ids of brokers; all without any
+        /// Broker ids [default: all live brokers]
         brokers: Vec<i32>,
-        /// The replicas, each with its size, instead of the directories
+        /// List the replicas with their sizes instead of the directories
         #[arg(short, long)]
         replicas: bool,
         /// Only replicas of these topics: names, or patterns with * and ?; may be repeated
@@ -29,10 +29,10 @@ pub enum Action {
 
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
-        // A broker that has died keeps nobody from the others for long.
+        // A short timeout keeps a dead broker from delaying the others for long.
         let config = args.connection.config(&[("default.api.timeout.ms", "10000")])?;
         let admin = args.connection.admin_with(&config).await?;
-        let mut gravest = None;
+        let mut highest_code = None;
         let Action::Describe { brokers, replicas, topics } = args.action;
         let metadata = admin.metadata().await?;
         selection::require_brokers(&metadata, brokers.iter().copied())?;
@@ -58,8 +58,8 @@ pub fn run(args: Args) -> Result<()> {
                 Ok(described) => described,
                 Err(error) => {
                     let error = anyhow::Error::from(error).context(format!("broker {broker}"));
-                    exit::tell(&error);
-                    gravest = gravest.max(Some(exit::code(&error)));
+                    exit::report(&error);
+                    highest_code = highest_code.max(Some(exit::code(&error)));
                     continue;
                 }
             };
@@ -89,7 +89,7 @@ pub fn run(args: Args) -> Result<()> {
                     0 => Value::Null,
                     code => ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError).name().into(),
                 };
-                // Brokers that do not know say -1.
+                // Brokers report -1 for an unknown size.
                 let known = |bytes: i64| Some(bytes).filter(|bytes| *bytes >= 0).into();
                 directories.row([
                     broker.0.into(),
@@ -106,6 +106,6 @@ pub fn run(args: Args) -> Result<()> {
         directories.total(&["replicas", "replica_bytes"]);
         parts.total(&["size_bytes", "offset_lag"]);
         if replicas { parts } else { directories }.print(args.connection.output)?;
-        gravest.map_or(Ok(()), |code| Err(Told(code).into()))
+        highest_code.map_or(Ok(()), |code| Err(Reported(code).into()))
     })
 }

@@ -1,7 +1,7 @@
 //! `ottla`: one binary for the server and its tools. One file per command.
 //!
-//! Owns the process: allocator, arguments, the terminal log, exit codes. Whatever goes wrong ends as one line
-//! `error: …` on stderr and a non-zero exit code; nobody is shown a backtrace for a full disk.
+//! Owns the process: the allocator, arguments, the terminal log and exit codes. Every failure ends as a line `error: …`
+//! on stderr and a non-zero exit code, without a backtrace.
 
 #[macro_use]
 mod print;
@@ -47,7 +47,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Apache Kafka, rebuilt in Rust: brokers, controllers and tools in one binary.
 ///
-/// Without a command, `ottla` starts one node that is broker and controller, with its data in ./ottla-data.
+/// Without a command, `ottla` starts one node that is both broker and controller, with its data in ./ottla-data.
 #[derive(Parser)]
 #[command(name = "ottla", version, max_term_width = 100, args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -61,45 +61,45 @@ struct Arguments {
 enum Command {
     /// Start a node (the default command)
     Server(server::Args),
-    /// Start a node to develop and test against, on its own port and data
+    /// Start a node for development and tests, with its own port and data
     Dev(dev::Args),
-    /// Prepare the directories of a node
+    /// Format the log directories of a node
     Format(format::FormatArgs),
-    /// Print what the directories of a node belong to
+    /// Print the cluster id, node id and state of a node's log directories
     Info(format::InfoArgs),
-    /// Print a new random id
+    /// Print a new random UUID, for use as a cluster or directory id
     RandomUuid,
-    /// Print files of a log directory: segments, indexes, snapshots, checkpoints
+    /// Print the files of a log directory: segments, indexes, snapshots, checkpoints
     Dump(dump::Args),
-    /// Topics: list, describe, create, delete, grow, set
+    /// List, describe, create, delete and configure topics
     Topics(topics::Args),
-    /// Groups: list, describe, reset, delete
+    /// List, describe and delete groups, and reset their offsets
     Groups(groups::Args),
-    /// Print records of topics
+    /// Read records from topics and print them
     Consume(consume::Args),
     /// Send records to a topic
     Produce(produce::Args),
-    /// Configs of topics, brokers, groups: describe, set, delete
+    /// Describe and change the configs of topics, brokers and groups
     Configs(configs::Args),
-    /// Where partitions begin and end
+    /// Print the start and end offsets of partitions, or the offset for a time
     Offsets(offsets::Args),
     /// Delete the oldest records of partitions
     Records(records::Args),
-    /// The log directories of brokers
+    /// Describe the log directories of brokers
     LogDirs(log_dirs::Args),
-    /// Move partitions to other brokers: generate, execute, list, wait, cancel, throttle
+    /// Reassign partitions to other brokers
     Reassign(reassign::Args),
-    /// Elect leaders anew
+    /// Elect preferred or unclean partition leaders
     Elect(elect::Args),
-    /// The metadata quorum: describe, add and remove voters
+    /// Describe the metadata quorum, and add or remove voters
     Quorum(quorum::Args),
-    /// The levels of features: describe, upgrade, downgrade
+    /// Describe, upgrade and downgrade feature levels
     Features(features::Args),
-    /// The cluster: its id and brokers, unregister one
+    /// Print the cluster id, and list or unregister brokers
     Cluster(cluster::Args),
-    /// Measure throughput and latency: produce, consume, end-to-end
+    /// Measure produce, consume and end-to-end throughput and latency
     Perf(perf::Args),
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script
     Completion(shell::CompletionArgs),
     /// Write a manual page for each command
     Man(shell::ManArgs),

@@ -1,4 +1,4 @@
-//! `ottla offsets`: where partitions begin and end, how much is between, and which record a time means.
+//! `ottla offsets`: prints the start and end offsets of partitions, or the offset for a time.
 
 use std::str::FromStr;
 
@@ -18,15 +18,15 @@ use crate::utc::Timestamp;
 pub struct Args {
     #[command(flatten)]
     connection: Options,
-    /// Topics, or some partitions of them: orders, orders:0,3-5; all topics without any
+    /// Topics with optional partitions: orders, orders:0,3-5 [default: all topics]
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
-    /// One offset of each partition: beginning, end, max-timestamp, or a time for the first record that is not older
+    /// Print one offset per partition: beginning, end, max-timestamp, or the first record at or after a time
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     at: Option<At>,
 }
 
-/// A place in a partition.
+/// The value of `--at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct At(OffsetSpec);
 
@@ -66,9 +66,9 @@ pub fn run(args: Args) -> Result<()> {
             }
         } else {
             table = Table::new(&["topic", "partition", "beginning", "end", "records"]);
-            for (place, (begin, end)) in offsets::ranges(&admin, &partitions, Leaderless::Skip).await? {
+            for (of, (begin, end)) in offsets::ranges(&admin, &partitions, Leaderless::Skip).await? {
                 let count: Value = end.zip(begin).map(|(end, begin)| end - begin).into();
-                table.row([(&*place.topic).into(), place.partition.into(), begin.into(), end.into(), count]);
+                table.row([(&*of.topic).into(), of.partition.into(), begin.into(), end.into(), count]);
             }
             table.total(&["records"]);
         }
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places() {
+    fn at_is_a_word_or_a_time() {
         let at = |text: &str| text.parse::<At>().map(|At(spec)| spec);
         assert_eq!(at("beginning"), Ok(OffsetSpec::Earliest));
         assert_eq!(at("max-timestamp"), Ok(OffsetSpec::MaxTimestamp));

@@ -1,14 +1,14 @@
-//! What became of several things that were to be changed: each is told, and one failure is enough to fail.
+//! Reports the outcomes of a change to several objects. One failure makes the command fail.
 
 use std::io::{self, Write};
 
 use anyhow::Result;
 use serde_json::Value;
 
-use crate::exit::{self, Told};
+use crate::exit::{self, Reported};
 use crate::table::{Format, Table, print_json};
 
-/// Collects what happened to each thing of one kind.
+/// The outcome for each object.
 pub struct Outcomes {
     table: Table,
     done: Vec<String>,
@@ -20,7 +20,7 @@ impl Outcomes {
         Self { table: Table::new(&["name", "outcome", "error"]), done: Vec::new(), failures: Vec::new() }
     }
 
-    /// `done` is the word for success, such as `created`.
+    /// Adds an outcome. `done` is the word for success, such as `created`.
     pub fn add<E: Into<anyhow::Error>>(&mut self, name: &str, done: &str, outcome: Result<(), E>) {
         match outcome {
             Ok(()) => {
@@ -35,7 +35,7 @@ impl Outcomes {
         }
     }
 
-    /// Prints what was done, and failures on stderr. The error, if there was one, is the gravest exit code.
+    /// Prints successes on stdout and failures on stderr. Fails with the highest exit code of any failure.
     pub fn print(self, format: Format) -> Result<()> {
         let printed = match format {
             Format::Json => print_json(&self.table.to_json()),
@@ -44,10 +44,10 @@ impl Outcomes {
                 self.done.iter().try_for_each(|line| Ok(writeln!(out, "{line}")?))
             }
         };
-        // Told also if nobody reads the rest.
-        self.failures.iter().for_each(exit::tell);
+        // Failures are reported even if stdout is closed.
+        self.failures.iter().for_each(exit::report);
         match self.failures.iter().map(exit::code).max() {
-            Some(code) => Err(Told(code).into()),
+            Some(code) => Err(Reported(code).into()),
             None => printed,
         }
     }

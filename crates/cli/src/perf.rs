@@ -1,4 +1,4 @@
-//! `ottla perf`: how fast a cluster takes records, gives them, and passes one on.
+//! `ottla perf`: measures produce, consume and end-to-end throughput and latency.
 
 mod consume;
 mod end_to_end;
@@ -24,11 +24,11 @@ pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// Send records and measure how long each is on its way
+    /// Send records, and measure the time until each is acknowledged
     Produce(produce::Args),
-    /// Read records from the beginning of a topic and measure how long each poll waits
+    /// Read a topic from the beginning, and measure how long each poll waits
     Consume(consume::Args),
-    /// Send records one by one and measure when a consumer has each
+    /// Send records one at a time, and measure the time until a consumer receives each
     EndToEnd(end_to_end::Args),
 }
 
@@ -44,7 +44,7 @@ pub fn run(args: Args) -> Result<()> {
     })
 }
 
-/// The partitions of a topic; with `create` it may be missing.
+/// Returns the partitions of a topic. With `create`, a missing topic is created with that many partitions.
 async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<Vec<TopicPartition>> {
     let client = admin.client();
     let known =
@@ -53,7 +53,7 @@ async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<V
     if let (None, Some(partitions)) = (count, create) {
         let topic = NewTopic { name: topic.to_owned(), partitions: Some(partitions), ..NewTopic::default() };
         admin.create_topic(&topic).await?;
-        // Who is asked may not have heard of it yet.
+        // The broker that responds may not know the new topic yet.
         let find = async |_| {
             let count = known(&*client.updated_metadata().await?);
             count.ok_or_else(|| ErrorCode::UnknownTopicOrPartition.into())
@@ -65,14 +65,14 @@ async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<V
     Ok((0..count as i32).map(|partition| TopicPartition::new(Arc::clone(&name), partition)).collect())
 }
 
-/// Measuring moves no group, whatever the settings of a service say that are used for it.
+/// Makes sure that a measurement commits no offsets, even with the config file of a real application.
 fn leave_groups_alone(config: &mut ClientConfig) -> Result<()> {
     config.set("group.id", "")?;
     config.set("enable.auto.commit", "false")?;
     Ok(())
 }
 
-/// A consumer that has all partitions of a topic, and positions in none.
+/// Returns a consumer that is assigned all partitions of a topic and has no positions yet.
 async fn reader(
     admin: &Admin,
     config: &ClientConfig,
@@ -85,12 +85,12 @@ async fn reader(
     Ok((consumer, partitions))
 }
 
-/// What was measured.
+/// The result of a measurement.
 struct Report {
     records: u64,
     bytes: u64,
     elapsed: Duration,
-    /// What the latencies are of.
+    /// The operation that the latencies measure.
     latency_of: &'static str,
     latencies: Histogram,
 }
@@ -148,7 +148,7 @@ impl Report {
         let buckets = self.latencies.buckets();
         let most = buckets.iter().map(|(_, count)| *count).max().unwrap_or(1).max(1);
         for (below, count) in buckets {
-            // Whatever is there is seen.
+            // Round up, so that every non-empty bucket has a bar.
             let bar = (count * 50).div_ceil(most) as usize;
             writeln!(out, "{:>10}  {:<50} {count}", readable(below as f64), "#".repeat(bar))?;
         }
@@ -156,7 +156,7 @@ impl Report {
     }
 }
 
-/// Milliseconds of microseconds.
+/// Converts microseconds to milliseconds.
 fn ms(us: f64) -> f64 {
     us.round() / 1000.0
 }

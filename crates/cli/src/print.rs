@@ -1,5 +1,5 @@
-//! `println!` and its kin for this binary, in the place of Rust's own, which panic when the reader of a pipe has gone:
-//! `kafka-topics --describe | head -n 1` ends as if all of it had been read.
+//! Replacements for `println!` and related macros. The standard ones panic on a closed pipe; with these, `kafka-topics
+//! --describe | head -n 1` exits as if all output had been read.
 
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write, stderr, stdout};
@@ -21,7 +21,7 @@ macro_rules! eprintln {
     ($($text:tt)*) => { eprint!("{}\n", format_args!($($text)*)) };
 }
 
-/// Prints, or ends the process where that fails for another reason, such as a full disk.
+/// Prints to stdout. Ignores a closed pipe, and exits on any other error, such as a full disk.
 pub fn to_stdout(text: Arguments<'_>) {
     match stdout().write_fmt(text) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -32,7 +32,7 @@ pub fn to_stdout(text: Arguments<'_>) {
     }
 }
 
-/// Prints if that is possible: there is nobody else to tell.
+/// Prints to stderr. Errors are ignored, because there is nowhere to report them.
 pub fn to_stderr(text: Arguments<'_>) {
     let _ = stderr().write_fmt(text);
 }

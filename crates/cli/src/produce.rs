@@ -1,4 +1,5 @@
-//! `ottla produce`: records from lines, files or JSON. What was read either arrives or is told to be lost.
+//! `ottla produce`: sends lines, files or JSON as records. Every record that is read is delivered or reported as
+//! failed.
 
 mod envelope;
 mod input;
@@ -17,55 +18,56 @@ use ottla_client::{ClientConfig, Header, Producer, Receipt, Record};
 
 use self::input::{Input, OwnedRecord, Text};
 use crate::connect::{self, Options};
-use crate::exit::{self, Told, Unreachable, Usage};
+use crate::exit::{self, Reported, Unreachable, Usage};
 use crate::interrupt::Interrupt;
 use crate::progress;
 use crate::select::pair;
 
-/// Receipts that nobody has looked at.
+/// The most receipts that may wait to be checked.
 const RECEIPTS_MAX: usize = 100_000;
-/// Failures that are told one by one.
-const FAILURES_TOLD: u64 = 10;
+/// The most failures that are reported individually.
+const FAILURES_REPORTED_MAX: u64 = 10;
 
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     connection: Options,
     topic: String,
-    /// Files, each of them one record; without any, lines of stdin
+    /// Files to send, one record per file [default: one record per line of stdin]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Lines of this file; - is stdin
+    /// Send one record per line of this file; - is stdin
     #[arg(short, long, value_name = "FILE", conflicts_with = "files")]
     lines: Option<PathBuf>,
-    /// Lines are JSON objects as `ottla consume --output json` prints them: key, value, headers, partition, timestamp
+    /// Read each line as a JSON object with key, value, headers, partition and timestamp, as `ottla consume --output
+    /// json` prints it
     #[arg(long, conflicts_with_all = ["files", "key_separator", "null"])]
     json: bool,
-    /// What stands between key and value in a line; a line without it has no key
+    /// The separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     key_separator: Option<Text>,
-    /// What ends a record instead of a newline
+    /// The record delimiter [default: a newline]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     delimiter: Option<Text>,
-    /// The key of all records
+    /// The key for all records
     #[arg(short, long, conflicts_with = "key_separator")]
     key: Option<String>,
-    /// A header of all records; may be repeated
+    /// A header for all records; may be repeated
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = pair)]
     headers: Vec<(String, String)>,
-    /// The partition of all records
+    /// The partition for all records
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// Values (and keys) that read so are none: tombstones
+    /// Send keys and values equal to this text as null; a null value is a tombstone
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
-    /// The codec of batches
+    /// The compression codec
     #[arg(short = 'z', long, value_name = "CODEC", value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: Option<String>,
-    /// Who has to have a record: all in-sync replicas, the leader (1) or nobody (0)
+    /// Which replicas must acknowledge a record: all in-sync replicas (all), the leader (1) or none (0)
     #[arg(short, long, value_parser = ["all", "-1", "0", "1"], allow_hyphen_values = true)]
     acks: Option<String>,
-    /// Where the topic is missing, let the cluster create it
+    /// Let the cluster create the topic automatically if it does not exist
     #[arg(long)]
     create: bool,
 }
@@ -99,30 +101,30 @@ async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
     let is_lost = Arc::new(AtomicBool::new(false));
     let lost = Arc::clone(&is_lost);
     let check = std::thread::spawn(move || check(waiting, &lost));
-    let interrupt = Interrupt::listen().context("listen to signals")?;
+    let interrupt = Interrupt::listen().context("install signal handlers")?;
     let read = read(args, &producer, &receipts, &interrupt, &is_lost).await;
     drop(receipts);
     let flushed = producer.flush().await;
-    let (delivered, failed, code) = check.join().expect("the thread does not panic");
+    let (delivered, failed, code) = check.join().expect("the thread that checks receipts panicked");
     producer.close(Duration::from_secs(5)).await.ok();
-    if failed > FAILURES_TOLD {
-        eprintln!("error: … and {} more", failed - FAILURES_TOLD);
+    if failed > FAILURES_REPORTED_MAX {
+        eprintln!("error: … and {} more", failed - FAILURES_REPORTED_MAX);
     }
     if failed > 0 || read.is_err() {
-        eprintln!("error: {delivered} records arrived, {failed} failed");
+        eprintln!("error: {delivered} records delivered, {failed} failed");
     }
     read?;
     if failed > 0 {
-        return Err(Told(code).into());
+        return Err(Reported(code).into());
     }
     Ok(flushed?)
 }
 
-/// A record on its way, and where it came from.
+/// A record's position in the input, and its pending receipt.
 type Sent = (String, ottla_client::Result<Receipt>);
 
-/// Reads to the end of the input, or up to a signal, or until the cluster `is_lost`: what is not read can be sent
-/// later. A record that the producer does not take is a failure of its own.
+/// Sends the input until it ends, a signal arrives or `is_lost` says that the cluster is unreachable. The unread rest
+/// can be sent later. A record that the producer rejects fails on its own.
 async fn read(
     args: &Args,
     producer: &Producer,
@@ -134,7 +136,7 @@ async fn read(
         Some(file) => File::open(file).map_err(|error| Usage(format!("open {}: {error}", file.display())))?,
         None => File::from(io::stdin().as_fd().try_clone_to_owned().context("open stdin")?),
     };
-    // Who types sees how far it has come, and the line would be in the way.
+    // A progress line would get in the way of typed input.
     let typed = args.files.is_empty() && source.is_terminal();
     let progress = (!typed).then(|| progress::bar("records", None));
     let mut count = 0;
@@ -150,7 +152,7 @@ async fn read(
             headers: &headers,
         };
         let taken = producer.send(record).await;
-        // The other side ends only after this one.
+        // The receiver outlives this sender.
         let _ = receipts.send((place, taken));
         count += 1;
         if let Some(progress) = &progress {
@@ -158,12 +160,12 @@ async fn read(
         }
     };
     let stop_if_lost = |place: &str| match is_lost.load(Ordering::Relaxed) {
-        true => Err(Unreachable(format!("stopped before {place}, as the cluster is not reached"))),
+        true => Err(Unreachable(format!("stopped before {place}, because the cluster is unreachable"))),
         false => Ok(()),
     };
     for file in &args.files {
         if let Some(status) = interrupt.status() {
-            return Err(Told(status).into());
+            return Err(Reported(status).into());
         }
         stop_if_lost(&file.display().to_string())?;
         let value =
@@ -175,8 +177,8 @@ async fn read(
     }
     let delimiter = args.delimiter.clone().unwrap_or_else(|| Text(b"\n".into()));
     let mut input = Input::new(Box::new(BufReader::new(interrupt.reader(source))), delimiter);
-    // What was read in part is no record.
-    let stopped = |error| interrupt.status().map_or(error, |status| Told(status).into());
+    // A line that a signal cuts short is not sent.
+    let stopped = |error| interrupt.status().map_or(error, |status| Reported(status).into());
     while let Some((number, line)) = input.next().context("read the input").map_err(stopped)? {
         let place = format!("record {number}");
         stop_if_lost(&place)?;
@@ -189,8 +191,8 @@ async fn read(
     Ok(())
 }
 
-/// Waits for all receipts in order. Gives how many arrived, how many failed, and the gravest exit code; tells at once
-/// when the cluster `is_lost`.
+/// Waits for all receipts in order. Returns the numbers of delivered and failed records and the highest exit code. Sets
+/// `is_lost` as soon as the cluster is unreachable.
 fn check(receipts: mpsc::Receiver<Sent>, is_lost: &AtomicBool) -> (u64, u64, u8) {
     let (mut delivered, mut failed, mut code) = (0, 0, 0);
     for (place, receipt) in receipts {
@@ -201,8 +203,8 @@ fn check(receipts: mpsc::Receiver<Sent>, is_lost: &AtomicBool) -> (u64, u64, u8)
                 let error = anyhow::Error::from(error).context(place);
                 code = code.max(exit::code(&error));
                 is_lost.fetch_or(exit::code(&error) == 3, Ordering::Relaxed);
-                if failed <= FAILURES_TOLD {
-                    exit::tell(&error);
+                if failed <= FAILURES_REPORTED_MAX {
+                    exit::report(&error);
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! `ottla quorum`: the voters and observers of the metadata log; voters added and removed.
+//! `ottla quorum`: describes the voters and observers of the metadata log, and adds and removes voters.
 
 use anyhow::Result;
 use ottla_admin::quorum::{QuorumView, ReplicaState, parse_endpoint};
@@ -17,24 +17,24 @@ pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// Describe who leads and votes, or how far each replica of the metadata log has come
+    /// Describe the leader and voters, or the replication progress of each replica
     Describe {
         #[arg(value_enum, default_value_t = View::Status)]
         view: View,
     },
-    /// Make a controller that follows the metadata log a voter
+    /// Promote a controller that replicates the metadata log to a voter
     AddVoter {
         controller: i32,
-        /// Its directory id, from its meta.properties
+        /// The controller's directory id, from its meta.properties
         directory: Uuid,
-        /// Where it listens for controllers; may be repeated
+        /// An endpoint of its controller listeners; may be repeated
         #[arg(long = "endpoint", required = true, value_name = "LISTENER://HOST:PORT", value_parser = endpoint)]
         endpoints: Vec<VoterEndpoint>,
     },
-    /// Take a controller out of the voters
+    /// Remove a controller from the voters
     RemoveVoter {
         controller: i32,
-        /// Its directory id; quorum describe replication prints it
+        /// The controller's directory id, as `ottla quorum describe replication` prints it
         directory: Uuid,
         #[command(flatten)]
         consent: Consent,
@@ -47,7 +47,7 @@ pub enum View {
     Replication,
 }
 
-/// Reads `CONTROLLER://host:9093`; an IPv6 address stands in brackets.
+/// Parses `CONTROLLER://host:9093`, with an IPv6 address in brackets.
 fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
     let complete =
         parse_endpoint(text).filter(|at| !at.listener.is_empty() && !at.host.is_empty() && at.port != 0);
@@ -65,7 +65,7 @@ pub fn run(args: Args) -> Result<()> {
                 outcomes.add(&controller.to_string(), "added", added);
             }
             Action::RemoveVoter { controller, directory, consent } => {
-                consent.ask(&format!("take controller {controller} out of the voters"))?;
+                consent.confirm(&format!("remove controller {controller} from the voters"))?;
                 let removed = admin.remove_raft_voter(NodeId(controller), directory).await;
                 outcomes.add(&controller.to_string(), "removed", removed);
             }
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints() {
+    fn endpoint_needs_a_listener_a_host_and_a_port() {
         let at = |listener: &str, host: &str, port| VoterEndpoint {
             listener: listener.into(),
             host: host.into(),

@@ -1,6 +1,6 @@
-//! `ottla reassign`: partitions moved to other brokers: planned, begun, watched, taken back.
+//! `ottla reassign`: plans, starts, watches, throttles and cancels partition reassignments.
 //!
-//! Plans are files in the form that Apache's kafka-reassign-partitions reads and writes.
+//! A plan is a JSON file in the format of `kafka-reassign-partitions`.
 
 use std::fs;
 use std::io;
@@ -25,74 +25,75 @@ use crate::progress;
 use crate::select;
 use crate::table::{Format, Table, print_json};
 
-/// How often it is looked how far moves have come.
-const LOOK: Duration = Duration::from_millis(500);
+/// How often the reassignments in progress are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
-    /// Print a plan that spreads partitions over brokers and moves as little as that takes
+    /// Print a plan that spreads partitions evenly over brokers and moves as few replicas as possible
     Generate {
-        /// Topics, or some partitions of them: orders, orders:0,3-5
+        /// Topics with optional partitions: orders, orders:0,3-5
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
         topics: Vec<Selection>,
-        /// The brokers that are to have them, such as 1,2,3; all live ones without it
+        /// The target brokers, such as 1,2,3 [default: all live brokers]
         #[arg(long, value_name = "IDS", value_parser = |ids: &str| select::numbers(ids).map(Brokers))]
         brokers: Option<Brokers>,
-        /// How many replicas each is to have; as many as it has without it
+        /// The new replication factor [default: unchanged]
         #[arg(short, long, value_parser = clap::value_parser!(u16).range(1..))]
         replication: Option<u16>,
     },
-    /// Begin the moves of a plan
+    /// Start the reassignments of a plan
     Execute {
-        /// The plan; - is stdin
+        /// The plan file, or - for stdin
         plan: PathBuf,
-        /// Keep in this file where the partitions were, as a plan back
+        /// Save the current assignment to this file, as a plan for a rollback
         #[arg(long, value_name = "FILE")]
         rollback: Option<PathBuf>,
-        /// Bytes a second that each broker may spend on all moves; --wait takes the limit away in the end
+        /// Limit each broker's reassignment traffic to this many bytes per second; --wait removes the throttle
+        /// afterwards
         #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
         throttle: Option<u64>,
-        /// Return when all is moved
+        /// Wait until all reassignments have finished
         #[arg(short, long)]
         wait: bool,
     },
-    /// List the moves under way
+    /// List the reassignments in progress
     List,
-    /// Wait until no move is under way, and lift the limits
+    /// Wait until all reassignments have finished, then remove the throttles
     Wait,
-    /// Take back moves under way
+    /// Cancel reassignments in progress
     Cancel {
-        /// Topics, or some partitions of them: orders, orders:0,3-5; all moves without any
+        /// Topics with optional partitions: orders, orders:0,3-5 [default: all reassignments]
         #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
         topics: Vec<Selection>,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Limit the moves under way, or lift the limit
+    /// Throttle the reassignments in progress, or remove the throttle
     Throttle {
-        /// Bytes a second of each broker, or none
+        /// Bytes per second for each broker, or `none`
         #[arg(value_parser = rate)]
         rate: Rate,
     },
 }
 
-/// Ids of brokers.
+/// Broker ids.
 #[derive(Clone)]
 pub struct Brokers(Vec<i32>);
 
-/// Bytes a second, or no limit.
+/// Bytes per second, or no throttle.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate(Option<u64>);
 
-/// Writes the way back, and not over that of an earlier plan, whose partitions have moved since.
-fn keep_way_back(path: &Path, text: &str) -> io::Result<()> {
+/// Writes the rollback plan. Never overwrites a different one, whose partitions may have moved since.
+fn write_rollback(path: &Path, text: &str) -> io::Result<()> {
     if fs::metadata(path).is_ok_and(|known| known.is_file() && known.len() > 0) {
         if fs::read_to_string(path)? == text {
             return Ok(());
         }
-        let message = "it is there already, with another way back; name another file";
+        let message = "the file already contains a different rollback plan; choose another file";
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
     }
     fs::write(path, text).inspect_err(|_| drop(fs::write(path, "")))
@@ -102,7 +103,7 @@ fn rate(text: &str) -> Result<Rate, String> {
     match (text, text.parse()) {
         ("none", _) => Ok(Rate(None)),
         (_, Ok(rate)) if rate > 0 => Ok(Rate(Some(rate))),
-        _ => Err("expected bytes a second, or none".into()),
+        _ => Err("expected bytes per second, or none".into()),
     }
 }
 
@@ -125,7 +126,7 @@ pub fn run(args: Args) -> Result<()> {
                 reassign::before(reassign::current(&*admin.metadata().await?, target.keys())?, &ongoing);
             if let Some(path) = rollback {
                 let text = serde_json::to_string_pretty(&file::to_json(&before, None))? + "\n";
-                keep_way_back(&path, &text).with_context(|| format!("write {}", path.display()))?;
+                write_rollback(&path, &text).with_context(|| format!("write {}", path.display()))?;
             }
             let started = async {
                 if let Some(rate) = throttle {
@@ -139,7 +140,7 @@ pub fn run(args: Args) -> Result<()> {
             };
             let started = started.await;
             let any_started = started.as_ref().is_ok_and(|results| results.values().any(Result::is_ok));
-            let reported = started.and_then(|results| tell(results, "moving", format));
+            let reported = started.and_then(|results| print_results(results, "moving", format));
             if wait && any_started {
                 if throttle.is_some() {
                     eprintln!(
@@ -164,7 +165,7 @@ pub fn run(args: Args) -> Result<()> {
         Action::Throttle { rate: Rate(Some(rate)) } => {
             let moving = admin.list_partition_reassignments(None).await?;
             if moving.is_empty() {
-                eprintln!("no partition is moving: nothing is limited");
+                eprintln!("no reassignment is in progress; no throttle was set");
                 return Ok(());
             }
             Ok(ThrottlePlan::new(&moving).apply(&admin, rate).await?)
@@ -186,7 +187,7 @@ fn read(path: &Path) -> Result<Assignment> {
     target.or_else(|error| usage(format!("{}: {error}; expected {EXAMPLE}", path.display())))
 }
 
-fn tell(results: PartitionResults, done: &str, format: Format) -> Result<()> {
+fn print_results(results: PartitionResults, done: &str, format: Format) -> Result<()> {
     let mut outcomes = Outcomes::new();
     for (partition, result) in results {
         outcomes.add(&partition.to_string(), done, result);
@@ -194,13 +195,13 @@ fn tell(results: PartitionResults, done: &str, format: Format) -> Result<()> {
     outcomes.print(format)
 }
 
-/// Returns when no partition is on its way.
+/// Waits until no reassignment is in progress.
 async fn watch(admin: &Admin) -> Result<()> {
     let mut total = 0;
     let mut progress = None;
-    let mut looks = tokio::time::interval(LOOK);
+    let mut polls = tokio::time::interval(POLL_INTERVAL);
     loop {
-        looks.tick().await;
+        polls.tick().await;
         let left = admin.list_partition_reassignments(None).await?.len() as u64;
         if left == 0 {
             return Ok(());
@@ -229,24 +230,24 @@ async fn cancel(admin: &Admin, topics: &[Selection], consent: &Consent, format: 
     if partitions.is_empty() {
         return Outcomes::new().print(format);
     }
-    consent.ask(&format!("take back the moves of {} partitions", partitions.len()))?;
+    consent.confirm(&format!("cancel the reassignment of {} partitions", partitions.len()))?;
     let cancelled = reassign::cancel(admin, &partitions).await?;
     throttle::remove_if_idle(admin, &throttle::topics(&partitions)).await?;
-    tell(cancelled, "cancelled", format)
+    print_results(cancelled, "cancelled", format)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A plan that is executed again finds its partitions moved: the way back from there is none.
+    /// A plan that is executed again finds its partitions already moved, so its rollback would be useless.
     #[test]
-    fn the_way_back_of_an_earlier_plan_is_not_written_over() {
+    fn earlier_rollback_file_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("back");
-        keep_way_back(&path, "first").unwrap();
-        keep_way_back(&path, "first").unwrap();
-        assert_eq!(keep_way_back(&path, "second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        write_rollback(&path, "first").unwrap();
+        write_rollback(&path, "first").unwrap();
+        assert_eq!(write_rollback(&path, "second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read_to_string(&path).unwrap(), "first");
     }
 }

@@ -1,4 +1,4 @@
-//! `ottla records`: deleting the oldest records of partitions.
+//! `ottla records`: deletes the oldest records of partitions.
 
 use std::str::FromStr;
 
@@ -8,7 +8,7 @@ use ottla_model::Offset;
 
 use crate::confirm::Consent;
 use crate::connect::{self, Actions};
-use crate::exit::{self, Told};
+use crate::exit::{self, Reported};
 use crate::select;
 use crate::table::Table;
 
@@ -18,10 +18,10 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// Delete the records before an offset
     Delete {
-        /// Topics, or some partitions of them: orders, orders:0,3-5
+        /// Topics with optional partitions: orders, orders:0,3-5
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
         topics: Vec<Selection>,
-        /// The first offset that stays, or end for none
+        /// The first offset to keep, or `end` to delete all records
         #[arg(long, value_name = "OFFSET")]
         before: Before,
         #[command(flatten)]
@@ -52,7 +52,7 @@ pub fn run(args: Args) -> Result<()> {
         let partitions = selection::partitions(&*admin.metadata().await?, &topics)?;
         let which =
             before.map_or("all records".to_owned(), |before| format!("the records before offset {before}"));
-        consent.ask(&format!("delete {which} of {} partitions", partitions.len()))?;
+        consent.confirm(&format!("delete {which} of {} partitions", partitions.len()))?;
         let mut table = Table::new(&["topic", "partition", "log_start_offset"]);
         let mut failed = None;
         for place in partitions {
@@ -63,12 +63,12 @@ pub fn run(args: Args) -> Result<()> {
                 Err(error) => {
                     let error = anyhow::Error::from(error).context(place.to_string());
                     failed = failed.max(Some(exit::code(&error)));
-                    exit::tell(&error);
+                    exit::report(&error);
                 }
             }
         }
         let printed = table.print(args.connection.output);
-        failed.map_or(printed, |code| Err(Told(code).into()))
+        failed.map_or(printed, |code| Err(Reported(code).into()))
     })
 }
 
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets() {
+    fn before_is_an_offset_or_end() {
         let before = |text: &str| text.parse::<Before>();
         assert_eq!((before("end"), before("7")), (Ok(Before(None)), Ok(Before(Some(Offset(7))))));
         assert!(before("-1").is_err() && before("").is_err());

@@ -1,7 +1,7 @@
 //! Apache Kafka's own script names: `kafka-topics` and the like, with their options, outputs and exit codes.
 //!
-//! A script is chosen by the name that the binary is called by (a link `kafka-topics` or `kafka-topics.sh`), or by its
-//! first argument (`ottla kafka-topics …`). One file per script; what Apache's tools print is what they print.
+//! The name by which the binary is invoked (a link `kafka-topics` or `kafka-topics.sh`) or its first argument (`ottla
+//! kafka-topics …`) selects the script. Each script has one file, and prints what Apache Kafka's tool prints.
 
 mod configs;
 mod console;
@@ -23,15 +23,15 @@ use std::process::ExitCode;
 
 use options::{Exit, Options, Outcome, Table};
 
-/// A script that reads its options by the table.
+/// A script whose options are declared in a table.
 struct Script {
     name: &'static str,
     about: &'static str,
-    /// What is said where there are no arguments.
+    /// The message for a call without arguments.
     bare: &'static str,
-    /// Its own options; those of [`COMMON`] are there too.
+    /// Its own options, in addition to [`COMMON`].
     options: &'static str,
-    /// What is said before a complaint about an unknown option.
+    /// The prefix of the error for an unknown option.
     complaint: &'static str,
     run: fn(&Options) -> Outcome,
 }
@@ -97,14 +97,14 @@ const SCRIPTS: &[Script] = &[
 
 type Words = fn(&[String]) -> Outcome;
 
-/// Scripts that read their words themselves.
+/// Scripts that parse their own arguments.
 const OTHERS: &[(&str, Words)] = &[
     ("kafka-metadata-quorum", metadata_quorum::run),
     ("kafka-server-start", server_start::run),
     ("kafka-storage", storage::run),
 ];
 
-/// Whose options, outputs and exit codes these are.
+/// The Apache Kafka version whose options, output and exit codes the scripts reproduce.
 const VERSION: &str = "4.3.1";
 
 const GROUPS: &str = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group \
@@ -117,11 +117,11 @@ const CONFIGS: &str = "This tool helps to manipulate and describe entity config 
 const REASSIGN: &str = "This tool helps to move topic partitions between replicas.";
 const OFFSETS: &str = "An interactive shell for getting topic-partition offsets.";
 
-/// What every script takes.
+/// The options of every script.
 const COMMON: &str = "
-    --bootstrap-server <host:port>  Brokers to begin with; required
-    --command-config <file>         Settings of the client
-    --help                          Print this and exit
+    --bootstrap-server <host:port>  The bootstrap brokers; required
+    --command-config <file>         A properties file with client configs
+    --help                          Print this help and exit
     --version                       Print the version and exit
 ";
 
@@ -143,14 +143,20 @@ fn script(name: &str, arguments: &[String]) -> ExitCode {
     if let Some((_, run)) = OTHERS.iter().find(|(other, _)| *other == name) {
         return ended(run(arguments), "");
     }
-    // Any other of Apache's names means something else than to start a node, which is what `ottla` alone does.
+    // Other `kafka-*` names must not fall through to plain `ottla`, which would start a node.
     let mut known: Vec<_> = SCRIPTS.iter().map(|script| script.name).collect();
     known.extend(OTHERS.iter().map(|(name, _)| *name));
     known.sort_unstable();
-    ended(Err(Exit::Failed(format!("{name} is not here; there are {}", known.join(", ")))), "")
+    ended(
+        Err(Exit::Failed(format!(
+            "{name} is not implemented; the available scripts are {}",
+            known.join(", ")
+        ))),
+        "",
+    )
 }
 
-/// Says what is still to be said; `help` is shown with wrong use.
+/// Prints the final message, with `help` after a usage error, and returns the exit code.
 fn ended(outcome: Outcome, help: &str) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -171,7 +177,7 @@ impl Script {
         let table = Table::new(&[self.options, COMMON]);
         let outcome = match Options::parse(&table, arguments) {
             Err(wrong) => Err(Exit::Failed(format!("{}{wrong}", self.complaint))),
-            // Apache's tools call both wrong use: status 1.
+            // Apache Kafka's tools treat both as usage errors, with status 1.
             Ok(_) if arguments.is_empty() => Err(Exit::Usage(self.bare.to_owned())),
             Ok(options) if options.has("help") => Err(Exit::Usage(self.about.to_owned())),
             Ok(options) if options.has("version") => {

@@ -1,8 +1,8 @@
-//! `ottla server`: start a node, and stop it when told to.
+//! `ottla server`: runs a node until a signal stops it.
 //!
-//! A first signal (SIGTERM, SIGINT, SIGHUP) stops cleanly, and then only another SIGINT at once: service managers
-//! repeat the others. Nothing on disk needs a clean stop; with one, the next start has nothing to look through. A
-//! signal that was ignored at the start stays so, as in a JVM.
+//! The first SIGTERM, SIGINT or SIGHUP starts a clean shutdown. After that only SIGINT exits at once, because service
+//! managers repeat the other signals. No data depends on a clean shutdown, but it spares the next start the recovery. A
+//! signal that was ignored when the process started stays ignored, as in a JVM.
 
 use std::future::pending;
 use std::num::NonZero;
@@ -25,7 +25,7 @@ use crate::terminal_log;
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// A server.properties of Apache Kafka; without one, a single node with its data in ./ottla-data
+    /// An Apache Kafka server.properties [default: a single node with its data in ./ottla-data]
     file: Option<PathBuf>,
     #[command(flatten)]
     options: Options,
@@ -33,10 +33,10 @@ pub struct Args {
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Set or replace a property; may be repeated
+    /// Set or override a config; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
     pub overrides: Vec<String>,
-    /// error, warn, info, debug, trace, or a filter such as info,ottla_raft=debug
+    /// The log level: error, warn, info, debug, trace, or a filter such as info,ottla_raft=debug
     #[arg(long, env = "OTTLA_LOG", default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
 }
@@ -52,7 +52,8 @@ pub fn run(args: Args) -> Result<()> {
     start(args.file.as_deref(), &args.options.overrides, |_| Ok(pending()))
 }
 
-/// Runs a node until it is told to stop, or the future of `ready`, which is called when it has started, says why.
+/// Runs a node and calls `ready` once it has started. The node stops on a signal, or when the future from `ready`
+/// yields a reason.
 pub fn start<Stop: Future<Output = &'static str>>(
     file: Option<&Path>,
     overrides: &[String],
@@ -64,23 +65,26 @@ pub fn start<Stop: Future<Output = &'static str>>(
     }
     raise_descriptors_max();
     if file.is_none() && storage::format_if_new(&RealDisk, &config)? {
-        info!("new cluster of this node alone");
+        info!("formatted the log directory for a new single-node cluster");
     }
     let runtime = start_runtime("ottla", network_threads(&config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
     let environment =
         Environment { quorum_runtime: Some(quorum_runtime.handle().clone()), ..Environment::default() };
     let outcome = runtime.block_on(serve(environment, config, ready));
-    // A thread that still waits for the network or a disk must not hold the process.
+    // A thread that is blocked on the network or a disk must not keep the process alive.
     runtime.shutdown_background();
     quorum_runtime.shutdown_background();
     outcome
 }
 
-/// Takes all the descriptors that the system allows, as a JVM does: the usual 1,024 are soon taken by connections.
+/// Raises the open file limit to the hard limit, as a JVM does. Connections soon exhaust the usual 1,024.
 fn raise_descriptors_max() {
     let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    // macOS rejects an unlimited soft limit; its `OPEN_MAX` is 10,240.
+    let fallback = limit.current.map(|current| current.max(10_240));
+    if let Err(error) = set(limit.maximum).or_else(|_| set(fallback)) {
         warn!(%error, "cannot raise the limit of open files");
     }
 }
@@ -94,8 +98,8 @@ fn start_runtime(name: &str, threads: usize) -> Result<Runtime> {
         .context("start the runtime")
 }
 
-/// Threads for the connections of clients and brokers: half as many as processors, as the kernel has as much to do for
-/// them. One that wakes another for each record costs more than it brings.
+/// Returns the number of network threads: half the processors, because the kernel needs as much time for the
+/// connections. Waking another thread for each record costs more than it gains.
 fn network_threads(config: &ServerConfig) -> usize {
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
     (processors / 2).clamp(1, config.network.threads_max.unwrap_or(usize::MAX))
@@ -109,7 +113,7 @@ async fn serve<Stop: Future<Output = &'static str>>(
     let mut signals = Signals::new()?;
     let node = tokio::select! {
         node = RunningNode::start_in(environment, config) => node?,
-        name = signals.next() => bail!("{name} while starting"),
+        name = signals.next() => bail!("received {name} during startup"),
     };
     let stop = ready(&node)?;
     tokio::select! {
@@ -125,7 +129,7 @@ async fn serve<Stop: Future<Output = &'static str>>(
     Ok(())
 }
 
-/// What asks the process to stop; `None` for a signal that was ignored at the start.
+/// The signals that stop the process; `None` for one that was ignored when it started.
 struct Signals {
     terminate: Option<Signal>,
     interrupt: Option<Signal>,
@@ -137,7 +141,7 @@ impl Signals {
         let ignored = ignored_signals();
         let listen = |kind: SignalKind| {
             let is_ignored = ignored >> (kind.as_raw_value() - 1) & 1 == 1;
-            (!is_ignored).then(|| signal(kind)).transpose().context("listen to signals")
+            (!is_ignored).then(|| signal(kind)).transpose().context("install signal handlers")
         };
         Ok(Self {
             terminate: listen(SignalKind::terminate())?,
@@ -163,8 +167,8 @@ async fn received(signal: &mut Option<Signal>) -> Option<()> {
     }
 }
 
-/// The signals that whoever started the process has it ignore, as `nohup` does with SIGHUP: the lowest bit is signal 1.
-/// None where the system does not tell.
+/// Returns the mask of signals that the parent process set to be ignored, as `nohup` does with SIGHUP. The lowest bit
+/// is signal 1. Only Linux reports the mask; elsewhere it is empty, so SIGHUP stops the node even under `nohup`.
 fn ignored_signals() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

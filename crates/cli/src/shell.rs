@@ -1,4 +1,4 @@
-//! `ottla completion` and `ottla man`: what shells and readers of manuals are told about all commands.
+//! `ottla completion` and `ottla man`: shell completion scripts and manual pages for all commands.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use clap::Command;
 
 #[derive(clap::Args)]
 pub struct CompletionArgs {
-    /// Whose syntax
+    /// The shell to generate the script for
     shell: clap_complete::Shell,
 }
 
 #[derive(clap::Args)]
 pub struct ManArgs {
-    /// Where the pages are written, one for each command
+    /// The directory in which to write one page per command
     directory: PathBuf,
 }
 
@@ -45,7 +45,7 @@ fn page(directory: &Path, command: &Command, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Clap keeps names for as long as the process lives, which here is not long.
+/// Clap needs a `'static` name. The process exits soon, so the leak is harmless.
 fn leak(name: &str) -> &'static str {
     Box::leak(name.to_owned().into_boxed_str())
 }

@@ -1,6 +1,6 @@
-//! Results as people read them, aligned and with totals, or as JSON for programs.
+//! Prints results as an aligned table with totals, or as JSON.
 //!
-//! A table's columns are the field names of its JSON: one list says both, and it is a promise to programs.
+//! The column names are also the JSON field names, so they must stay stable.
 
 use std::io::{self, Write};
 
@@ -8,14 +8,14 @@ use anyhow::Result;
 use comfy_table::{CellAlignment, presets};
 use serde_json::{Map, Value};
 
-/// How results are printed.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     Table,
     Json,
 }
 
-/// Rows under columns.
+/// Rows with named columns.
 pub struct Table {
     columns: &'static [&'static str],
     rows: Vec<Vec<Value>>,
@@ -27,13 +27,13 @@ impl Table {
         Self { columns, rows: Vec::new(), totals: None }
     }
 
-    /// One more row, a value for each column.
+    /// Adds a row with one value per column.
     pub fn row<const N: usize>(&mut self, values: [Value; N]) {
-        assert_eq!(N, self.columns.len(), "a value for each of {:?}", self.columns);
+        assert_eq!(N, self.columns.len(), "a row needs one value for each of the columns {:?}", self.columns);
         self.rows.push(values.into());
     }
 
-    /// A last line with the sums of these columns, for people only, and only below several rows.
+    /// Adds a line with the sums of these columns. It appears only in table output, and only below several rows.
     pub fn total(&mut self, summed: &[&str]) {
         let sum = |at: usize| -> Value {
             let numbers = self.rows.iter().filter_map(|row| row[at].as_i64());
@@ -52,7 +52,7 @@ impl Table {
         self.rows.is_empty()
     }
 
-    /// An array of objects.
+    /// Returns the rows as an array of objects.
     pub fn to_json(&self) -> Value {
         let object = |row: &Vec<Value>| {
             let fields = self.columns.iter().map(|column| column.to_string()).zip(row.iter().cloned());
@@ -61,7 +61,7 @@ impl Table {
         self.rows.iter().map(object).collect()
     }
 
-    /// Prints the table in the form that is wanted.
+    /// Prints the table in the given format.
     pub fn print(&self, format: Format) -> Result<()> {
         match format {
             Format::Table => self.write(&mut io::stdout().lock(), ""),
@@ -69,7 +69,7 @@ impl Table {
         }
     }
 
-    /// Writes aligned lines: numbers to the right, all else to the left, nothing behind the last word.
+    /// Writes the table with numbers aligned right, everything else aligned left, and no trailing spaces.
     pub fn write(&self, out: &mut impl Write, indent: &str) -> Result<()> {
         let header = self.columns.iter().map(|column| column.replace('_', " ").to_uppercase()).collect();
         let rows = self.rows.iter().chain(&self.totals);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_aligned_lines_and_totals() {
+    fn table_output_is_aligned_and_has_totals() {
         let mut table = Table::new(&["topic", "log_end_offset", "replicas", "rack"]);
         table.row([json!("orders"), json!(5), json!([1, 2]), json!(null)]);
         table.total(&["log_end_offset"]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_see_fields() {
+    fn json_output_has_one_field_per_column_and_no_totals() {
         let mut table = Table::new(&["topic", "offset"]);
         assert_eq!(table.to_json(), json!([]));
         table.row([json!("orders"), json!(5)]);

@@ -1,4 +1,4 @@
-//! The log on the terminal: one short line per event, coloured only where somebody looks at it.
+//! The node's log on stderr: one short line per event, coloured only on a terminal.
 
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -25,14 +25,14 @@ pub fn start(filter: &str) -> Result<()> {
         .with_target(false)
         .with_ansi(io::stderr().is_terminal())
         .with_writer(io::stderr)
-        // A full disk, or a reader that has gone, costs lines. To tell of it, on stderr too, would end the process.
+        // A full disk or a closed pipe only loses lines. Reporting that error, on stderr too, would panic.
         .log_internal_errors(false)
         .with_filter_reloading();
     let handle = log.reload_handle();
     log.init();
     log_levels::install(filter, move |filter| {
         if let Ok(filter) = EnvFilter::try_new(filter) {
-            // Fails only when the log is gone.
+            // This fails only if the subscriber has been dropped.
             let _ = handle.reload(filter);
         }
     });

@@ -1,4 +1,4 @@
-//! `ottla topics`: what topics there are and how they are; created, grown, set, deleted.
+//! `ottla topics`: lists, describes, creates, grows, configures and deletes topics.
 
 use std::io::{self, Write};
 
@@ -24,15 +24,15 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// List topics
     List {
-        /// Names, or patterns with * and ?; all topics without any
+        /// Topic names, or patterns with * and ? [default: all topics]
         topics: Vec<Glob>,
-        /// Leave out topics that the cluster uses itself
+        /// Leave out internal topics
         #[arg(long)]
         exclude_internal: bool,
     },
-    /// Describe topics with their partitions and the configs set for them
+    /// Describe topics with their partitions and config overrides
     Describe {
-        /// Names, or patterns with * and ?; all topics without any
+        /// Topic names, or patterns with * and ? [default: all topics]
         topics: Vec<Glob>,
         #[command(flatten)]
         filter: Filter,
@@ -41,28 +41,28 @@ pub enum Action {
     Create {
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
-        /// How many partitions [default: the broker's num.partitions]
+        /// The number of partitions [default: the broker's num.partitions]
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// How many replicas of each [default: the broker's default.replication.factor]
+        /// The replication factor [default: the broker's default.replication.factor]
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replication: Option<i16>,
-        /// A config of the topic; may be repeated
+        /// A topic config; may be repeated
         #[arg(long = "config", value_name = "NAME=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
         /// The replicas of each partition, such as 1:2,2:3 for two partitions
         #[arg(long, value_name = "BROKERS", conflicts_with_all = ["partitions", "replication"], value_parser = assignment)]
         assignment: Option<Assignment>,
-        /// Leave topics alone that are there already
+        /// Succeed if a topic already exists, and leave it unchanged
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Delete topics with all that is in them
+    /// Delete topics and all their records
     Delete {
-        /// Names, or patterns with * and ?, which pass over topics that the cluster uses itself
+        /// Topic names, or patterns with * and ?; patterns do not match internal topics
         #[arg(required = true)]
         topics: Vec<Glob>,
-        /// It is no failure if there is no such topic
+        /// Succeed if a topic does not exist
         #[arg(long)]
         if_exists: bool,
         #[command(flatten)]
@@ -71,17 +71,17 @@ pub enum Action {
     /// Add partitions to a topic
     Grow {
         topic: String,
-        /// How many partitions it is to have
+        /// The new total number of partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: i32,
     },
-    /// Set configs of a topic, and leave the others
+    /// Set configs of a topic; its other configs are unchanged
     Set {
         topic: String,
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
     },
-    /// Give up configs that were set for a topic
+    /// Delete config overrides of a topic
     Unset {
         topic: String,
         #[arg(required = true, value_name = "NAME")]
@@ -93,19 +93,19 @@ pub enum Action {
 
 #[derive(clap::Args)]
 pub struct Filter {
-    /// Only partitions of which a replica is not in sync
+    /// Only partitions with a replica that is not in the ISR
     #[arg(long)]
     under_replicated: bool,
-    /// Only partitions that nobody leads
+    /// Only partitions without a leader
     #[arg(long)]
     unavailable: bool,
-    /// Only partitions with fewer replicas in sync than min.insync.replicas, or without a leader
+    /// Only partitions whose ISR is smaller than min.insync.replicas, or that have no leader
     #[arg(long)]
     under_min_isr: bool,
-    /// Only partitions with exactly min.insync.replicas replicas in sync
+    /// Only partitions whose ISR has exactly min.insync.replicas members
     #[arg(long)]
     at_min_isr: bool,
-    /// Only partitions that another replica than the preferred one leads
+    /// Only partitions whose leader is not the preferred replica
     #[arg(long)]
     not_preferred: bool,
 }
@@ -129,10 +129,9 @@ type Assignment = Vec<Vec<i32>>;
 fn assignment(text: &str) -> Result<Assignment, String> {
     let broker = |text: &str| text.trim().parse::<u16>().map(i32::from);
     let partition = |text: &str| text.split(':').map(broker).collect::<Result<Vec<_>, _>>();
-    text.split(',')
-        .map(partition)
-        .collect::<Result<_, _>>()
-        .map_err(|_| "expected broker ids, those of one partition joined by colons: 1:2,2:3".into())
+    text.split(',').map(partition).collect::<Result<_, _>>().map_err(|_| {
+        "expected broker ids, with colons between replicas and commas between partitions: 1:2,2:3".into()
+    })
 }
 
 pub fn run(args: Args) -> Result<()> {
@@ -160,7 +159,7 @@ pub fn run(args: Args) -> Result<()> {
         }
         Action::Set { topic, configs } => alter(&admin, topic, &configs, &[], format).await,
         Action::Unset { topic, configs, consent } => {
-            consent.ask(&format!("give up {} of {topic}", configs.join(", ")))?;
+            consent.confirm(&format!("delete the configs {} of {topic}", configs.join(", ")))?;
             alter(&admin, topic, &[], &configs, format).await
         }
     })
@@ -290,9 +289,9 @@ async fn delete(
     let names = topics::to_delete(&metadata, &patterns)?;
     let mut outcomes = Outcomes::new();
     if !names.is_empty() {
-        consent.ask(&format!("delete {} with all records", names.join(", ")))?;
+        consent.confirm(&format!("delete {} with all records", names.join(", ")))?;
     } else if !if_exists {
-        return usage("no topic matches; nothing was done");
+        return usage("no topic matches; nothing was deleted");
     }
     for name in names {
         let deleted = admin.delete_topic(&name).await;
@@ -317,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn assignments() {
+    fn assignment_has_colons_between_replicas_and_commas_between_partitions() {
         assert_eq!(assignment("1:2,2:3").unwrap(), [[1, 2], [2, 3]]);
         assert_eq!(assignment("7").unwrap(), [[7]]);
         for wrong in ["", "1:", "a", "1;2", "-1"] {

@@ -86,7 +86,7 @@ mod tests {
     use super::Timestamp;
 
     #[test]
-    fn known_days() {
+    fn known_times_round_trip() {
         for (ms, text) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (-1, "1969-12-31T23:59:59.999Z"),
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn times_as_people_write_them() {
+    fn common_time_spellings_are_parsed_and_invalid_ones_rejected() {
         for (text, ms) in [
             ("1700000000123", 1_700_000_000_123),
             ("2023-11-14", 1_699_920_000_000),

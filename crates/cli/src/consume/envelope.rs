@@ -1,6 +1,6 @@
-//! A record as a line of JSON, which `ottla produce --json` takes back as it was.
+//! Writes a record as a line of JSON, which `ottla produce --json` reads back unchanged.
 //!
-//! Keys and values that are no text stand in base64 under `key_base64` and `value_base64`.
+//! Keys and values that are not UTF-8 are written in base64, as `key_base64` and `value_base64`.
 
 use std::io::Write;
 

@@ -1,4 +1,4 @@
-//! The format of a printed record, in kcat's language.
+//! The `--format` template for printed records, in kcat's syntax.
 
 use std::io::{self, Write};
 use std::str::FromStr;
@@ -27,7 +27,7 @@ enum Part {
     Field(Field),
 }
 
-/// What is printed for each record; the value and a newline by default.
+/// The output for each record; by default the value and a newline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -66,7 +66,7 @@ impl FromStr for Template {
     }
 }
 
-/// `None` for a percent sign.
+/// Returns the field for the letter after `%`, or `None` for a percent sign.
 fn field(letter: Option<char>) -> Result<Option<Field>, String> {
     let field = match letter {
         Some('%') => return Ok(None),
@@ -81,14 +81,14 @@ fn field(letter: Option<char>) -> Result<Option<Field>, String> {
         Some('R') => Field::ValueFrame,
         Some('h') => Field::Headers,
         Some(letter) => {
-            return Err(format!("there is no %{letter}; there are %t %p %o %T %k %K %s %S %R %h and %%"));
+            return Err(format!("unknown field %{letter}; expected %t %p %o %T %k %K %s %S %R %h or %%"));
         }
-        None => return Err("a % at the end; a percent sign is %%".into()),
+        None => return Err("the format ends with %; write %% for a percent sign".into()),
     };
     Ok(Some(field))
 }
 
-/// Reads what follows a backslash: a letter, or two digits after an x.
+/// Parses the escape after a backslash: one character, or `x` and two hexadecimal digits.
 pub fn escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
     let byte = match rest.next() {
         Some('n') => b'\n',
@@ -104,15 +104,15 @@ pub fn escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
             }
         }
         Some(letter) => {
-            return Err(format!("there is no \\{letter}; there are \\n \\r \\t \\0 \\\\ and \\xHH"));
+            return Err(format!("unknown escape \\{letter}; expected \\n \\r \\t \\0 \\\\ or \\xHH"));
         }
-        None => return Err("a \\ at the end; a backslash is \\\\".into()),
+        None => return Err("the text ends with \\; write \\\\ for a backslash".into()),
     };
     Ok(vec![byte])
 }
 
 impl Template {
-    /// Writes a record; `null` stands for a key or value that is none.
+    /// Writes a record, with the text `null` in place of a null key or value.
     pub fn write(&self, record: &RecordRef<'_>, null: &str, out: &mut impl Write) -> io::Result<()> {
         let bytes = |bytes: Option<_>| bytes.unwrap_or(null.as_bytes());
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i32);
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts() {
+    fn template_is_split_into_text_and_fields() {
         let parse = |text: &str| text.parse::<Template>();
         let text = |text: &[u8]| Part::Text(text.into());
         let expected = [
@@ -163,12 +163,12 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_say_what_there_is() {
+    fn errors_list_the_valid_alternatives() {
         let error = |text: &str| text.parse::<Template>().unwrap_err();
-        assert!(error("%x").contains("there is no %x; there are %t"));
-        assert!(error("100%").contains("a percent sign is %%"));
-        assert!(error(r"\q").contains("there is no \\q"));
+        assert!(error("%x").contains("unknown field %x; expected %t"));
+        assert!(error("100%").contains("write %% for a percent sign"));
+        assert!(error(r"\q").contains("unknown escape \\q"));
         assert!(error(r"\x1").contains("two hexadecimal digits"));
-        assert!(error("\\").contains("a backslash is"));
+        assert!(error("\\").contains("for a backslash"));
     }
 }

@@ -1,4 +1,4 @@
-//! What records say: those of the metadata log, of internal topics and of control batches are decoded.
+//! Converts records to fields. Records of the metadata log, internal topics and control batches are decoded.
 
 use std::path::Path;
 
@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 
 use super::output::{bytes_value, optional_bytes_value, tree_value};
 
-/// Whose records these are; it decides how keys and values are read.
+/// The kind of topic, which determines how keys and values are decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Topic {
-    /// Any topic of users: keys and values are theirs.
+    /// A user's topic, whose keys and values are opaque.
     Plain,
     Metadata,
     ConsumerOffsets,
@@ -30,9 +30,9 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// By the name of the directory in which the file lies.
+    /// Derives the kind from the name of the file's directory.
     pub fn of(path: &Path) -> Self {
-        // A bare file name lies in the current directory.
+        // A bare file name is in the current directory.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let dir = path.parent().and_then(Path::file_name).and_then(|name| name.to_str()).unwrap_or_default();
         match dir.rsplit_once('-').map_or(dir, |(topic, _)| topic) {
@@ -62,7 +62,7 @@ pub fn control_record(record: &Record) -> Value {
     control(record).unwrap_or_else(|error| undecodable(record, &error))
 }
 
-/// Whether [`record`] or [`control_record`] could not make sense of it.
+/// Returns whether [`record`] or [`control_record`] failed to decode the record.
 pub fn is_undecodable(record: &Value) -> bool {
     record.get("undecodable").is_some()
 }

@@ -1,4 +1,4 @@
-//! Where everything that is found goes: lines for people, or one JSON object per line.
+//! The output of `ottla dump`: lines of text, or one JSON object per line.
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::Path;
@@ -10,13 +10,13 @@ use serde_json::{Map, Value, json};
 
 use crate::utc::Timestamp;
 
-/// Bytes from which on a key or value is shown by length and checksum only.
+/// A key or value of at least this size is shown only by length and checksum.
 const SHORT_BYTES: usize = 200;
 
-/// Fields whose values are words of this program's or names of Kafka's.
+/// Fields whose values are fixed words or Kafka's names, not user data.
 const OWN_WORDS: &[&str] = &["is", "crcVerdict", "verdict", "record", "control", "reason"];
 
-/// Writes to stdout and counts what was wrong.
+/// Writes to stdout and counts faults.
 pub struct Output {
     out: BufWriter<io::Stdout>,
     json: bool,
@@ -42,7 +42,7 @@ impl Output {
         Ok(())
     }
 
-    /// One thing of the current file. `depth`: how far a line for people is indented.
+    /// Writes one item of the current file. `depth` is its indentation in text output.
     pub fn item(&mut self, kind: &str, depth: usize, fields: Value) -> Result<()> {
         if self.json {
             let mut line = Map::from_iter([
@@ -70,7 +70,7 @@ impl Output {
         Ok(())
     }
 
-    /// A batch with its records: within the object as JSON, below it for people.
+    /// Writes a batch with its records: nested in JSON, on the following lines in text.
     pub fn with_records(&mut self, kind: &str, fields: &mut Value, records: Vec<Value>) -> Result<()> {
         if self.json {
             fields["records"] = records.into();
@@ -80,13 +80,13 @@ impl Output {
         records.into_iter().try_for_each(|record| self.item("record", 2, record))
     }
 
-    /// Something that is wrong with the current file.
+    /// Writes and counts a fault in the current file.
     pub fn fault(&mut self, depth: usize, what: impl std::fmt::Display) -> Result<()> {
         self.faults += 1;
         self.item("FAULT", depth, json!({"reason": what.to_string()}))
     }
 
-    /// Counts a fault that an item has already told.
+    /// Counts a fault that an item already shows.
     pub fn count_fault(&mut self) {
         self.faults += 1;
     }
@@ -100,14 +100,14 @@ impl Output {
     }
 }
 
-/// A value on a line: bare words where nothing can be mistaken, times with the date.
+/// Formats a value for text output, with timestamps as dates.
 fn readable(name: &str, value: &Value) -> String {
     match value {
         Value::Number(number) => match number.as_i64() {
             Some(ms) if ms > 0 && is_time(name) => Timestamp(ms).to_string(),
             _ => number.to_string(),
         },
-        // What this program says itself needs no quotes.
+        // Fixed words need no quotes.
         Value::String(word) if OWN_WORDS.contains(&name) => word.clone(),
         Value::Array(items) => {
             format!("[{}]", items.iter().map(|item| readable("", item)).collect::<Vec<_>>().join(", "))

@@ -15,7 +15,7 @@ use super::Detail;
 use super::content::{self, Topic};
 use super::output::Output;
 
-/// What a legacy wrapper is decompressed to at most.
+/// The largest decompressed size of a legacy wrapper message.
 const LEGACY_BYTES_MAX: usize = 64 << 20;
 
 pub fn dump(path: &Path, topic: Topic, detail: Detail, output: &mut Output) -> Result<()> {
@@ -35,8 +35,12 @@ pub fn dump(path: &Path, topic: Topic, detail: Detail, output: &mut Output) -> R
                 next = Some(Offset(entry.offset.0.saturating_add(1)));
             }
             Entry::Broken { reason, rest } => {
-                return output
-                    .fault(1, format!("the last {rest} bytes, from {position} on, are no batch: {reason}"));
+                return output.fault(
+                    1,
+                    format!(
+                        "the last {rest} bytes, from position {position}, are not a valid batch: {reason}"
+                    ),
+                );
             }
         }
     }
@@ -45,7 +49,7 @@ pub fn dump(path: &Path, topic: Topic, detail: Detail, output: &mut Output) -> R
 fn check_order(next: Option<Offset>, base_offset: Offset, output: &mut Output) -> Result<()> {
     match next {
         Some(next) if base_offset < next => output
-            .fault(1, format!("base offset {base_offset} lies before {next}, where the last batch ends")),
+            .fault(1, format!("base offset {base_offset} is below {next}, where the previous batch ends")),
         _ => Ok(()),
     }
 }
@@ -149,7 +153,7 @@ fn dump_legacy(entry: &LegacyEntry, position: u64, detail: Detail, output: &mut 
     output.with_records("message set", &mut fields, records)
 }
 
-/// What stands at a position of a segment.
+/// The entry at a position of a segment.
 pub enum Entry {
     Batch(Batch),
     /// A message of format 0 or 1.
@@ -185,17 +189,17 @@ impl SegmentFile {
         }
         let broken = |reason: String| Ok(Entry::Broken { reason, rest });
         if rest < LOG_OVERHEAD_BYTES as u64 {
-            return broken("cut off".to_owned());
+            return broken("truncated header".to_owned());
         }
         let mut head = [0; LOG_OVERHEAD_BYTES];
         self.file.read_exact(&mut head)?;
         let length = i32::from_be_bytes([head[8], head[9], head[10], head[11]]);
         let size = match u64::try_from(length) {
             Ok(length) if length > 0 => length + LOG_OVERHEAD_BYTES as u64,
-            _ => return broken(format!("length {length}")),
+            _ => return broken(format!("invalid length {length}")),
         };
         if size > rest {
-            return broken(format!("cut off, {size} bytes long"));
+            return broken(format!("truncated batch of {size} bytes"));
         }
         let mut bytes = head.to_vec();
         bytes.resize(size as usize, 0);

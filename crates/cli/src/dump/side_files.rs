@@ -1,4 +1,4 @@
-//! The files beside the segments: indexes, producer snapshots, checkpoints, and what says whose directory it is.
+//! The files other than segments: indexes, producer snapshots, checkpoints and `meta.properties`.
 //!
 //! Their formats are read by `ottla-commit-log`; this file only names the fields.
 
@@ -54,12 +54,12 @@ fn index<E: IndexEntry>(path: &Path, output: &mut Output, fields: fn(&E) -> Valu
     index.note_rest(output)
 }
 
-/// An index file taken apart.
+/// A parsed index file.
 pub struct IndexFile<E> {
     pub entries: Vec<E>,
-    /// Bytes reserved behind the entries while the segment is written.
+    /// Bytes preallocated after the entries while the segment is active.
     zeros: usize,
-    /// Bytes behind the last whole entry.
+    /// Bytes after the last complete entry.
     odd: usize,
 }
 
@@ -89,7 +89,7 @@ impl<E: IndexEntry> IndexFile<E> {
             output.item("reserved", 1, json!({"bytes": self.zeros}))?;
         }
         if self.odd > 0 {
-            output.fault(1, format!("{} bytes behind the last whole entry", self.odd))?;
+            output.fault(1, format!("{} bytes after the last complete entry", self.odd))?;
         }
         Ok(())
     }
@@ -161,14 +161,14 @@ fn parse_text(text: &str, kind: Kind) -> Result<Vec<(&'static str, Value)>> {
             fields @ Value::Object(_) => vec![("state", fields)],
             _ => bail!("not a JSON object"),
         },
-        kind => bail!("{} is no text", kind.name()),
+        kind => bail!("{} is not a text file", kind.name()),
     })
 }
 
 fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>> {
     let size = std::fs::metadata(path)?.len();
     if size > bytes_max {
-        bail!("{size} bytes are more than such a file can have ({bytes_max})");
+        bail!("the file has {size} bytes, more than the limit of {bytes_max} for its kind");
     }
     Ok(std::fs::read(path)?)
 }

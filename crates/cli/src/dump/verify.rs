@@ -1,4 +1,4 @@
-//! `ottla dump --verify`: index entries against the log beside them.
+//! `ottla dump --verify`: checks index entries against their segment.
 //!
 //! What must hold: an offset entry names the last offset of the batch at its position; a time entry names the largest
 //! timestamp up to a batch, and the last offset of the batch that has it; a transaction entry ends at an abort marker
@@ -27,11 +27,13 @@ pub fn offset_index(path: &Path, output: &mut Output) -> Result<()> {
     })?;
     let mut check = |before: Option<&OffsetEntry>, entry: &OffsetEntry| {
         if before.is_some_and(|before| before.offset >= entry.offset || before.position >= entry.position) {
-            return Err("does not ascend".to_owned());
+            return Err("out of order with the previous entry".to_owned());
         }
         match last_offsets.get(&u64::from(entry.position)) {
-            None => Err(format!("no batch begins at {}", entry.position)),
-            Some(last) if *last != entry.offset => Err(format!("the batch there ends at offset {last}")),
+            None => Err(format!("no batch starts at position {}", entry.position)),
+            Some(last) if *last != entry.offset => {
+                Err(format!("the batch at this position ends at offset {last}"))
+            }
             Some(_) => Ok(()),
         }
     };
@@ -48,15 +50,15 @@ pub fn time_index(path: &Path, output: &mut Output) -> Result<()> {
     })?;
     let mut check = |before: Option<&TimeEntry>, entry: &TimeEntry| {
         if before.is_some_and(|before| before.offset > entry.offset || before.timestamp > entry.timestamp) {
-            return Err("does not ascend".to_owned());
+            return Err("out of order with the previous entry".to_owned());
         }
         match timestamps.get(&entry.offset) {
             None => Err(format!("no batch ends at offset {}", entry.offset)),
             Some((own, _)) if *own != entry.timestamp => {
-                Err(format!("the batch there has timestamp {}", own.0))
+                Err(format!("the batch at this offset has timestamp {}", own.0))
             }
             Some((_, largest)) if *largest != Some(entry.timestamp) => {
-                Err("an earlier batch is younger".to_owned())
+                Err("an earlier batch has a later timestamp".to_owned())
             }
             Some(_) => Ok(()),
         }
@@ -75,11 +77,13 @@ pub fn txn_index(path: &Path, output: &mut Output) -> Result<()> {
         if before.is_some_and(|before| before.last_offset >= entry.last_offset)
             || entry.first_offset > entry.last_offset
         {
-            return Err("does not ascend".to_owned());
+            return Err("out of order with the previous entry".to_owned());
         }
         match aborts.get(&entry.last_offset) {
             None => Err(format!("no abort marker at offset {}", entry.last_offset)),
-            Some(id) if *id != entry.producer_id => Err(format!("the marker there is of producer {id}")),
+            Some(id) if *id != entry.producer_id => {
+                Err(format!("the marker at this offset belongs to producer {id}"))
+            }
             Some(_) => Ok(()),
         }
     };
@@ -107,7 +111,7 @@ fn entries<E: IndexEntry>(
     index.note_rest(output)
 }
 
-/// Visits position, header and control type of each batch in the log beside an index, up to the first broken one.
+/// Visits the position, header and control type of each batch in an index's segment, up to the first corrupt one.
 fn walk(index: &Path, mut visit: impl FnMut(u64, &BatchHeader, Option<ControlType>)) -> Result<()> {
     let name = index.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let base = name.split('.').next().unwrap_or_default();
@@ -127,7 +131,7 @@ fn walk(index: &Path, mut visit: impl FnMut(u64, &BatchHeader, Option<ControlTyp
                 }
                 visit(position, &batch.header, control);
             }
-            // Legacy messages are headers without producer: offset and timestamp are all that indexes know of them.
+            // A legacy message has no producer; indexes refer only to its offset and timestamp.
             Entry::Legacy(entry) => {
                 let header = BatchHeader {
                     base_offset: entry.offset,

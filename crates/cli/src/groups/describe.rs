@@ -1,4 +1,4 @@
-//! A group with its members, its offsets and its lag.
+//! `ottla groups describe`: prints groups with their members, offsets and lag.
 
 use std::io::{self, Write};
 
@@ -10,7 +10,7 @@ use ottla_client::admin::{GroupDescription, GroupListing, GroupMember};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::exit::{self, Told};
+use crate::exit::{self, Reported};
 use crate::table::{Format, Table, print_json};
 
 const PARTITION: &[&str] =
@@ -18,14 +18,14 @@ const PARTITION: &[&str] =
 const MEMBER: &[&str] = &["member_id", "instance_id", "client_id", "host", "partitions", "assignment"];
 
 pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format) -> Result<()> {
-    let (mut described, mut gravest) = (Vec::new(), None);
+    let (mut described, mut highest_code) = (Vec::new(), None);
     for group in &groups::list(admin, patterns).await? {
         match Described::fetch(admin, group).await.with_context(|| group.id.clone()) {
             Ok(group) => described.push(group),
-            // The others are told nevertheless.
+            // The other groups are still printed.
             Err(error) => {
-                exit::tell(&error);
-                gravest = gravest.max(Some(exit::code(&error)));
+                exit::report(&error);
+                highest_code = highest_code.max(Some(exit::code(&error)));
             }
         }
     }
@@ -33,7 +33,7 @@ pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format
         Format::Json => print_json(&described.iter().map(Described::to_json).collect()),
         Format::Table => write(&described, members),
     };
-    gravest.map_or(printed, |code| Err(Told(code).into()))
+    highest_code.map_or(printed, |code| Err(Reported(code).into()))
 }
 
 fn write(described: &[Described], members: bool) -> Result<()> {
@@ -60,7 +60,7 @@ fn write(described: &[Described], members: bool) -> Result<()> {
 struct Described {
     group: GroupDescription,
     kind: String,
-    /// The sum over partitions; `None` where nothing is committed.
+    /// The total lag; `None` if no partition has a known lag.
     lag: Option<i64>,
     partitions: Table,
     members: Table,

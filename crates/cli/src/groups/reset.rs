@@ -1,4 +1,4 @@
-//! `ottla groups reset`: where a group is to go on, shown before it is committed.
+//! `ottla groups reset`: shows the new offsets of a group and commits them.
 
 use anyhow::Result;
 use ottla_admin::offsets::Leaderless;
@@ -16,12 +16,12 @@ use crate::utc::Timestamp;
 #[derive(clap::Args)]
 pub struct Reset {
     group: String,
-    /// Topics, or some partitions of them: orders, orders:0,3-5; without any, all that the group has committed
+    /// Topics with optional partitions: orders, orders:0,3-5 [default: all partitions with a committed offset]
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
     #[command(flatten)]
     to: To,
-    /// Only show what would be committed
+    /// Print the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -31,19 +31,19 @@ pub struct Reset {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct To {
-    /// To the first record that is there
+    /// Reset to the log start offset
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last record
+    /// Reset to the end offset
     #[arg(long)]
     to_latest: bool,
-    /// To the first record of this time or later: 2026-11-22T18:16:52Z, milliseconds, or -30m
+    /// Reset to the first record at or after this time: 2026-11-22T18:16:52Z, milliseconds since 1970, or -30m
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_time: Option<Timestamp>,
-    /// To this offset
+    /// Reset to this offset
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// So many records further, or back if negative
+    /// Move the offsets forward by N, or back if N is negative
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
 }
@@ -80,7 +80,7 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
     if prompts {
         table.print(format)?;
     }
-    args.consent.ask(&format!("reset {} in {} partitions", args.group, partitions.len()))?;
+    args.consent.confirm(&format!("reset {} in {} partitions", args.group, partitions.len()))?;
     plan.commit(admin).await?;
     if prompts { Ok(()) } else { table.print(format) }
 }

@@ -1,4 +1,4 @@
-//! Records read as fast as they come; how long each poll waited for them is measured.
+//! `ottla perf consume`: reads as fast as possible and measures how long each poll waits.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +12,10 @@ use crate::progress;
 #[derive(clap::Args)]
 pub struct Args {
     topic: String,
-    /// How many records are read; all that are there without it
+    /// The number of records to read [default: all records in the topic]
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
     records: Option<u64>,
-    /// Give up when nothing comes for so many seconds
+    /// Stop if no record arrives for this many seconds
     #[arg(long, default_value_t = 10, value_name = "SECONDS")]
     timeout: u64,
 }
@@ -44,11 +44,11 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         let polled = Instant::now();
         let batch = consumer.poll(Duration::from_secs(args.timeout)).await?;
         if batch.is_empty() {
-            // Offsets of transactions and compacted records are no records.
+            // Transaction markers and compacted records use offsets but are not returned.
             if args.records.is_none() {
                 break;
             }
-            bail!("{records} of {wanted} records came, then nothing for {} s", args.timeout);
+            bail!("received {records} of {wanted} records, then none for {} s", args.timeout);
         }
         latencies.record(polled.elapsed());
         for record in &batch {

@@ -1,4 +1,4 @@
-//! One record at a time: from `send` until a consumer has it.
+//! `ottla perf end-to-end`: measures the time from `send` until a consumer has the record, one record at a time.
 
 use std::time::{Duration, Instant};
 
@@ -11,27 +11,27 @@ use crate::connect::Options;
 use crate::progress;
 use crate::utc::Timestamp;
 
-/// How long a record may be on its way.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Bytes by which a record is known.
+/// How long to wait for one record.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The length of the prefix that identifies a record.
 const MARK_BYTES: usize = 16;
 
 #[derive(clap::Args)]
 pub struct Args {
     topic: String,
-    /// How many records are sent, one after the other
+    /// The number of records to send
     #[arg(short = 'n', long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
-    /// Bytes of each value, at least 16
+    /// The size of each value in bytes, at least 16
     #[arg(short, long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(16..))]
     size: u32,
-    /// Create the topic with so many partitions if it is missing
+    /// Create the topic with this many partitions if it does not exist
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
     create: Option<i32>,
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
-    // A record waits for no other one, unless the user says so.
+    // Do not linger unless the user configures it.
     let mut config = connection.config(&[("linger.ms", "0"), ("allow.auto.create.topics", "false")])?;
     super::leave_groups_alone(&mut config)?;
     let admin = connection.admin_with(&config).await?;
@@ -41,10 +41,10 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         consumer.seek_to(partition, OffsetSpec::Latest)?;
     }
     for partition in &partitions {
-        // Known before the first record is sent, which would be passed over otherwise.
+        // Resolve the position before the first record is sent, or that record would be skipped.
         consumer.position(partition).await?;
     }
-    // Others may write into the topic too.
+    // Other producers may write to the topic too.
     let own = Timestamp::now().0 as u64 * 1_000_000;
     let mut value = produce::value(args.size as usize);
     let progress = progress::bar("records", Some(args.records));
@@ -55,10 +55,10 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         let sent = Instant::now();
         let receipt = producer.send(Record::to(&args.topic).value(&value)).await?;
         loop {
-            if sent.elapsed() > PATIENCE {
-                bail!("record {} did not come within {} s", number + 1, PATIENCE.as_secs());
+            if sent.elapsed() > RECORD_TIMEOUT {
+                bail!("record {} was not received within {} s", number + 1, RECORD_TIMEOUT.as_secs());
             }
-            let records = consumer.poll(PATIENCE).await?;
+            let records = consumer.poll(RECORD_TIMEOUT).await?;
             if records.iter().any(|record| record.value() == Some(&value[..])) {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Records sent as fast as they are taken, or at a rate; each one's way from `send` to its acknowledgement is measured.
+//! `ottla perf produce`: sends at full speed or at a fixed rate, and measures the time from `send` to acknowledgement.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -15,21 +15,21 @@ use crate::progress;
 #[derive(clap::Args)]
 pub struct Args {
     topic: String,
-    /// How many records are sent
+    /// The number of records to send
     #[arg(short = 'n', long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
-    /// Bytes of each value
+    /// The size of each value in bytes
     #[arg(short, long, default_value_t = 100)]
     size: usize,
-    /// Records a second, at most
+    /// The highest rate, in records per second
     #[arg(short, long, value_parser = clap::value_parser!(u64).range(1..))]
     rate: Option<u64>,
-    /// Create the topic with so many partitions if it is missing
+    /// Create the topic with this many partitions if it does not exist
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
     create: Option<i32>,
 }
 
-/// Bytes that codecs find something in, but not much.
+/// Returns a value of random letters, which compresses only a little.
 pub fn value(size: usize) -> Vec<u8> {
     let mut state = 0x2545_f491_4f6c_dd1du64;
     let letter = |_| {
@@ -60,24 +60,24 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         }
         let sent = Instant::now();
         let receipt = producer.send(Record::to(&args.topic).value(&value)).await;
-        // The other side ends only after this one.
+        // The receiver outlives this sender.
         let _ = receipts.send((sent, receipt));
         progress.set_position(arrivals.done());
         if arrivals.failed.load(Ordering::Relaxed) > 0 {
-            // What comes next would fail as well.
+            // The following records would fail too.
             break;
         }
     }
     drop(receipts);
     let flushed = producer.flush().await;
     let elapsed = begun.elapsed();
-    watcher.join().expect("the thread does not panic").context("watch receipts")?;
+    watcher.join().expect("the thread that watches receipts panicked").context("watch receipts")?;
     drop(progress);
     let (delivered, failed) =
         (arrivals.delivered.load(Ordering::Relaxed), arrivals.failed.load(Ordering::Relaxed));
     if let Some(error) = arrivals.first_error.get() {
         return Err(anyhow::Error::from(error.clone())
-            .context(format!("{failed} of {} records did not arrive", delivered + failed)));
+            .context(format!("{failed} of {} records were not delivered", delivered + failed)));
     }
     flushed?;
     let latencies = arrivals.latencies.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -85,7 +85,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     Ok(Report { records: delivered, bytes, elapsed, latency_of: "acknowledgement", latencies })
 }
 
-/// What has become of records so far.
+/// The outcomes of the records so far.
 #[derive(Default)]
 struct Arrivals {
     latencies: Mutex<Histogram>,
@@ -94,7 +94,7 @@ struct Arrivals {
     first_error: OnceLock<ottla_client::Error>,
 }
 
-/// When a record was given to the producer, and what came of it.
+/// The time at which a record was sent, and its pending receipt.
 type Sent = (Instant, ottla_client::Result<Receipt>);
 
 impl Arrivals {
@@ -102,7 +102,7 @@ impl Arrivals {
         self.delivered.load(Ordering::Relaxed) + self.failed.load(Ordering::Relaxed)
     }
 
-    /// Watches each receipt on its own: partitions do not answer in the order of sending.
+    /// Awaits each receipt separately, because partitions do not respond in the order of sending.
     fn watch(self: Arc<Self>, mut receipts: mpsc::UnboundedReceiver<Sent>) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         runtime.block_on(async {

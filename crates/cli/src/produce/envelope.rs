@@ -1,4 +1,4 @@
-//! A record from a line of JSON as `ottla consume --output json` prints it. Topic and offset are passed over.
+//! Parses a line of JSON as `ottla consume --output json` prints it. The topic and offset are ignored.
 
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -24,17 +24,17 @@ const FIELDS: &[&str] = &[
 
 pub fn read(line: &[u8]) -> Result<OwnedRecord> {
     let object: Map<String, Value> =
-        serde_json::from_slice(line).map_err(|error| Usage(format!("no JSON object: {error}")))?;
+        serde_json::from_slice(line).map_err(|error| Usage(format!("not a JSON object: {error}")))?;
     if let Some(unknown) = object.keys().find(|name| !FIELDS.contains(&name.as_str())) {
-        return usage(format!("there is no field {unknown}; there are {}", FIELDS.join(", ")));
+        return usage(format!("unknown field {unknown}; expected one of {}", FIELDS.join(", ")));
     }
-    // Old messages have no timestamp, which reads as -1.
+    // Records in old message formats have no timestamp, and are printed with -1.
     let is_none = |name: &str, value: &Value| name == "timestamp" && value.as_i64() == Some(-1);
     let number = |name: &str| match object.get(name).filter(|value| !is_none(name, value)) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => match value.as_i64().filter(|number| *number >= 0) {
             Some(number) => Ok(Some(number)),
-            None => usage(format!("{name}: {value} is no number of at least 0")),
+            None => usage(format!("{name}: {value} is not a non-negative integer")),
         },
     };
     let partition = match number("partition")? {
@@ -49,7 +49,7 @@ pub fn read(line: &[u8]) -> Result<OwnedRecord> {
             return usage("headers: expected objects with key and value");
         };
         let key = bytes(&header, "key")?.unwrap_or_default();
-        let key = String::from_utf8(key).map_err(|_| Usage("the key of a header is no text".into()))?;
+        let key = String::from_utf8(key).map_err(|_| Usage("headers: a key is not valid UTF-8".into()))?;
         own_headers.push((key, bytes(&header, "value")?));
     }
     Ok(OwnedRecord {
@@ -61,7 +61,7 @@ pub fn read(line: &[u8]) -> Result<OwnedRecord> {
     })
 }
 
-/// Text, base64, or none.
+/// Reads a field that is text, base64 or null.
 fn bytes(object: &Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>> {
     let encoded = format!("{name}_base64");
     match (object.get(name), object.get(&encoded)) {
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_consume_prints() {
+    fn output_of_consume_is_parsed() {
         let line = br#"{"topic":"a","partition":1,"offset":7,"timestamp":5,"timestamp_type":"create",
             "headers":[{"key":"h","value":null},{"key":"i","value_base64":"/w=="}],"key":"k","value_base64":"AP8="}"#;
         let expected = OwnedRecord {
@@ -96,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn errors_name_the_invalid_field() {
         let error = |line: &str| {
             let error = read(line.as_bytes()).unwrap_err();
             assert_eq!(crate::exit::code(&error), 2);
             error.to_string()
         };
-        assert!(error("[1]").starts_with("no JSON object"));
-        assert!(error(r#"{"vaule":"x"}"#).starts_with("there is no field vaule; there are topic, "));
+        assert!(error("[1]").starts_with("not a JSON object"));
+        assert!(error(r#"{"vaule":"x"}"#).starts_with("unknown field vaule; expected one of topic, "));
         assert!(error(r#"{"partition":-1}"#).starts_with("partition: -1"));
         assert!(error(r#"{"value":7}"#).starts_with("expected value or value_base64"));
         assert!(error(r#"{"value_base64":"?"}"#).starts_with("value_base64: "));

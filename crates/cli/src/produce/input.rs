@@ -1,4 +1,4 @@
-//! Records as they stand in the input.
+//! Splits the input of `ottla produce` into records.
 
 use std::io::{self, BufRead};
 
@@ -7,11 +7,11 @@ use ottla_model::Millis;
 
 use crate::consume::escape;
 
-/// Bytes that were written with escapes.
+/// The bytes of an argument, with escapes resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text(pub Vec<u8>);
 
-/// Reads a separator such as `:`, `\t` or `\x00`.
+/// Parses a separator such as `:`, `\t` or `\x00`.
 pub fn unescape(text: &str) -> Result<Text, String> {
     let mut bytes = Vec::new();
     let mut rest = text.chars();
@@ -27,7 +27,7 @@ pub fn unescape(text: &str) -> Result<Text, String> {
     }
 }
 
-/// A record that owns what it is made of.
+/// A record that owns its key, value and headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnedRecord {
     pub partition: Option<i32>,
@@ -42,7 +42,7 @@ impl OwnedRecord {
         Self { key, value, ..Self::default() }
     }
 
-    /// A record from a line: its key, if it has one, stands before the separator.
+    /// Builds a record from a line. The text before the first separator, if there is one, is the key.
     pub fn of_line(mut line: Vec<u8>, separator: Option<&Text>, null: Option<&str>) -> Self {
         let keep =
             |bytes: Vec<u8>| Some(bytes).filter(|bytes| null.is_none_or(|null| bytes != null.as_bytes()));
@@ -61,7 +61,7 @@ impl OwnedRecord {
     }
 }
 
-/// A text in parts that a delimiter ends.
+/// A reader that splits its input at a delimiter.
 pub struct Input {
     source: Box<dyn BufRead>,
     delimiter: Text,
@@ -73,7 +73,7 @@ impl Input {
         Self { source, delimiter, number: 0 }
     }
 
-    /// The next part and its number, from 1 on. The last one need not be ended.
+    /// Returns the next part with its number, counted from 1. The last part needs no delimiter.
     pub fn next(&mut self) -> io::Result<Option<(u64, Vec<u8>)>> {
         let Text(delimiter) = &self.delimiter;
         let last = *delimiter.last().unwrap_or(&b'\n');
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_tombstones() {
+    fn line_is_split_into_key_and_value_with_nulls() {
         let record = |line: &str, null| {
             let record = OwnedRecord::of_line(line.into(), Some(&Text(b":".into())), null);
             let text = |bytes: Option<Vec<u8>>| bytes.map(|bytes| String::from_utf8(bytes).unwrap());

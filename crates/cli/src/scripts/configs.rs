@@ -1,4 +1,4 @@
-//! `kafka-configs`: configs of topics, brokers, groups and the like, quotas of clients; described and altered.
+//! `kafka-configs`: describes and alters the configs of topics, brokers and groups, and client quotas.
 
 mod quotas;
 mod resources;
@@ -13,28 +13,28 @@ use super::options::{Exit, Options, Outcome};
 use super::session::{self, properties_of};
 
 pub const OPTIONS: &str = "
-    --bootstrap-controller <host:port>  Controllers to ask instead of brokers
+    --bootstrap-controller <host:port>  Bootstrap controllers, instead of brokers
     --alter                             Change configs
     --describe                          Print configs
-    --all                               Print those with defaults too
+    --all                               Include static configs and defaults
     --entity-type <type>                topics, clients, users, brokers, broker-loggers, ips, client-metrics or groups
-    --entity-name <name>                The topic, the client's id, the user, the broker's id, the address, the group
-    --entity-default                    What holds for all clients, users, brokers or addresses
-    --add-config <configs>              What to set: a=1,b=[2,3]
-    --add-config-file <file>            Properties to set
-    --delete-config <names>             What to give up: a,b
-    --topic <name>                      The same as --entity-type topics --entity-name
-    --client <id>                       The same of a client
-    --client-defaults                   The same of all clients
-    --user <name>                       The same of a user
-    --user-defaults                     The same of all users
-    --broker <id>                       The same of a broker
-    --broker-defaults                   The same of all brokers
-    --broker-logger <id>                The same of a broker's loggers
-    --ip <address>                      The same of an address
-    --ip-defaults                       The same of all addresses
-    --group <id>                        The same of a group
-    --client-metrics <name>             The same of a subscription to clients' metrics
+    --entity-name <name>                The topic, client id, user, broker id, IP address or group id
+    --entity-default                    The defaults for all clients, users, brokers or IP addresses
+    --add-config <configs>              The configs to set: a=1,b=[2,3]
+    --add-config-file <file>            A properties file with the configs to set
+    --delete-config <names>             The configs to delete: a,b
+    --topic <name>                      Short for --entity-type topics --entity-name <name>
+    --client <id>                       Select a client id
+    --client-defaults                   Select the defaults of all clients
+    --user <name>                       Select a user
+    --user-defaults                     Select the defaults of all users
+    --broker <id>                       Select a broker
+    --broker-defaults                   Select the defaults of all brokers
+    --broker-logger <id>                Select a broker's loggers
+    --ip <address>                      Select an IP address
+    --ip-defaults                       Select the defaults of all IP addresses
+    --group <id>                        Select a group
+    --client-metrics <name>             Select a client metrics subscription
 ";
 
 /// Options that name an entity, and its type.
@@ -57,25 +57,25 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("ip-defaults", "ips"),
 ];
 
-/// All types, in the order in which Apache's tool tells them.
+/// All entity types, in the order in which Apache Kafka's tool lists them.
 const TYPES: &str = "topics, clients, users, brokers, ips, client-metrics, groups, broker-loggers";
 
 /// Types that have defaults.
 const WITH_DEFAULTS: &[&str] = &["users", "clients", "brokers", "ips"];
 
-/// What Apache's tool says of what only brokers tell.
+/// Apache Kafka's message for a request that only brokers serve.
 const UNSERVED: &str =
     "This Admin API is not yet supported when communicating directly with the controller quorum.";
 
-/// What went wrong while the script ran.
+/// An error after the options were parsed.
 pub enum Failure {
-    /// Said as it is.
-    Said(String),
-    /// Told with the command line.
-    Refused(Error),
-    /// The same, of a file that is not there.
+    /// Printed as it is.
+    Message(String),
+    /// A failed request, printed with the command line.
+    Request(Error),
+    /// A missing file, printed with the command line.
     NoFile(String),
-    /// Not to be had from whom it was asked of.
+    /// A request that the node does not support.
     Unserved(String),
 }
 
@@ -83,31 +83,31 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
             Error::Unsupported { .. } => Self::Unserved(java::message(&error)),
-            error => Self::Refused(error),
+            error => Self::Request(error),
         }
     }
 }
 
 impl From<ottla_admin::Error> for Failure {
     fn from(error: ottla_admin::Error) -> Self {
-        java::cause(error).map_or_else(|error| Self::Said(error.to_string()), Self::from)
+        java::cause(error).map_or_else(|error| Self::Message(error.to_string()), Self::from)
     }
 }
 
 impl From<String> for Failure {
     fn from(message: String) -> Self {
-        Self::Said(message)
+        Self::Message(message)
     }
 }
 
 pub type Done<T = ()> = Result<T, Failure>;
 
-fn said<T>(message: impl Into<String>) -> Done<T> {
-    Err(Failure::Said(message.into()))
+fn invalid<T>(message: impl Into<String>) -> Done<T> {
+    Err(Failure::Message(message.into()))
 }
 
-/// Whose configs: types and names in the order of the command line. The empty name is the default of a type; there are
-/// fewer names than types where all of a type are meant.
+/// The selected entities: types and names in command-line order. An empty name is the default of its type. A type
+/// without a name selects all entities of that type.
 pub struct Entities {
     types: Vec<String>,
     names: Vec<String>,
@@ -135,13 +135,13 @@ impl Entities {
         self.types.iter().any(|found| found == kind)
     }
 
-    /// The type and, if it is named, the name of the first.
+    /// Returns the type of the first entity and its name, if it has one.
     fn first(&self) -> (&str, Option<&str>) {
         (self.types.first().map_or("", String::as_str), self.names.first().map(String::as_str))
     }
 }
 
-/// What is to be changed.
+/// The configs to set and to delete.
 pub struct Changes {
     set: Vec<(String, String)>,
     delete: Vec<String>,
@@ -161,15 +161,15 @@ pub fn run(options: &Options) -> Outcome {
     }
     options.exclude("describe", &["add-config", "delete-config"])?;
     act(options).map_err(|failure| {
-        let told = |what: String| {
+        let with_args = |what: String| {
             let line = options.line();
             Exit::Failed(format!("Error while executing config command with args '{line}'\n{what}"))
         };
         match failure {
-            Failure::Said(message) => Exit::Failed(message),
-            Failure::Refused(error) => told(java::exception(&error)),
-            Failure::NoFile(path) => told(format!("java.nio.file.NoSuchFileException: {path}")),
-            Failure::Unserved(_) if options.has("bootstrap-controller") => told(UNSERVED.into()),
+            Failure::Message(message) => Exit::Failed(message),
+            Failure::Request(error) => with_args(java::exception(&error)),
+            Failure::NoFile(path) => with_args(format!("java.nio.file.NoSuchFileException: {path}")),
+            Failure::Unserved(_) if options.has("bootstrap-controller") => with_args(UNSERVED.into()),
             Failure::Unserved(message) => Exit::Failed(message),
         }
     })
@@ -191,7 +191,7 @@ fn act(options: &Options) -> Done {
     }
     let (kind, name) = entities.first();
     let Some(name) = name.filter(|_| entities.types.len() == entities.names.len()) else {
-        return said("An entity name must be specified for every entity type");
+        return invalid("An entity name must be specified for every entity type");
     };
     let changes = changes(options)?;
     match kind {
@@ -215,34 +215,34 @@ fn check(options: &Options, entities: &Entities) -> Done {
     let twice: Vec<_> =
         entities.types.iter().filter(|kind| !seen.insert(*kind)).map(String::as_str).collect();
     if !twice.is_empty() {
-        return said(format!("Duplicate entity type(s) specified: {}", twice.join(",")));
+        return invalid(format!("Duplicate entity type(s) specified: {}", twice.join(",")));
     }
     let controller = options.has("bootstrap-controller");
     if !options.has("bootstrap-server") && !controller {
-        return said("Either --bootstrap-server or --bootstrap-controller must be specified.");
+        return invalid("Either --bootstrap-server or --bootstrap-controller must be specified.");
     }
     if let Some(wrong) = entities.types.iter().find(|kind| !TYPES.split(", ").any(|known| known == *kind)) {
-        return said(format!(
+        return invalid(format!(
             "Invalid entity type {wrong}, the entity type must be one of {TYPES} with a --bootstrap-server or \
              --bootstrap-controller argument"
         ));
     }
     if entities.types.is_empty() {
-        return said("At least one entity type must be specified");
+        return invalid("At least one entity type must be specified");
     }
     if entities.types.len() > 1
         && !(entities.types.len() == 2 && entities.has("users") && entities.has("clients"))
     {
-        return said("Only 'users' and 'clients' entity types may be specified together");
+        return invalid("Only 'users' and 'clients' entity types may be specified together");
     }
     let general = ["entity-name", "entity-type", "entity-default"].iter().any(|name| options.has(name));
     if general && NAMED.iter().chain(DEFAULTS).any(|(name, _)| options.has(name)) {
-        return said(
+        return invalid(
             "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
         );
     }
     if controller && options.has("bootstrap-server") {
-        return said("Only one of --bootstrap-server or --bootstrap-controller can be specified");
+        return invalid("Only one of --bootstrap-server or --bootstrap-controller can be specified");
     }
     let types = entities.types.join(",");
     let named = entities.names.iter().find(|name| !name.is_empty());
@@ -250,7 +250,7 @@ fn check(options: &Options, entities: &Entities) -> Done {
         && (entities.has("brokers") || entities.has("broker-loggers"))
         && name.parse::<i32>().is_err()
     {
-        return said(format!(
+        return invalid(format!(
             "The entity name for {types} must be a valid integer broker id, but it is: {name}"
         ));
     }
@@ -258,23 +258,23 @@ fn check(options: &Options, entities: &Entities) -> Done {
     let may_default = WITH_DEFAULTS.iter().any(|kind| entities.has(kind));
     if options.has("describe") {
         if !may_default && options.has("entity-default") {
-            return said(format!("--entity-default must not be specified with --describe of {types}"));
+            return invalid(format!("--entity-default must not be specified with --describe of {types}"));
         }
         if entities.has("broker-loggers") && named.is_none() {
-            return said(format!("An entity name must be specified with --describe of {types}"));
+            return invalid(format!("An entity name must be specified with --describe of {types}"));
         }
         return Ok(());
     }
     if named.is_none() && !(may_default && default) {
-        return said(match may_default {
+        return invalid(match may_default {
             true => "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips"
                 .to_owned(),
             false => format!("An entity name must be specified with --alter of {types}"),
         });
     }
     match (options.has("add-config"), options.has("add-config-file")) {
-        (true, true) => said("Only one of --add-config or --add-config-file must be specified"),
-        (false, false) if !options.has("delete-config") => said(
+        (true, true) => invalid("Only one of --add-config or --add-config-file must be specified"),
+        (false, false) if !options.has("delete-config") => invalid(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
         ),
         _ => Ok(()),
@@ -285,9 +285,9 @@ fn changes(options: &Options) -> Done<Changes> {
     let mut set = Vec::new();
     if let Some(file) = options.value("add-config-file")? {
         set = properties_of(file).map_err(|exit| match exit.message() {
-            // No more is said of one that is not there.
+            // For a missing file, the message is only its path.
             message if message == file => Failure::NoFile(message),
-            message => Failure::Said(message),
+            message => Failure::Message(message),
         })?;
     }
     if let Some(text) = options.value("add-config")? {
@@ -295,7 +295,7 @@ fn changes(options: &Options) -> Done<Changes> {
     }
     let odd = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '$' | '.' | '_' | '-'));
     if let Some((name, _)) = set.iter().find(|(name, _)| name.contains(odd)) {
-        return said(format!("Invalid character found for config key: {name}"));
+        return invalid(format!("Invalid character found for config key: {name}"));
     }
     let delete = options.values("delete-config").flat_map(|names| names.split(','));
     Ok(Changes { set, delete: delete.map(|name| name.trim().to_owned()).collect() })

@@ -1,4 +1,4 @@
-//! What the console producer and the console consumer share: settings of clients and `name=value` options.
+//! The options that the console producer and consumer share: client configs and `name=value` properties.
 
 mod formatter;
 mod internal;
@@ -19,10 +19,10 @@ fn or<'a>(options: &'a Options, name: &str, default: &'a str) -> Outcome<&'a str
     Ok(options.value(name)?.unwrap_or(default))
 }
 
-/// Properties of a file and of `name=value` options, which win. Both options have an older name, told to be deprecated
-/// after the word `told`.
-fn properties(options: &Options, told: &str, file: [&str; 2], pairs: [&str; 2]) -> Outcome<Properties> {
-    let (file, pairs) = (newest(options, told, file)?, newest(options, told, pairs)?);
+/// Merges a properties file with `name=value` options, which take precedence. Both options have a deprecated name,
+/// whose warning starts with `prefix`.
+fn properties(options: &Options, prefix: &str, file: [&str; 2], pairs: [&str; 2]) -> Outcome<Properties> {
+    let (file, pairs) = (newest(options, prefix, file)?, newest(options, prefix, pairs)?);
     let mut properties = Properties::new();
     if let Some(path) = options.value(file)? {
         properties.extend(session::properties_of(path)?);
@@ -34,8 +34,8 @@ fn properties(options: &Options, told: &str, file: [&str; 2], pairs: [&str; 2]) 
     Ok(properties)
 }
 
-/// Which of the two names of an option is used.
-fn newest<'a>(options: &Options, told: &str, [new, old]: [&'a str; 2]) -> Outcome<&'a str> {
+/// Returns which of an option's two names is used, and warns about the deprecated one.
+fn newest<'a>(options: &Options, prefix: &str, [new, old]: [&'a str; 2]) -> Outcome<&'a str> {
     if new == old || !options.has(old) {
         return Ok(new);
     }
@@ -44,7 +44,7 @@ fn newest<'a>(options: &Options, told: &str, [new, old]: [&'a str; 2]) -> Outcom
         let (one, other) = if older_first { (old, new) } else { (new, old) };
         return Err(Exit::Usage(format!("Options --{one} and --{other} cannot be specified together.")));
     }
-    println!("{told} --{old} is deprecated and will be removed in a future version. Use --{new} instead.");
+    println!("{prefix} --{old} is deprecated and will be removed in a future version. Use --{new} instead.");
     Ok(old)
 }
 

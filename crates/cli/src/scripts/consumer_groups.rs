@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups`: groups are listed, described, deleted; what they have committed is reset or deleted.
+//! `kafka-consumer-groups`: lists, describes and deletes groups, and resets or deletes their offsets.
 
 mod delete;
 mod describe;
@@ -18,30 +18,30 @@ pub const OPTIONS: &str = "
     --group <id>                The group; may be repeated
     --all-groups                All groups
     --topic <name>              A topic, or some of its partitions as name:0,1; may be repeated
-    --all-topics                All topics for which the group has committed
-    --list                      Print the ids of groups
-    --describe                  Print what groups have committed, their members, or their states
+    --all-topics                All topics for which the group has committed offsets
+    --list                      List group ids
+    --describe                  Describe the offsets, members or state of groups
     --delete                    Delete groups
-    --reset-offsets             Commit other offsets for groups without members
+    --reset-offsets             Reset the offsets of groups that have no members
     --delete-offsets            Delete committed offsets
-    --dry-run                   Print the new offsets and commit nothing
+    --dry-run                   Print the new offsets without committing them
     --execute                   Commit the new offsets
     --export                    Print the new offsets as CSV
     --to-offset <offset>        Reset to this offset
     --from-file <file>          Reset to the offsets in a CSV file
-    --to-datetime <time>        Reset to the first record of this time or later: 2026-01-31T12:00:00.000
+    --to-datetime <time>        Reset to the first record at or after this time: 2026-01-31T12:00:00.000
     --by-duration <duration>    Reset to the first record not older than this: P1DT2H
-    --to-earliest               Reset to where partitions begin
-    --to-latest                 Reset to where partitions end
-    --to-current                Reset to what is committed
-    --shift-by <number>         Reset so many records forwards, or backwards below zero
+    --to-earliest               Reset to the log start offset
+    --to-latest                 Reset to the end offset
+    --to-current                Reset to the committed offset
+    --shift-by <number>         Move the offsets forward by this number, or back if it is negative
     --members                   Describe members
     --offsets                   Describe committed offsets (the default)
-    --state [states]            Describe states; list states, or only groups in these
-    --type [types]              List types, or only groups of these
-    --verbose                   Describe more
-    --timeout <ms>              How long each answer may take; 30000 without it
-    --validate-regex <pattern>  Say whether a pattern is one
+    --state [states]            Describe the state; with --list, show states and filter by these
+    --type [types]              With --list, show types and filter by these
+    --verbose                   Show more columns
+    --timeout <ms>              The timeout for each request (default: 30000)
+    --validate-regex <pattern>  Check whether a regular expression is valid
 ";
 
 const RESETS: &[&str] = &[
@@ -55,19 +55,19 @@ const RESETS: &[&str] = &[
     "from-file",
 ];
 
-/// What went wrong while the script ran.
+/// An error after the options were checked.
 pub enum Failure {
-    /// Wrong use, found late.
+    /// A usage error.
     Usage(String),
-    /// Said on stdout; the status stays 0.
-    Said(String),
-    /// The same, of what the cluster refused.
-    Refused(Error),
+    /// A message for stdout; the status stays 0.
+    Message(String),
+    /// A failed request, printed like a message.
+    Request(Error),
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Refused(error)
+        Self::Request(error)
     }
 }
 
@@ -75,23 +75,23 @@ impl From<ottla_admin::Error> for Failure {
     fn from(error: ottla_admin::Error) -> Self {
         use ottla_admin::Error::*;
         let partitions =
-            |which: &[_], what| Self::Said(format!("The partitions \"{}\" {what}", table::joined(which)));
+            |which: &[_], what| Self::Message(format!("The partitions \"{}\" {what}", table::joined(which)));
         match &java::cause(error) {
-            Ok(error) => Self::Refused(error.clone()),
-            Err(UnknownTopic(_)) => Self::Said(java::message(&ErrorCode::UnknownTopicOrPartition.into())),
+            Ok(error) => Self::Request(error.clone()),
+            Err(UnknownTopic(_)) => Self::Message(java::message(&ErrorCode::UnknownTopicOrPartition.into())),
             Err(UnknownPartitions(which)) => partitions(which, "do not exist"),
             Err(NoLeader(which)) => partitions(which, "have no leader"),
             Err(NothingToShift(partition)) => Self::Usage(format!(
                 "Cannot shift offset for partition {partition} since there is no current committed offset"
             )),
-            Err(other) => Self::Said(other.to_string()),
+            Err(other) => Self::Message(other.to_string()),
         }
     }
 }
 
 impl From<String> for Failure {
     fn from(message: String) -> Self {
-        Self::Said(message)
+        Self::Message(message)
     }
 }
 
@@ -117,8 +117,8 @@ pub fn run(options: &Options) -> Outcome {
     match outcome {
         Ok(()) => Ok(()),
         Err(Failure::Usage(message)) => Err(Exit::Usage(message)),
-        Err(Failure::Said(message)) => failed(&message),
-        Err(Failure::Refused(error)) => failed(&java::exception(&error)),
+        Err(Failure::Message(message)) => failed(&message),
+        Err(Failure::Request(error)) => failed(&java::exception(&error)),
     }
 }
 
@@ -212,8 +212,8 @@ fn check(options: &Options) -> Outcome {
     Ok(())
 }
 
-/// The ids that `--group` names, or all.
-fn asked(admin: &Admin, options: &Options) -> Done<Vec<String>> {
+/// Returns the ids from `--group`, or all for `--all-groups`.
+fn group_ids(admin: &Admin, options: &Options) -> Done<Vec<String>> {
     match options.has("all-groups") {
         true => Ok(listed(admin, &[], &[])?.into_iter().map(|group| group.id).collect()),
         false => Ok(options.values("group").map(str::to_owned).collect()),
@@ -237,7 +237,7 @@ fn list(admin: &Admin, options: &Options) -> Done {
     let types = filter("type", "types", TYPES)?;
     let states = filter("state", "state", STATES).map_err(|failure| match failure {
         Failure::Usage(message) => Failure::Usage(message.replace("Valid state are", "Valid states are")),
-        said => said,
+        other => other,
     })?;
     let groups = listed(admin, &states, &types)?;
     if !with_type && !with_state {

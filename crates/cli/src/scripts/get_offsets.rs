@@ -1,4 +1,4 @@
-//! `kafka-get-offsets`: where partitions begin and end, or where a time lies in them.
+//! `kafka-get-offsets`: prints the start or end offsets of partitions, or the offsets for a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +12,11 @@ use super::options::{Exit, Options, Outcome};
 use super::{java, session};
 
 pub const OPTIONS: &str = "
-    --topic <name>                 A pattern of topics; all without it
-    --partitions <ids>             Partitions, separated by commas; all without it
+    --topic <name>                 A regular expression for topics (default: all)
+    --partitions <ids>             Partitions, separated by commas (default: all)
     --topic-partitions <patterns>  Topics with partitions: one, two:1, three:0-3, four:5-, :-2
     --time <time>                  earliest, latest (the default), max-timestamp, earliest-local, latest-tiered, or milliseconds
-    --exclude-internal-topics      Pass over internal topics
+    --exclude-internal-topics      Leave out internal topics
 ";
 
 pub fn run(options: &Options) -> Outcome {
@@ -86,7 +86,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
     })
 }
 
-/// Which partitions of which topics.
+/// A selection of topics and their partitions.
 #[derive(Debug)]
 struct Filter {
     topics: TopicRegex,
@@ -95,9 +95,9 @@ struct Filter {
 
 #[derive(Debug)]
 enum Partitions {
-    /// All, if there is none.
+    /// These partitions, or all if the set is empty.
     These(BTreeSet<i32>),
-    /// From, and up to but not with.
+    /// A range that excludes its end.
     Range(i32, i32),
 }
 
@@ -119,7 +119,7 @@ impl Filter {
 
     /// Reads `topic:partition`, either of them may be missing; a partition is a number, `1-3`, `1-` or `-3`.
     fn parse(rule: &str) -> Result<Self, String> {
-        // Apache's tool lets the name of its exception slip in here.
+        // Apache Kafka's tool prints the exception's name here.
         let invalid = || format!("org.apache.kafka.tools.TerseException: Invalid rule specification: {rule}");
         let (topic, partitions) = rule.split_once(':').unwrap_or((rule, ""));
         let number = |text: &str, empty: i32| match text {

@@ -1,10 +1,9 @@
-//! What scripts see of Apache's tools only because they are Java: names of exceptions, their texts, the order of a
-//! hash map.
+//! Java details that show in the output of Apache Kafka's tools: exception names, their messages and `HashMap` order.
 
 use ottla_client::Error;
 use ottla_client::model::ErrorCode;
 
-/// What Apache's clients say of an error: the broker's words, or their own for the code.
+/// Returns the message that the Java client gives an error: the broker's, or the default for the code.
 pub fn message(error: &Error) -> String {
     match error {
         Error::Broker { message: Some(message), .. } => message.to_string(),
@@ -13,7 +12,7 @@ pub fn message(error: &Error) -> String {
     }
 }
 
-/// The same, after the name of the exception.
+/// Returns the exception's class name followed by its message.
 pub fn exception(error: &Error) -> String {
     let class = match error {
         Error::Broker { code, .. } => class(*code),
@@ -32,7 +31,7 @@ pub fn cause(error: ottla_admin::Error) -> Result<Error, ottla_admin::Error> {
     }
 }
 
-/// The name of the exception of a code.
+/// Returns the name of the exception for an error code.
 pub fn class(code: ErrorCode) -> String {
     let name = match code {
         ErrorCode::RequestTimedOut => "Timeout".to_owned(),
@@ -74,7 +73,7 @@ pub fn double(value: f64) -> String {
     }
 }
 
-/// Puts keys into the order in which Java's `HashMap`, made for that many, gives them.
+/// Sorts items into the iteration order of a Java `HashMap` that is sized for them.
 pub fn hash_order<T>(mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
     let mut buckets = items.len().max(1).next_power_of_two();
     if items.len() * 4 > buckets * 3 {

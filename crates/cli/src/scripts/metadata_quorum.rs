@@ -1,4 +1,4 @@
-//! `kafka-metadata-quorum`: who votes on metadata, how far each has come; voters are added and removed.
+//! `kafka-metadata-quorum`: describes the metadata quorum, and adds and removes voters.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,13 +19,13 @@ use crate::utc::Timestamp;
 #[derive(Parser)]
 #[command(name = "kafka-metadata-quorum")]
 struct Arguments {
-    /// Brokers to begin with
+    /// The bootstrap brokers
     #[arg(long, value_name = "HOST:PORT", required_unless_present = "bootstrap_controller")]
     bootstrap_server: Option<String>,
-    /// Controllers to ask instead of brokers
+    /// Bootstrap controllers, instead of brokers
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
     bootstrap_controller: Option<String>,
-    /// Settings of the client; for add-controller the controller's own
+    /// A properties file with client configs; for add-controller, the new controller's server.properties
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
     #[command(subcommand)]
@@ -36,29 +36,29 @@ struct Arguments {
 enum Command {
     /// Describe the quorum
     Describe {
-        /// Who leads, votes and observes
+        /// Print the leader, voters and observers
         #[arg(long)]
         status: bool,
-        /// How far each replica has come
+        /// Print the replication progress of each replica
         #[arg(long)]
         replication: bool,
-        /// How long ago, with --replication
+        /// With --replication, print times relative to now
         #[arg(long)]
         human_readable: bool,
     },
-    /// Make a controller a voter, the one whose configuration --command-config is
+    /// Add the controller that --command-config describes to the voters
     AddController {
-        /// Say what would be done, and do nothing
+        /// Print the change without applying it
         #[arg(long)]
         dry_run: bool,
     },
-    /// Take a controller out of the voters
+    /// Remove a controller from the voters
     RemoveController {
         #[arg(long, short = 'i', allow_negative_numbers = true)]
         controller_id: i32,
         #[arg(long, short = 'd')]
         controller_directory_id: String,
-        /// Say what would be done, and do nothing
+        /// Print the change without applying it
         #[arg(long)]
         dry_run: bool,
     },
@@ -105,19 +105,20 @@ fn failed(message: impl Into<String>) -> Outcome {
     Err(Exit::Failed(message.into()))
 }
 
-fn refused(error: ottla_client::Error) -> Exit {
+fn request_failed(error: ottla_client::Error) -> Exit {
     Exit::Failed(java::exception(&error))
 }
 
 fn quorum(admin: &Admin) -> Outcome<QuorumView> {
     let no_leader = |_| Exit::Failed("No value present".into());
-    block_on(QuorumView::fetch(admin)).map_err(|error| java::cause(error).map_or_else(no_leader, refused))
+    block_on(QuorumView::fetch(admin))
+        .map_err(|error| java::cause(error).map_or_else(no_leader, request_failed))
 }
 
 fn status(admin: &Admin) -> Outcome {
-    let cluster = block_on(admin.describe_cluster()).map_err(refused)?;
+    let cluster = block_on(admin.describe_cluster()).map_err(request_failed)?;
     let view = quorum(admin)?;
-    let endpoints = block_on(admin.describe_quorum_endpoints()).map_err(refused)?;
+    let endpoints = block_on(admin.describe_quorum_endpoints()).map_err(request_failed)?;
     let (quorum, slowest) = (&view.quorum, view.slowest_voter());
     let shown = |replicas: &[ReplicaState]| {
         let replicas: Vec<_> = replicas.iter().map(|replica| shown(replica, &endpoints)).collect();
@@ -134,7 +135,7 @@ fn status(admin: &Admin) -> Outcome {
     Ok(())
 }
 
-/// A replica with what is known of it, in the form of JSON.
+/// Formats a replica as Apache Kafka's tool does, in a JSON-like form.
 fn shown(replica: &ReplicaState, endpoints: &BTreeMap<NodeId, Vec<VoterEndpoint>>) -> String {
     let mut text = format!("{{\"id\": {}", replica.replica_id);
     if !replica.replica_directory_id.is_zero() {
@@ -193,7 +194,7 @@ fn remove(admin: &Admin, id: i32, directory: &str, dry_run: bool) -> Outcome {
         Err(error) => return failed(format!("Failed to parse --controller-directory-id: {error}")),
     };
     if !dry_run {
-        block_on(admin.remove_raft_voter(NodeId(id), directory)).map_err(refused)?;
+        block_on(admin.remove_raft_voter(NodeId(id), directory)).map_err(request_failed)?;
     }
     let done = if dry_run { "DRY RUN of removing " } else { "Removed " };
     println!("{done} KRaft controller {id} with directory id {directory}");
@@ -205,7 +206,7 @@ fn add(admin: &Admin, properties: &Properties, dry_run: bool) -> Outcome {
     let directory = directory_id(&metadata_directory(properties)?)?;
     let endpoints = endpoints(properties)?;
     if !dry_run {
-        block_on(admin.add_raft_voter(NodeId(id), directory, &endpoints)).map_err(refused)?;
+        block_on(admin.add_raft_voter(NodeId(id), directory, &endpoints)).map_err(request_failed)?;
     }
     let done = if dry_run { "DRY RUN of adding" } else { "Added" };
     let endpoints: Vec<_> = endpoints.iter().map(url).collect();
@@ -249,7 +250,7 @@ fn directory_id(directory: &str) -> Outcome<Uuid> {
     id.ok_or_else(|| Exit::Failed(format!("No directory id found in {directory}")))
 }
 
-/// Where the controller listens for controllers: what it advertises, or else where it listens.
+/// Returns the endpoints of the controller listeners: the advertised ones, or else the bound ones.
 fn endpoints(properties: &Properties) -> Outcome<Vec<VoterEndpoint>> {
     let Some(names) = properties.get("controller.listener.names") else {
         return Err(Exit::Failed(format!("controller.listener.names was not found. {IS_IT}")));
@@ -271,7 +272,7 @@ fn endpoints(properties: &Properties) -> Outcome<Vec<VoterEndpoint>> {
     names.split(',').map(find).collect()
 }
 
-/// Reads `LISTENER://host:port`; without a host it is this machine.
+/// Parses `LISTENER://host:port`. A missing host is `localhost`.
 fn endpoint(text: &str) -> Option<VoterEndpoint> {
     let VoterEndpoint { listener, host, port } = parse_endpoint(text)?;
     let host = if host.is_empty() { "localhost".into() } else { host };
@@ -287,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_known_by_its_configuration() {
+    fn voter_is_read_from_the_controller_config() {
         let mut config = properties(&[
             ("node.id", "3"),
             ("process.roles", "controller"),

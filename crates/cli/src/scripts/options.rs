@@ -1,22 +1,22 @@
 //! Options as Apache's tools take them: `--name value`, `--name=value`, repeated or not, in any order.
 //!
-//! Knows no tool. What is wrong is said in the words that scripts know from Apache's tools.
+//! This module knows no particular tool. Its error messages are those of Apache Kafka's tools.
 
 use std::fmt::Write as _;
 
-/// Why a script ends early, and with what.
+/// The reason why a script exits early.
 #[derive(Debug)]
 pub enum Exit {
-    /// Wrong use: the message and all options go to stderr, the status is 1.
+    /// A usage error: the message and the help go to stderr, and the status is 1.
     Usage(String),
     /// The message goes to stderr, the status is 1.
     Failed(String),
-    /// Everything has been said.
+    /// Exit with this status; any message has already been printed.
     Status(u8),
 }
 
 impl Exit {
-    /// What is still to be said.
+    /// Returns the message that has not been printed yet.
     pub fn message(self) -> String {
         match self {
             Self::Usage(message) | Self::Failed(message) => message,
@@ -28,13 +28,13 @@ impl Exit {
 pub type Outcome<T = ()> = Result<T, Exit>;
 
 impl From<String> for Exit {
-    /// What is wrong with an option is wrong use.
+    /// An invalid option is a usage error.
     fn from(message: String) -> Self {
         Self::Usage(message)
     }
 }
 
-/// What follows an option.
+/// Whether an option takes a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Argument {
     None,
@@ -42,11 +42,11 @@ enum Argument {
     Optional,
 }
 
-/// The options of a script. They are declared as help shows them, a line each: `--name`, `--name <value>` or
-/// `--name [value]` where the value may be missing, and behind two blanks what it is for.
+/// The options of a script, declared as the help shows them. Each line has `--name`, `--name <value>` or, for an
+/// optional value, `--name [value]`, then two spaces and the description.
 pub struct Table(Vec<Opt>);
 
-/// A row of the table: what stands on the left, the option in it, what it is for.
+/// A row of the table.
 struct Opt {
     shown: &'static str,
     name: &'static str,
@@ -86,7 +86,7 @@ impl Opt {
     }
 }
 
-/// What a command line says.
+/// A parsed command line.
 #[derive(Debug, Default)]
 pub struct Options {
     found: Vec<(&'static str, Option<String>)>,
@@ -94,7 +94,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Reads a command line; words that belong to no option are passed over, as Apache's tools do.
+    /// Parses a command line. Words that belong to no option are ignored, as in Apache Kafka's tools.
     pub fn parse(table: &Table, arguments: &[String]) -> Result<Self, String> {
         let mut options = Self { found: Vec::new(), line: arguments.join(" ") };
         let mut rest = arguments.iter().peekable();
@@ -129,7 +129,7 @@ impl Options {
         self.found.iter().any(|(found, _)| *found == name)
     }
 
-    /// The words that were read.
+    /// Returns the original command line.
     pub fn line(&self) -> &str {
         &self.line
     }
@@ -161,7 +161,7 @@ impl Options {
         self.value(name)?.map(parsed).transpose()
     }
 
-    /// Wrong use if one of these options is missing.
+    /// Fails with a usage error if one of these options is missing.
     pub fn require(&self, names: &[&str]) -> Outcome {
         match names.iter().find(|name| !self.has(name)) {
             Some(name) => Err(Exit::Usage(format!("Missing required argument \"[{name}]\""))),
@@ -169,7 +169,7 @@ impl Options {
         }
     }
 
-    /// Wrong use if `name` is given together with one of `others`.
+    /// Fails with a usage error if `name` is given together with one of `others`.
     pub fn exclude(&self, name: &str, others: &[&str]) -> Outcome {
         match others.iter().find(|other| **other != name && self.has(other)) {
             Some(other) if self.has(name) => {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_are_refused() {
+    fn invalid_command_lines_are_rejected() {
         assert_eq!(parse("--lists").unwrap_err(), "lists is not a recognized option");
         assert_eq!(parse("--topic").unwrap_err(), "Option topic requires an argument");
         let twice = parse("--topic a --topic b").unwrap();

@@ -1,4 +1,4 @@
-//! `kafka-reassign-partitions`: partitions are moved to other brokers and directories, as files of JSON say.
+//! `kafka-reassign-partitions`: moves replicas to other brokers and log directories, as a JSON file specifies.
 
 mod directories;
 
@@ -23,25 +23,25 @@ use super::table::joined;
 use super::{java, session};
 
 pub const OPTIONS: &str = "
-    --bootstrap-controller <host:port>         Controllers to ask instead of brokers, with --cancel and --list
-    --verify                                   Say how far the moves of a file have come; lift limits when they are done
-    --generate                                 Print a file that spreads topics over brokers
-    --execute                                  Begin the moves of a file
-    --cancel                                   Take back the moves of a file
-    --list                                     Print the moves under way
-    --reassignment-json-file <file>            Which replicas partitions are to have, in which directories
+    --bootstrap-controller <host:port>         Bootstrap controllers instead of brokers, for --cancel and --list
+    --verify                                   Print the status of a file's reassignments, and remove throttles once they are done
+    --generate                                 Print a reassignment file that spreads topics over brokers
+    --execute                                  Start the reassignments of a file
+    --cancel                                   Cancel the reassignments of a file
+    --list                                     List the reassignments in progress
+    --reassignment-json-file <file>            The target replicas and log directories of partitions
     --topics-to-move-json-file <file>          The topics for --generate
     --broker-list <ids>                        The brokers for --generate: 1,2,3
-    --disable-rack-aware                       Pass over racks
-    --throttle <bytes>                         Bytes a second between brokers
-    --replica-alter-log-dirs-throttle <bytes>  Bytes a second between directories
-    --timeout <ms>                             How long moves between directories may take to begin; 10000 without it
-    --additional                               Beside other moves under way; changes their limit too
-    --preserve-throttles                       Lift no limits
-    --disallow-replication-factor-change       Refuse moves to more or fewer replicas
+    --disable-rack-aware                       Ignore racks
+    --throttle <bytes>                         The throttle between brokers, in bytes per second
+    --replica-alter-log-dirs-throttle <bytes>  The throttle between log directories, in bytes per second
+    --timeout <ms>                             How long to wait for log directory moves to start (default: 10000)
+    --additional                               Execute despite reassignments in progress; changes their throttle too
+    --preserve-throttles                       Do not remove throttles
+    --disallow-replication-factor-change       Reject reassignments that change the replication factor
 ";
 
-/// What each action needs, and what it takes beside it.
+/// Each action with its required and its optional options.
 const ACTIONS: &[(&str, &[&str], &[&str])] = &[
     ("generate", &["topics-to-move-json-file", "broker-list"], &["disable-rack-aware"]),
     (
@@ -64,10 +64,10 @@ const BUSY: &str = "Cannot execute because there is an existing partition assign
                     this and create a new partition assignment in addition to the existing one. The --additional flag \
                     can also be used to change the throttle by resubmitting the current reassignment.";
 
-/// What went wrong while the script ran; printed on stdout.
+/// An error after the options were checked. It is printed on stdout.
 pub enum Failure {
-    Said(String),
-    /// Said, and told again as Java tells an exception: its name, what it says, and what caused it.
+    Message(String),
+    /// Printed as a message and again as a Java exception: class, message and cause.
     Thrown(&'static str, String, Option<String>),
 }
 
@@ -89,7 +89,7 @@ impl From<ottla_admin::Error> for Failure {
                 let missing: Vec<_> = missing.iter().map(TopicPartition::to_string).collect();
                 unknown(format!("Unable to find partition: {}", missing.join(", ")))
             }
-            UnknownBroker(id) => Self::Thrown(REFUSED, format!("Unknown broker id {id}"), None),
+            UnknownBroker(id) => Self::Thrown(COMMAND_FAILED, format!("Unknown broker id {id}"), None),
             TooFewBrokers { replicas, brokers, .. } => {
                 let message = match brokers {
                     0 => {
@@ -109,9 +109,13 @@ impl From<ottla_admin::Error> for Failure {
             LogDirMove((id, partition), error) => {
                 let cause = java::exception(&error);
                 let causes = format!("java.util.concurrent.ExecutionException: {cause}\nCaused by: {cause}");
-                Self::Thrown(REFUSED, format!("Failed to alter dir for {partition}-{id}"), Some(causes))
+                Self::Thrown(
+                    COMMAND_FAILED,
+                    format!("Failed to alter dir for {partition}-{id}"),
+                    Some(causes),
+                )
             }
-            other => Self::Said(format!("Error: {other}")),
+            other => Self::Message(format!("Error: {other}")),
         }
     }
 }
@@ -121,7 +125,7 @@ impl From<FileError> for Failure {
         let class = match error {
             FileError::Format(_) => OPERATION_FAILED,
             FileError::Field(_) => "com.fasterxml.jackson.databind.JsonMappingException",
-            FileError::Content(_) | FileError::LogDir(..) => REFUSED,
+            FileError::Content(_) | FileError::LogDir(..) => COMMAND_FAILED,
         };
         Self::Thrown(class, error.to_string(), None)
     }
@@ -129,14 +133,14 @@ impl From<FileError> for Failure {
 
 impl From<String> for Failure {
     fn from(message: String) -> Self {
-        Self::Said(message)
+        Self::Message(message)
     }
 }
 
 pub type Done<T = ()> = Result<T, Failure>;
 
 /// The exceptions that Apache Kafka's tool throws for invalid input.
-const REFUSED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
+const COMMAND_FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 const OPERATION_FAILED: &str = "org.apache.kafka.tools.AdminOperationException";
 
 pub fn run(options: &Options) -> Outcome {
@@ -155,7 +159,7 @@ pub fn run(options: &Options) -> Outcome {
     };
     outcome.map_err(|failure| {
         match failure {
-            Failure::Said(message) => println!("{message}"),
+            Failure::Message(message) => println!("{message}"),
             Failure::Thrown(class, message, cause) => {
                 let cause = cause.map(|cause| format!("Caused by: {cause}\n")).unwrap_or_default();
                 println!("Error: {message}\n{class}: {message}\n{cause}");
@@ -205,7 +209,7 @@ fn text(options: &Options, name: &str) -> Done<String> {
     })
 }
 
-/// A number that is not below zero; none without the option.
+/// Returns the value of a numeric option; `None` if it is missing or negative.
 fn number(options: &Options, name: &str) -> Done<Option<u64>> {
     let number = options.number::<i64>(name).map_err(|message| {
         let value = options.values(name).next().unwrap_or_default();
@@ -216,12 +220,12 @@ fn number(options: &Options, name: &str) -> Done<Option<u64>> {
     Ok(number.and_then(|number| number.try_into().ok()))
 }
 
-/// How long moves between directories may take to begin.
+/// Returns how long to wait for log directory moves to start.
 fn timeout_ms(options: &Options) -> Done<u64> {
     Ok(number(options, "timeout")?.unwrap_or(10_000))
 }
 
-/// The letter that makes a word mean several.
+/// Returns the plural suffix for a count.
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
@@ -331,15 +335,15 @@ fn execute(admin: &Admin, options: &Options) -> Done {
     directories::start(admin, file.log_dirs, timeout_ms)
 }
 
-/// An error if a partition was refused, with what is said of how many.
-fn fail(results: &PartitionResults, said: impl FnOnce(usize) -> String) -> Done {
+/// Fails if any partition failed. `heading` receives the number of failures.
+fn fail(results: &PartitionResults, heading: impl FnOnce(usize) -> String) -> Done {
     let failed = results.iter().filter_map(|(place, result)| {
         result.as_ref().err().map(|error| format!("{place}: {}", java::message(error)))
     });
     let failed: Vec<_> = failed.collect();
     match failed.len() {
         0 => Ok(()),
-        count => Err(format!("{}\n{}", said(count), failed.join("\n")).into()),
+        count => Err(format!("{}\n{}", heading(count), failed.join("\n")).into()),
     }
 }
 
@@ -382,7 +386,7 @@ fn generate(admin: &Admin, options: &Options) -> Done {
     let twice = file::duplicates(&brokers);
     if !twice.is_empty() {
         return Err(Failure::Thrown(
-            REFUSED,
+            COMMAND_FAILED,
             format!("Broker list contains duplicate entries: {twice:?}"),
             None,
         ));

@@ -1,4 +1,4 @@
-//! `kafka-server-start`: a node runs with a file of properties, as `ottla server` lets it.
+//! `kafka-server-start`: runs a node from a properties file, like `ottla server`.
 
 use clap::Parser;
 
@@ -16,12 +16,12 @@ struct Arguments {
 
 pub fn run(words: &[String]) -> Outcome {
     if words.first().is_some_and(|word| word == "-daemon") {
-        let instead = "leave that to a service manager, or to nohup and &";
-        return Err(Exit::Failed(format!("kafka-server-start stays in the foreground: {instead}")));
+        let instead = "use a service manager, or nohup and &";
+        return Err(Exit::Failed(format!("kafka-server-start does not support -daemon; {instead}")));
     }
     let Arguments { server } = parsed("kafka-server-start", words)?;
     server::run(server).map_err(|error| {
-        exit::tell(&error);
+        exit::report(&error);
         Exit::Status(1)
     })
 }

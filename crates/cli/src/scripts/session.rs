@@ -28,13 +28,13 @@ pub fn at_controllers(controllers: &str, settings: Vec<(String, String)>) -> Out
     Admin::new(&config).map_err(|error| failed(&error))
 }
 
-/// The pairs of the file of `--command-config`.
+/// Reads the file of `--command-config`.
 pub fn file(options: &Options) -> Outcome<Vec<(String, String)>> {
     let Some(path) = options.value("command-config")? else { return Ok(Vec::new()) };
     properties_of(path)
 }
 
-/// The pairs of a properties file.
+/// Reads a properties file.
 pub fn properties_of(path: &str) -> Outcome<Vec<(String, String)>> {
     match std::fs::read(path).map(properties::decode) {
         Ok(text) => match properties::parse(&text) {
@@ -46,8 +46,8 @@ pub fn properties_of(path: &str) -> Outcome<Vec<(String, String)>> {
     }
 }
 
-/// Settings of a client that has `own` ones beside the common ones. What it does not know is passed over, as Java's
-/// clients do, be it another client's or a broker's; a security protocol that this client lacks is refused.
+/// Builds a client config from the common configs and `own`. Other configs, such as another client's or a broker's, are
+/// ignored as in the Java clients. An unsupported security protocol is rejected.
 pub fn config(
     bootstrap: Option<&str>,
     pairs: Vec<(String, String)>,
@@ -55,7 +55,7 @@ pub fn config(
 ) -> Outcome<ClientConfig> {
     let mut config = ClientConfig::default();
     let is_known = |name: &str| COMMON.iter().chain(own).any(|setting| setting.name == name);
-    // This client pushes none, whatever a file says.
+    // This client pushes no metrics, whatever the file says.
     let known = pairs.iter().filter(|(name, _)| is_known(name) && name != "enable.metrics.push");
     let bootstrap = bootstrap.map(|servers| ("bootstrap.servers".to_owned(), servers.to_owned()));
     for (name, value) in known.chain(bootstrap.as_ref()) {

@@ -1,4 +1,4 @@
-//! `kafka-storage`: directories are formatted and looked at, by the code of `ottla format` and `ottla info`.
+//! `kafka-storage`: formats and inspects log directories, with the code of `ottla format` and `ottla info`.
 
 use clap::{Parser, Subcommand};
 use ottla_metadata::features::{self, METADATA_VERSION, MetadataVersion, SupportedFeature};
@@ -17,21 +17,21 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Print what the directories of a node belong to
+    /// Print the cluster id, node id and state of a node's log directories
     Info(InfoArgs),
-    /// Prepare the directories of a node
+    /// Format the log directories of a node
     Format(FormatArgs),
-    /// Print a new random id
+    /// Print a new random UUID
     RandomUuid,
-    /// Print the levels of features that a release brings
+    /// Print the default feature levels of a release
     VersionMapping {
-        /// Such as 4.0 or 4.0-IV3; the newest without it
+        /// The release, such as 4.0 or 4.0-IV3 [default: the latest]
         #[arg(short, long)]
         release_version: Option<String>,
     },
-    /// Print which other features levels need
+    /// Print the features on which feature levels depend
     FeatureDependencies {
-        /// May be repeated
+        /// A feature level; may be repeated
         #[arg(short, long = "feature", value_name = "NAME=LEVEL", required = true)]
         features: Vec<String>,
     },
@@ -98,7 +98,7 @@ fn feature_dependencies(text: &str) -> Outcome {
     Ok(())
 }
 
-/// Reads the words of a script with subcommands. Wrong use is 1 and not 2, as of Apache's tools.
+/// Parses the arguments of a script with clap. A usage error exits with 1, not 2, as in Apache Kafka's tools.
 pub fn parsed<A: Parser>(name: &str, words: &[String]) -> Outcome<A> {
     A::try_parse_from(std::iter::once(name).chain(words.iter().map(String::as_str))).map_err(|error| {
         let status = u8::from(error.use_stderr());

@@ -1,6 +1,6 @@
-//! Columns as `printf` of Java aligns them: each cell as wide as told, or as it is; the last one is not filled.
+//! The table layout of Apache Kafka's tools: cells are padded to a minimum width, as by Java's `printf`.
 
-/// A line of cells with one blank between them.
+/// Joins cells with one space, padding each to its width.
 pub fn line<S: AsRef<str>>(cells: &[S], widths: &[usize]) -> String {
     let mut text = String::new();
     for (at, cell) in cells.iter().enumerate() {
@@ -14,7 +14,7 @@ pub fn line<S: AsRef<str>>(cells: &[S], widths: &[usize]) -> String {
     text
 }
 
-/// Rows whose cells are as wide as their column's widest, each with a tab behind it.
+/// Pads each cell to the widest of its column, and ends it with a tab.
 pub fn tabbed<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     let widths: Vec<_> = (0..N).map(|at| width(0, rows.iter().map(|row| row[at].as_str()))).collect();
     let filled =
@@ -22,7 +22,7 @@ pub fn tabbed<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     rows.iter().map(filled).collect()
 }
 
-/// The widest of some texts, and at least `least`.
+/// Returns the width of the widest text, and at least `least`.
 pub fn width<'a>(least: usize, texts: impl Iterator<Item = &'a str>) -> usize {
     texts.map(|text| text.chars().count()).max().unwrap_or(0).max(least)
 }
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_are_filled() {
+    fn cells_are_padded_to_their_width() {
         assert_eq!(line(&["a", "bcd", "e"], &[3, 2]), "a   bcd e");
         assert_eq!(line(&["ü", ""], &[2, 3]), "ü     ");
         assert_eq!(width(3, ["a", "abcd"].into_iter()), 4);

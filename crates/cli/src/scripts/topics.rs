@@ -1,4 +1,4 @@
-//! `kafka-topics`: topics are created, described, listed, grown, deleted.
+//! `kafka-topics`: creates, describes, lists, grows and deletes topics.
 
 mod describe;
 
@@ -14,27 +14,27 @@ use super::options::{Exit, Options, Outcome};
 use super::{java, session};
 
 pub const OPTIONS: &str = "
-    --list                                        Print the names of topics
+    --list                                        List topic names
     --create                                      Create a topic
     --delete                                      Delete topics
-    --alter                                       Give topics more partitions
-    --describe                                    Print what topics are made of
-    --topic <name>                                The topic; except for --create a pattern of names
-    --topic-id <id>                               The topic to describe
-    --config <name=value>                         A config of the topic to be created; may be repeated
-    --delete-config <name>                        Without effect
-    --partitions <number>                         How many partitions the topic is to have
-    --replication-factor <number>                 How many replicas each partition is to have
-    --replica-assignment <ids>                    Replicas of each partition: 1:2,2:3 for two partitions
+    --alter                                       Add partitions to topics
+    --describe                                    Describe topics and their partitions
+    --topic <name>                                The topic name for --create, otherwise a regular expression
+    --topic-id <id>                               The id of the topic to describe
+    --config <name=value>                         A config for the new topic; may be repeated
+    --delete-config <name>                        Has no effect
+    --partitions <number>                         The number of partitions
+    --replication-factor <number>                 The replication factor
+    --replica-assignment <ids>                    The replicas of each partition: 1:2,2:3 for two partitions
     --under-replicated-partitions                 Describe partitions whose replicas are not all in sync
-    --unavailable-partitions                      Describe partitions without a living leader
+    --unavailable-partitions                      Describe partitions without a live leader
     --under-min-isr-partitions                    Describe partitions with fewer replicas in sync than min.insync.replicas
-    --at-min-isr-partitions                       Describe partitions with just min.insync.replicas in sync
-    --topics-with-overrides                       Describe topics that have configs of their own
-    --if-exists                                   Do nothing where no topic matches
-    --if-not-exists                               Do nothing where the topic exists
-    --exclude-internal                            Pass over internal topics
-    --partition-size-limit-per-response <number>  Partitions described in one answer
+    --at-min-isr-partitions                       Describe partitions with exactly min.insync.replicas in sync
+    --topics-with-overrides                       Describe topics that have config overrides
+    --if-exists                                   Succeed if no topic matches
+    --if-not-exists                               Succeed if the topic already exists
+    --exclude-internal                            Leave out internal topics
+    --partition-size-limit-per-response <number>  The most partitions to describe in one response
 ";
 
 const ACTIONS: &[&str] = &["alter", "create", "describe", "list", "delete"];
@@ -45,7 +45,7 @@ const REPORTS: &[&str] = &[
     "unavailable-partitions",
 ];
 
-/// What went wrong while the script ran; printed on stdout.
+/// An error after the options were checked. It is printed on stdout.
 #[derive(Debug)]
 struct Failure(String);
 
@@ -89,7 +89,7 @@ fn check(options: &Options) -> Outcome {
         return Err(Exit::Usage(format!("Command must include exactly one action: {actions}")));
     }
     if options.has("delete-config") {
-        eprintln!("--delete-config has no effect; configs of a topic are deleted with kafka-configs");
+        eprintln!("--delete-config has no effect; use kafka-configs to delete topic configs");
     }
     if !options.has("bootstrap-server") {
         return Err(Exit::Failed("--bootstrap-server must be specified".into()));
@@ -243,7 +243,7 @@ fn matching<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a Top
     Ok(topics)
 }
 
-/// The topic of `--topic-id`, if it is given and is no zero.
+/// Returns the value of `--topic-id`, unless it is missing or zero.
 fn topic_id(options: &Options) -> Result<Option<Uuid>, Failure> {
     let Some(text) = options.value("topic-id")? else { return Ok(None) };
     let id: Uuid = text.parse().map_err(|error| Failure(format!("--topic-id {text}: {error}")))?;

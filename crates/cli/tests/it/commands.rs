@@ -1,4 +1,4 @@
-//! Commands against brokers inside the test, which refuse and stop when the test says so.
+//! Commands against in-process brokers, into which the tests inject errors and failures.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::symlink;
@@ -21,7 +21,7 @@ fn broker() -> TestBroker {
     block_on(TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start())
 }
 
-/// A command that finds its cluster; its words are separated by blanks.
+/// Builds a command for this cluster from arguments separated by spaces.
 fn command(bootstrap: &str, words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.env("OTTLA_BOOTSTRAP", bootstrap).args(words.replace("{bootstrap}", bootstrap).split(' '));
@@ -33,7 +33,7 @@ fn run(bootstrap: &str, words: &str) -> Output {
     command(bootstrap, words).output().expect("run a command")
 }
 
-/// What a command prints that succeeds.
+/// Runs a command that must succeed, and returns its stdout.
 fn prints(bootstrap: &str, words: &str) -> String {
     let output = run(bootstrap, words);
     assert!(output.status.success(), "{words}: {}", stderr(&output));
@@ -48,7 +48,7 @@ fn produce(bootstrap: &str, words: &str, lines: &str) {
     assert!(output.status.success(), "{words}: {}", stderr(&output));
 }
 
-/// A file with this text, as long as it is held.
+/// Creates a temporary file with this text.
 fn file(text: &str) -> NamedTempFile {
     let file = NamedTempFile::new().expect("create a file");
     std::fs::write(&file, text).expect("write a file");
@@ -61,7 +61,7 @@ fn terminate(child: Child) -> Output {
     child.wait_with_output().expect("wait for a command")
 }
 
-/// Starts a command that prints this line first. It goes on as long as its output is held.
+/// Starts a command and checks its first line. It keeps running while the returned reader is open.
 fn start(bootstrap: &str, words: &str, expected: &str) -> (Child, BufReader<ChildStdout>) {
     let mut child = command(bootstrap, words).spawn().expect("start a command");
     let mut out = BufReader::new(child.stdout.take().expect("a pipe"));
@@ -72,7 +72,7 @@ fn start(bootstrap: &str, words: &str, expected: &str) -> (Child, BufReader<Chil
 }
 
 #[test]
-fn what_was_read_arrives_when_a_signal_ends_the_input() {
+fn producers_deliver_complete_lines_after_a_signal() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -82,7 +82,8 @@ fn what_was_read_arrives_when_a_signal_ends_the_input() {
     ] {
         let mut child = command(&bootstrap, producer).stdin(Stdio::piped()).spawn().expect("start a command");
         let mut input = child.stdin.take().expect("a pipe");
-        // More than a pipe holds: when it is written the first line was read. The second one has no end, and is none.
+        // This exceeds the pipe's buffer, so once it is written the first line has been read. The second line is
+        // unterminated and must not be sent.
         let lines = format!("{}\n{}", &producer[..5], "x".repeat(70_000));
         input.write_all(lines.as_bytes()).expect("write lines");
         let output = terminate(child);
@@ -92,7 +93,7 @@ fn what_was_read_arrives_when_a_signal_ends_the_input() {
 }
 
 #[test]
-fn a_record_that_is_refused_until_it_expires_is_no_missing_broker() {
+fn record_rejected_until_it_expires_exits_with_1_not_3() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -104,7 +105,7 @@ fn a_record_that_is_refused_until_it_expires_is_no_missing_broker() {
 }
 
 #[test]
-fn what_was_printed_is_committed_when_a_signal_ends_the_reader() {
+fn console_consumer_commits_printed_records_after_a_signal() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -120,19 +121,19 @@ fn what_was_printed_is_committed_when_a_signal_ends_the_reader() {
 }
 
 #[test]
-fn what_was_not_printed_is_not_committed() {
+fn consume_does_not_commit_unprinted_records() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
-    // Each record in a batch of its own, all of them in one answer.
+    // Each record in a batch of its own, all of them in one response.
     produce(&bootstrap, "produce t -X batch.size=1", "1\n2\n3\n4\n5\n");
     assert_eq!(prints(&bootstrap, "consume t -g g -n 2"), "1\n2\n");
     assert_eq!(prints(&bootstrap, "consume t -g g -e"), "3\n4\n5\n");
 }
 
-/// The second record is more than a pipe holds: it is being written when nobody reads any more.
+/// The second record exceeds the pipe's buffer, so it is being written when the pipe is closed.
 #[test]
-fn a_group_is_left_when_the_reader_of_its_records_has_gone() {
+fn consume_leaves_its_group_when_stdout_is_closed() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -146,7 +147,7 @@ fn a_group_is_left_when_the_reader_of_its_records_has_gone() {
 }
 
 #[test]
-fn options_win_over_the_settings_of_a_file() {
+fn options_override_the_config_file() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -160,7 +161,7 @@ fn options_win_over_the_settings_of_a_file() {
 }
 
 #[test]
-fn the_environment_names_brokers_where_nothing_else_does() {
+fn bootstrap_variable_applies_only_without_options_and_configs() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     let settings = file(&format!("bootstrap.servers={bootstrap}\n"));
@@ -182,7 +183,7 @@ fn a_member_without_partitions_is_at_the_end() {
     terminate(first);
 }
 
-/// Its first assignment is empty: the others have yet to give up its share.
+/// The new member's first assignment is empty, because the others have not revoked its share yet.
 #[test]
 fn a_newcomer_among_cooperative_members_reads_its_share() {
     let broker = broker();
@@ -190,7 +191,7 @@ fn a_newcomer_among_cooperative_members_reads_its_share() {
     prints(&bootstrap, "topics create t -p 2");
     produce(&bootstrap, "produce t -p 0", "one\n");
     produce(&bootstrap, "produce t -p 1", "one\n");
-    // The newcomer hears of its share a heartbeat late: time enough to take nothing for all.
+    // The new member learns its share one heartbeat later, long enough to mistake the empty one for final.
     let member =
         "consume t -g g -X partition.assignment.strategy=cooperative-sticky -X heartbeat.interval.ms=1000";
     let (first, _out) = start(&bootstrap, &format!("{member} -X enable.auto.commit=false"), "one\n");
@@ -199,7 +200,7 @@ fn a_newcomer_among_cooperative_members_reads_its_share() {
 }
 
 #[test]
-fn what_would_be_destroyed_is_asked_for_first() {
+fn destructive_commands_require_confirmation() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -208,13 +209,13 @@ fn what_would_be_destroyed_is_asked_for_first() {
     for (words, question) in [
         ("records delete t --before end", "delete all records of 1 partitions"),
         ("groups delete g", "delete g with all offsets"),
-        ("groups delete-offsets g t", "delete what g has committed for 1 partitions"),
-        ("reassign cancel t", "take back the moves of 1 partitions"),
-        ("quorum remove-voter 1 YWJjZGVmZ2hpamtsbW5vcA", "take controller 1 out of the voters"),
-        ("cluster unregister 1", "forget broker 1"),
+        ("groups delete-offsets g t", "delete the offsets of g for 1 partitions"),
+        ("reassign cancel t", "cancel the reassignment of 1 partitions"),
+        ("quorum remove-voter 1 YWJjZGVmZ2hpamtsbW5vcA", "remove controller 1 from the voters"),
+        ("cluster unregister 1", "unregister broker 1"),
     ] {
         let output = run(&bootstrap, words);
-        let expected = format!("error: {question}: nobody can be asked here; say --yes to do it\n");
+        let expected = format!("error: {question}: stdin is not a terminal; pass --yes to confirm\n");
         assert_eq!((output.status.code(), stderr(&output)), (Some(2), &*expected), "{words}");
     }
     assert_eq!(prints(&bootstrap, "consume t -e"), "one\n");
@@ -260,7 +261,7 @@ fn a_partition_without_a_leader_hides_no_others() {
     prints(&bootstrap, "groups reset g t u --to-earliest --yes");
     block_on(cluster.broker(2).kill());
     let bootstrap = cluster.broker(1).bootstrap_servers();
-    // The others find out by its heartbeats that do not come.
+    // The controller notices the missing heartbeats.
     while prints(&bootstrap, "topics describe t --unavailable").is_empty() {
         block_on(cluster.advance(Duration::from_millis(500)));
     }
@@ -271,16 +272,17 @@ fn a_partition_without_a_leader_hides_no_others() {
     assert_eq!(rows, expected);
     let described = prints(&bootstrap, "groups describe g");
     assert!(described.contains(" lag=1\n"), "{described}");
-    let refused = run(&bootstrap, "groups reset g t --to-latest --yes");
-    assert_eq!(stderr(&refused), "error: t-1 has no leader that knows its offsets\n");
+    let rejected = run(&bootstrap, "groups reset g t --to-latest --yes");
+    assert_eq!(stderr(&rejected), "error: cannot look up offsets: no leader for t-1\n");
 
     let groups = "kafka-consumer-groups --bootstrap-server {bootstrap} --group g";
     let described = prints(&bootstrap, &format!("{groups} --describe"));
     let rows: Vec<Vec<_>> = described.lines().map(|line| line.split_whitespace().collect()).collect();
     let row = |topic, partition, end, lag| vec!["g", topic, partition, "0", end, lag, "-", "-", "-"];
     assert_eq!(rows[2..], [row("t", "0", "1", "1"), row("t", "1", "-", "-"), row("u", "0", "0", "0")]);
-    let refused = prints(&bootstrap, &format!("{groups} --reset-offsets --to-latest --all-topics --dry-run"));
-    assert!(refused.ends_with(" failed due to The partitions \"t-1\" have no leader\n"), "{refused}");
+    let rejected =
+        prints(&bootstrap, &format!("{groups} --reset-offsets --to-latest --all-topics --dry-run"));
+    assert!(rejected.ends_with(" failed due to The partitions \"t-1\" have no leader\n"), "{rejected}");
 
     let properties = file("default.api.timeout.ms=3000");
     let script = "kafka-get-offsets --topic t --bootstrap-server {bootstrap} --command-config";
@@ -321,7 +323,7 @@ fn a_group_that_cannot_be_described_hides_no_others() {
 }
 
 #[test]
-fn a_refused_move_leaves_no_limit() {
+fn rejected_reassignment_leaves_no_throttle() {
     let mut cluster = block_on(TestCluster::start());
     let bootstrap = cluster.bootstrap_servers();
     prints(&bootstrap, "topics create t --assignment 1");
@@ -335,7 +337,7 @@ fn a_refused_move_leaves_no_limit() {
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("INVALID_REPLICA_ASSIGNMENT"), "{}", stderr(&output));
     let bootstrap = cluster.broker(1).bootstrap_servers();
-    // Whichever broker is asked hears of changes a moment later.
+    // The broker that responds may learn of the change a moment later.
     let limited = || {
         prints(&bootstrap, "topics describe t").contains("throttled")
             || prints(&bootstrap, "configs describe broker 1").contains("throttled")
@@ -344,21 +346,21 @@ fn a_refused_move_leaves_no_limit() {
 }
 
 #[test]
-fn limits_that_are_refused_in_part_are_lifted() {
+fn partly_rejected_throttle_is_removed() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
     let plan = file(r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2]}]}"#);
-    // The topic takes its limit, the broker does not.
+    // The topic's throttle is accepted, and the broker's is rejected.
     let fault = Fault::on(ApiKey::IncrementalAlterConfigs).after(1).times(1);
-    let refused = broker.inject(fault.error(ErrorCode::ClusterAuthorizationFailed));
+    let rejected = broker.inject(fault.error(ErrorCode::ClusterAuthorizationFailed));
     let output = run(&bootstrap, &format!("reassign execute {} --throttle 1000", plan.path().display()));
-    assert_eq!((output.status.code(), refused.hits()), (Some(1), 1), "{}", stderr(&output));
+    assert_eq!((output.status.code(), rejected.hits()), (Some(1), 1), "{}", stderr(&output));
     assert!(!prints(&bootstrap, "topics describe t").contains("throttled"));
 }
 
 #[test]
-fn a_move_away_from_a_broker_that_is_gone_is_limited() {
+fn reassignment_away_from_a_dead_broker_can_be_throttled() {
     let mut cluster = block_on(TestCluster::start());
     prints(&cluster.bootstrap_servers(), "topics create t --assignment 2:3");
     block_on(cluster.broker(3).kill());
@@ -373,10 +375,10 @@ fn a_move_away_from_a_broker_that_is_gone_is_limited() {
 }
 
 #[test]
-fn moves_under_way_stay_limited_when_others_begin() {
+fn ongoing_reassignment_stays_throttled_when_another_starts() {
     let mut cluster = block_on(TestCluster::start());
     prints(&cluster.bootstrap_servers(), "topics create t --assignment 1,1");
-    // Nobody gets what is in the first partition: its move does not end.
+    // The first partition cannot be fetched, so its reassignment never finishes.
     let fault = Fault::on(ApiKey::Fetch).partition("t", 0).error(ErrorCode::UnknownServerError);
     cluster.broker(1).inject(fault);
     let bootstrap = cluster.broker(1).bootstrap_servers();
@@ -386,7 +388,7 @@ fn moves_under_way_stay_limited_when_others_begin() {
         ));
         prints(&bootstrap, &format!("reassign execute {} --throttle 1000", plan.path().display()));
     }
-    // Whichever broker is asked hears of changes a moment later.
+    // The broker that responds may learn of the change a moment later.
     let configs = || prints(&bootstrap, "configs describe topic t");
     let are_limited = |configs: String| configs.contains(" 0:1,1:1 ") && configs.contains(" 0:3,1:2 ");
     assert!((0..20).any(|_| are_limited(configs())), "{}", configs());
@@ -404,7 +406,7 @@ fn brokers_that_know_no_eligible_leader_replicas_are_described() {
 }
 
 #[test]
-fn scripts_end_as_ever_when_the_reader_of_their_output_has_gone() {
+fn scripts_keep_their_exit_code_when_output_is_closed() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
@@ -418,7 +420,7 @@ fn scripts_end_as_ever_when_the_reader_of_their_output_has_gone() {
 }
 
 #[test]
-fn scripts_pass_over_the_settings_of_others() {
+fn scripts_ignore_configs_of_other_clients_and_brokers() {
     let broker = broker();
     let bootstrap = broker.bootstrap_servers();
     let run = |script: &str, settings: &str, lines: &str| {
@@ -460,13 +462,17 @@ fn offsets_are_exported_with_their_group_unless_one_is_named() {
 }
 
 #[test]
-fn a_link_with_another_name_of_apaches_starts_nothing() {
+fn link_with_an_unimplemented_script_name_starts_no_node() {
     let home = tempfile::tempdir().expect("create a directory");
     let link = home.path().join("kafka-server-stop.sh");
     symlink(env!("CARGO_BIN_EXE_ottla"), &link).expect("link the binary");
     let output = Command::new(&link).current_dir(home.path()).output().expect("run the link");
     assert_eq!(output.status.code(), Some(1));
-    let said = stderr(&output);
-    assert!(said.starts_with("kafka-server-stop is not here; there are kafka-configs, "), "{said}");
+    let message = stderr(&output);
+    assert!(
+        message
+            .starts_with("kafka-server-stop is not implemented; the available scripts are kafka-configs, "),
+        "{message}"
+    );
     assert_eq!(std::fs::read_dir(&home).expect("list the directory").count(), 1);
 }

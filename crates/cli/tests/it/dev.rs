@@ -8,7 +8,7 @@ use crate::node::{Home, Node};
 use crate::{ottla, stderr};
 
 #[test]
-fn a_ready_file_says_where_a_node_listens_of_which_nothing_is_left() {
+fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
     let home = Home::new();
     let ready = home.path().join("ready");
     std::fs::write(&ready, "127.0.0.1:1\n").unwrap();
@@ -28,9 +28,9 @@ fn a_ready_file_says_where_a_node_listens_of_which_nothing_is_left() {
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0, "nothing is written where it was started");
 }
 
-/// The disk that stderr goes to is full; a pipe whose reader has gone is no different.
+/// Here stderr is on a full disk. A closed pipe is handled the same way.
 #[test]
-fn a_log_that_cannot_be_written_stops_nobody() {
+fn node_keeps_running_when_its_log_cannot_be_written() {
     let home = Home::new();
     let ready = home.path().join("ready");
     let mut command = Command::new("sh");

@@ -25,7 +25,7 @@ fn dump(arguments: &[&str], path: &Path) -> (bool, BTreeMap<String, Vec<Value>>)
     (output.status.success(), files)
 }
 
-/// The things of one kind in a file, without what every line says.
+/// Returns the items of one kind, without the fields `file` and `kind`.
 fn items(lines: &[Value], kind: &str) -> Vec<Value> {
     let of_kind = lines.iter().filter(|line| line["kind"] == kind);
     of_kind
@@ -69,7 +69,7 @@ fn every_record_is_as_the_independent_reader_saw_it() {
     assert!(compared > 1000, "{compared}");
 }
 
-/// Everything expected is there. What is there beyond it can only be a field of no interest: a default.
+/// Every expected field must match. Any additional field must have a default value.
 fn compare(expected: &Value, actual: &Value, at: &str) {
     match (expected, actual) {
         (Value::Object(expected), Value::Object(actual)) => {
@@ -168,7 +168,7 @@ fn side_files_are_read() {
 }
 
 #[test]
-fn damage_is_named_and_fails() {
+fn corruption_is_reported_and_fails_the_command() {
     let dir = tempfile::tempdir().unwrap();
     let partition = dir.path().join("idem-0");
     fs::create_dir(&partition).unwrap();
@@ -199,7 +199,7 @@ fn damage_is_named_and_fails() {
     let (clean, count, _) = faults(&[]);
     assert_eq!((clean, count), (false, 1));
 
-    // A batch twice: offsets do not ascend, and the entries behind it point elsewhere.
+    // A batch twice: offsets do not ascend, and the entries after it point elsewhere.
     let size = 12 + i32::from_be_bytes(good[8..12].try_into().unwrap()) as usize;
     fs::write(&segment, [&good[..size], &good[..]].concat()).unwrap();
     let (clean, count, files) = faults(&["--verify"]);
@@ -212,7 +212,7 @@ fn damage_is_named_and_fails() {
 }
 
 #[test]
-fn lines_for_people_show_records_below_their_batch() {
+fn text_output_shows_records_below_their_batch() {
     let output = ottla(["dump".as_ref(), "--records".as_ref(), golden().join("topics/idem-0").as_os_str()]);
     let text = stdout(&output);
     assert!(text.contains("\n  batch pos=0 size=83 baseOffset=0 lastOffset=1 "), "{text}");
@@ -225,7 +225,7 @@ fn lines_for_people_show_records_below_their_batch() {
 }
 
 #[test]
-fn other_files_are_refused_in_one_line() {
+fn unknown_and_missing_files_are_rejected_in_one_line() {
     let output = ottla(["dump".as_ref(), golden().join("README.md").as_os_str()]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).starts_with("error: ") && stderr(&output).lines().count() == 1);

@@ -5,7 +5,7 @@ use std::fs;
 use crate::{golden, ottla, stderr, stdout};
 
 #[test]
-fn format_makes_what_kafka_s_tool_makes() {
+fn format_writes_the_same_records_as_kafka_storage() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let file = dir.path().join("server.properties");
@@ -61,7 +61,7 @@ fn format_makes_what_kafka_s_tool_makes() {
 }
 
 #[test]
-fn drawn_ids_are_ids() {
+fn random_uuids_are_distinct_and_22_characters_long() {
     let draw = || stdout(&ottla(["random-uuid"])).trim_end().to_owned();
     let (first, second) = (draw(), draw());
     assert_eq!((first.len(), second.len()), (22, 22));

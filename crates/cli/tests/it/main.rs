@@ -10,12 +10,12 @@ mod server;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-/// Runs `ottla` to its end.
+/// Runs `ottla` until it exits.
 fn ottla<I: IntoIterator<Item: AsRef<std::ffi::OsStr>>>(arguments: I) -> Output {
     Command::new(env!("CARGO_BIN_EXE_ottla")).args(arguments).output().expect("start ottla")
 }
 
-/// Files that Apache Kafka 4.4.0 wrote; what they contain stands in the README there.
+/// Files that Apache Kafka 4.4.0 wrote. The README there describes their contents.
 fn golden() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden")
 }

@@ -1,4 +1,4 @@
-//! A node of the test's own: the real binary on free ports and a temporary directory.
+//! Runs the real binary as a node, on free ports and in a temporary directory.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
 use tempfile::TempDir;
 
-/// A directory for a node, and the arguments that make it the node's own.
+/// A temporary working directory for a node.
 pub struct Home {
     dir: TempDir,
 }
@@ -28,7 +28,7 @@ impl Home {
     /// `ottla` in this directory, on any free ports.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("env");
-        // What a shell starts in the background ignores SIGINT, these tests perhaps, and so would the node.
+        // A shell's background jobs ignore SIGINT. These tests may be one, and the node would inherit that.
         command.args(["--default-signal=INT", env!("CARGO_BIN_EXE_ottla")]);
         command.current_dir(self.dir.path()).env_remove("OTTLA_LOG");
         command.args(["--override", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
@@ -36,7 +36,7 @@ impl Home {
         command
     }
 
-    /// Starts a node and waits until it says that it has started.
+    /// Starts a node and waits until it logs its listeners.
     pub fn start(&self, arguments: &[&str]) -> Node {
         let mut node = Node::spawn(&mut self.command(arguments));
         node.wait_for("(CONTROLLER)");
@@ -49,8 +49,8 @@ impl Home {
         Node::spawn(command.current_dir(self.path()).env("TMPDIR", "/tmp").arg("dev").args(arguments))
     }
 
-    /// Runs a node that does not start. Returns its error lines.
-    pub fn refused(&self, arguments: &[&str]) -> String {
+    /// Runs a node that is expected to fail at startup. Returns its error lines.
+    pub fn startup_error(&self, arguments: &[&str]) -> String {
         let output = self.command(arguments).output().expect("start a node");
         let stderr = String::from_utf8(output.stderr).expect("stderr is UTF-8");
         assert_eq!(output.status.code(), Some(1), "{stderr}");
@@ -60,18 +60,18 @@ impl Home {
         errors.join("\n")
     }
 
-    /// Starts a node once, so that there is a directory to spoil.
+    /// Starts and stops a node, to leave a log directory that a test can corrupt.
     pub fn used(&self) -> &Self {
         assert!(self.start(&[]).stop("-TERM").success());
         self
     }
 }
 
-/// Ends with the test.
+/// A node process, killed when it is dropped.
 pub struct Node {
     child: Child,
     stderr: BufReader<ChildStderr>,
-    /// What it has written so far.
+    /// The log so far.
     pub log: String,
 }
 
@@ -89,7 +89,7 @@ impl Node {
         loop {
             let mut line = String::new();
             let read = self.stderr.read_line(&mut line).expect("read the node's log");
-            assert!(read > 0, "the node ended before it said {text:?}:\n{}", self.log);
+            assert!(read > 0, "the node exited before it logged {text:?}:\n{}", self.log);
             self.log += &line;
             if line.contains(text) {
                 return;
@@ -97,14 +97,14 @@ impl Node {
         }
     }
 
-    /// Where it listens for clients, as its log says.
+    /// Returns the client address from the log.
     pub fn address(&self) -> &str {
         let (_, address) = self.log.split_once("listening on ").expect("the log says where it listens");
         address.split(' ').next().unwrap_or_default()
     }
 
     pub fn has_ended(&mut self) -> bool {
-        self.child.try_wait().expect("look at the node").is_some()
+        self.child.try_wait().expect("check the node's status").is_some()
     }
 
     pub fn signal(&self, signal: &str) {
@@ -112,7 +112,7 @@ impl Node {
         assert!(status.expect("start kill").success());
     }
 
-    /// Waits for the end, with the rest of the log read.
+    /// Reads the rest of the log and waits for the node to exit.
     pub fn end(&mut self) -> ExitStatus {
         self.stderr.read_to_string(&mut self.log).expect("read the node's log");
         self.child.wait().expect("wait for the node")

@@ -1,4 +1,4 @@
-//! Starting and stopping, and what is said when a node cannot start.
+//! Startup and shutdown, and the errors of a node that cannot start.
 
 use std::fs;
 use std::io::Read;
@@ -10,7 +10,7 @@ use crate::node::{Home, Node, replace};
 use crate::{ottla, stderr, stdout};
 
 #[test]
-fn the_first_start_formats_and_says_on_one_screen_what_runs_where() {
+fn first_start_formats_and_logs_a_short_summary() {
     let home = Home::new();
     let mut node = home.start(&[]);
     for words in [
@@ -31,7 +31,7 @@ fn the_first_start_formats_and_says_on_one_screen_what_runs_where() {
 }
 
 #[test]
-fn the_second_start_is_of_the_same_cluster() {
+fn restart_keeps_the_cluster_id() {
     let home = Home::new();
     let cluster = |log: &str| {
         let (_, rest) = log.split_once("of cluster ").expect("the cluster is named");
@@ -49,12 +49,12 @@ fn the_second_start_is_of_the_same_cluster() {
     assert_eq!(cluster(&home.start(&[]).log), first);
 }
 
-/// Service managers repeat themselves, and whoever sits before a terminal may be in a hurry.
+/// Service managers repeat SIGTERM and SIGHUP, while a second Ctrl-C means that the user will not wait.
 #[test]
 fn only_a_second_interrupt_does_not_wait_for_a_clean_stop() {
     let home = Home::new();
     let mut node = home.start(&[]);
-    // Both are there when the process looks.
+    // Stopping the process first makes both signals pending at once.
     for signal in ["-STOP", "-TERM", "-HUP", "-CONT"] {
         node.signal(signal);
     }
@@ -69,9 +69,9 @@ fn only_a_second_interrupt_does_not_wait_for_a_clean_stop() {
     assert!(!home.data().join(".kafka_cleanshutdown").exists());
 }
 
-/// The terminal is closed in which `nohup ottla server &` was typed.
+/// This happens when the terminal of `nohup ottla server &` is closed.
 #[test]
-fn a_signal_that_is_ignored_at_the_start_stops_nobody() {
+fn signal_ignored_at_startup_does_not_stop_the_node() {
     let home = Home::new();
     let usual = home.command(&[]);
     let mut deaf = Command::new("nohup");
@@ -85,7 +85,7 @@ fn a_signal_that_is_ignored_at_the_start_stops_nobody() {
     assert!(node.log.contains("SIGTERM: stopping") && !node.log.contains("SIGHUP"), "{}", node.log);
 }
 
-/// A log that cannot open its files would be taken for one that the disk fails.
+/// A log that cannot open its files would be mistaken for a disk failure.
 #[test]
 fn connections_leave_descriptors_for_the_logs() {
     let home = Home::new();
@@ -112,25 +112,25 @@ fn a_port_in_use_is_named() {
     let address = taken.local_addr().unwrap();
     let listeners = format!("listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:0");
     assert_eq!(
-        home.refused(&["--override", &listeners]),
+        home.startup_error(&["--override", &listeners]),
         format!("error: cannot listen on {address}: the port is in use by another process")
     );
 }
 
 #[test]
-fn a_directory_is_one_process_s() {
+fn second_process_cannot_use_a_locked_directory() {
     let home = Home::new();
     let _node = home.start(&[]);
-    let error = home.refused(&[]);
+    let error = home.startup_error(&[]);
     assert_eq!(error, "error: ./ottla-data is locked by another process");
 }
 
 #[test]
-fn a_foreign_directory_is_refused() {
+fn directory_of_another_node_or_cluster_is_rejected() {
     let home = Home::new();
     home.used();
     assert_eq!(
-        home.refused(&["--override", "node.id=2"]),
+        home.startup_error(&["--override", "node.id=2"]),
         "error: ./ottla-data belongs to node 1, but node.id is 2"
     );
 
@@ -138,7 +138,7 @@ fn a_foreign_directory_is_refused() {
     other.used();
     let dirs = format!("log.dirs=./ottla-data,{}", other.data().display());
     replace(&other.data().join("meta.properties"), "cluster.id=", "cluster.id=x");
-    let error = home.refused(&["--override", &dirs]);
+    let error = home.startup_error(&["--override", &dirs]);
     assert!(error.contains("belongs to cluster x") && error.lines().count() == 1, "{error}");
 }
 
@@ -146,13 +146,13 @@ fn a_foreign_directory_is_refused() {
 fn an_unreadable_directory_is_named() {
     let home = Home::new();
     fs::write(home.data(), "not a directory").unwrap();
-    let error = home.refused(&[]);
+    let error = home.startup_error(&[]);
     assert_eq!(error, "error: cannot read ./ottla-data: Not a directory (os error 20)");
 
     let home = Home::new();
     home.used();
     replace(&home.data().join("meta.properties"), "cluster.id=", "cluster=");
-    let error = home.refused(&[]);
+    let error = home.startup_error(&[]);
     assert_eq!(error, "error: ./ottla-data/meta.properties: cluster.id is missing");
 }
 
@@ -160,18 +160,18 @@ fn an_unreadable_directory_is_named() {
 fn a_full_disk_is_named() {
     let home = Home::new();
     home.used();
-    // What is written first at a start goes to a device without any space.
+    // Send the first write of the startup to a full device.
     let state = home.data().join("__cluster_metadata-0/quorum-state.tmp");
     symlink("/dev/full", state).unwrap();
-    let error = home.refused(&[]);
+    let error = home.startup_error(&[]);
     assert!(error.contains("quorum-state") && error.contains("No space left on device"), "{error}");
     assert_eq!(error.lines().count(), 1, "{error}");
 }
 
 #[test]
-fn wrong_settings_are_a_line_each() {
+fn each_invalid_config_gets_its_own_error_line() {
     let home = Home::new();
-    let error = home.refused(&["--override", "num.partitions=0", "--override", "log.segment.bytes=x"]);
+    let error = home.startup_error(&["--override", "num.partitions=0", "--override", "log.segment.bytes=x"]);
     assert_eq!(error.lines().count(), 2, "{error}");
     assert!(error.contains("num.partitions") && error.contains("log.segment.bytes"), "{error}");
     let output = ottla(["server", "nowhere.properties"]);
@@ -182,7 +182,7 @@ fn wrong_settings_are_a_line_each() {
 }
 
 #[test]
-fn links_with_apaches_names_run_a_node_and_make_a_topic() {
+fn links_with_apaches_names_run_a_node_and_create_a_topic() {
     let home = Home::new();
     home.used();
     let properties = "node.id=1\nprocess.roles=broker,controller\nlog.dirs=./ottla-data\n\

@@ -1,7 +1,7 @@
 //! The commands of `ottla` against both nodes: one expectation holds for Ottla and Apache Kafka alike.
 //!
-//! The scenarios are the files of `testdata/commands`: a line `$ …` for the shell, the lines of stdout, `! …` for what
-//! stderr has to say and `? N` for an exit code that is not 0; … stands for any text within a line.
+//! The scenarios are the files in `testdata/commands`. A line `$ …` is a shell command and the following lines are its
+//! stdout. `! …` is text that stderr must contain, and `? N` a non-zero exit code. `…` matches any text within a line.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,7 +39,7 @@ pub const TESTS: &[Named] = &[
 /// How long one line may take.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A line for the shell and what comes of it.
+/// A shell command and its expected result.
 #[derive(Default)]
 struct Step {
     line: usize,
@@ -87,14 +87,18 @@ fn follow(steps: &[Step], node: &Node) -> Result<()> {
     for step in steps {
         let (status, stdout, stderr) =
             shell(home.path(), node.brand(), &node.bootstrap(), &web, &step.script)?;
-        let told = || format!("line {}: {}\n{stdout}{stderr}", step.line, step.script);
-        ensure!(status == step.status, "exit code {status} instead of {}\n{}", step.status, told());
+        let context = || format!("line {}: {}\n{stdout}{stderr}", step.line, step.script);
+        ensure!(status == step.status, "exit code {status} instead of {}\n{}", step.status, context());
         let lines = step.stdout.iter().map(|line| pattern(line) + "\n").collect::<String>();
-        ensure!(Regex::new(&format!("^{lines}$"))?.is_match(&stdout), "another output\n{}", told());
+        ensure!(Regex::new(&format!("^{lines}$"))?.is_match(&stdout), "unexpected stdout\n{}", context());
         for expected in &step.stderr {
-            ensure!(Regex::new(&pattern(expected))?.is_match(&stderr), "no {expected:?}\n{}", told());
+            ensure!(
+                Regex::new(&pattern(expected))?.is_match(&stderr),
+                "stderr lacks {expected:?}\n{}",
+                context()
+            );
         }
-        ensure!(!stderr.contains("panicked"), "a panic\n{}", told());
+        ensure!(!stderr.contains("panicked"), "the command panicked\n{}", context());
     }
     Ok(())
 }
@@ -103,8 +107,8 @@ fn pattern(line: &str) -> String {
     regex::escape(line).replace('…', ".*")
 }
 
-/// Runs a line in a shell that knows `ottla`, with an empty stdin. The next one finds what it changed: Ottla's
-/// brokers know it with the answer, Apache's a moment later.
+/// Runs a line in a shell with `ottla` on the path and an empty stdin. The next line sees its changes: Ottla's brokers
+/// apply them before they respond, and for Apache Kafka's this function waits.
 fn shell(
     home: &Path,
     brand: Brand,
@@ -130,7 +134,7 @@ fn shell(
     Ok((output.status.code().unwrap_or(-1), text(output.stdout), text(output.stderr)))
 }
 
-/// A port where HTTP is spoken: whatever comes is a bad request.
+/// Starts an HTTP server that responds to everything with 400.
 fn web_server() -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listen")?;
     let address = listener.local_addr().context("name the port")?.to_string();
@@ -207,7 +211,7 @@ fn json_fields() -> Result<()> {
         ensure!(run("ottla reassign list --output json")?.trim() == "[]", "something moves");
         seen.push("reassign list`".into());
         if let Some(unseen) = promised.keys().find(|command| !seen.iter().any(|seen| seen == *command)) {
-            bail!("nobody looks at the fields of {unseen}");
+            bail!("no command checks the fields of {unseen}");
         }
         run(
             "kill $(cat member); until ottla groups list cmd-j --state empty | grep -q cmd-j; do sleep 0.2; done",
@@ -228,7 +232,7 @@ fn check_fields(promised: &BTreeMap<&str, Vec<&str>>, command: &str, object: &Va
     Ok(())
 }
 
-/// A broker that dies under a producer: what did not arrive is counted, and the exit code says it.
+/// When the broker dies under a producer, the undelivered records are counted and the exit code is 3.
 fn nothing_is_lost_silently() -> Result<()> {
     for brand in [Brand::candidate(), Brand::Apache] {
         let mut node = Node::start(brand, "")?;
@@ -260,13 +264,13 @@ fn nothing_is_lost_silently() -> Result<()> {
         let output = child.wait_with_output().context("wait for ottla produce")?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(3), "{:?} instead of 3 with {brand:?}: {stderr}", output.status);
-        ensure!(stderr.contains("error: 5 records arrived, 3 failed"), "{stderr}");
+        ensure!(stderr.contains("error: 5 records delivered, 3 failed"), "{stderr}");
         ensure!(begun.elapsed() < Duration::from_secs(20), "it took {:?}", begun.elapsed());
     }
     Ok(())
 }
 
-/// Plans over three brokers: partitions move, under a limit that is gone afterwards; a broker ends up without any.
+/// Reassigns partitions among three brokers with a throttle, which is removed afterwards. One broker ends up empty.
 fn partitions_move() -> Result<()> {
     for brand in [Brand::candidate(), Brand::Apache] {
         let cluster = Cluster::start(&Shape::of(&[brand; 3]))?;
@@ -279,7 +283,7 @@ fn partitions_move() -> Result<()> {
             "ottla reassign generate cmd-m --brokers {second},{third} > plan && \
              ottla reassign execute plan --throttle 10000000 --rollback back --wait"
         ))?;
-        // Whichever broker is asked hears of changes a moment later.
+        // The broker that responds may learn of the change a moment later.
         lines.until("ottla topics describe cmd-m --output json", r#""configs": {}"#)?;
         let described: Value = serde_json::from_str(&run("ottla topics describe cmd-m --output json")?)?;
         let topic = described[0].clone();
@@ -327,7 +331,7 @@ impl Lines {
     }
 }
 
-/// A move that is held by its limit is taken back; a controller leaves the voters and is added again.
+/// Cancels a throttled reassignment, then removes a controller from the voters and adds it again.
 fn moves_and_voters() -> Result<()> {
     for brand in [Brand::candidate(), Brand::Apache] {
         let mut cluster = Cluster::start(&Shape::slow_trio(brand, Voters::Dynamic))?;
@@ -356,7 +360,7 @@ fn moves_and_voters() -> Result<()> {
     Ok(())
 }
 
-/// A cluster of 4.3 gets the level of 4.4.
+/// Upgrades a cluster from the metadata version of 4.3 to that of 4.4.
 fn levels_rise() -> Result<()> {
     for brand in [Brand::candidate(), Brand::Apache] {
         let cluster = Cluster::start(&Shape { release: Some("4.3"), ..Shape::of(&[brand; 3]) })?;
@@ -374,7 +378,7 @@ fn levels_rise() -> Result<()> {
     Ok(())
 }
 
-/// A partition whose last replica in sync is dead is led by another when somebody says so, and not before.
+/// A partition whose last in-sync replica is dead gets another leader only by an explicit unclean election.
 fn unclean_leaders() -> Result<()> {
     for brand in [Brand::candidate(), Brand::Apache] {
         let mut shape = Shape::of(&[brand; 3]);

@@ -7,7 +7,7 @@ use ottla_client::admin::{QuotaEntity, QuotaMatch};
 use ottla_client::blocking::block_on;
 
 use super::super::java;
-use super::{Changes, Done, Entities, said};
+use super::{Changes, Done, Entities, invalid};
 
 /// Quotas of users and clients.
 const OF_CLIENTS: &[&str] =
@@ -47,7 +47,7 @@ pub fn describe(admin: &Admin, entities: &Entities) -> Done {
 
 fn found(admin: &Admin, entities: &Entities) -> Done<Quotas> {
     if entities.names.len() > entities.types.len() {
-        return said("More entity names specified than entity types");
+        return invalid("More entity names specified than entity types");
     }
     let filter = entities.types.iter().enumerate().map(|(at, kind)| {
         let wanted = match entities.names.get(at).map(String::as_str) {
@@ -65,7 +65,7 @@ pub fn alter(admin: &Admin, entities: &Entities, changes: &Changes) -> Done {
     let now = found(admin, entities)?.into_values().next().unwrap_or_default();
     let unset: Vec<_> = changes.delete.iter().filter(|name| !now.contains_key(*name)).cloned().collect();
     if !unset.is_empty() {
-        return said(format!("Invalid config(s): {}", unset.join(",")));
+        return invalid(format!("Invalid config(s): {}", unset.join(",")));
     }
     let set = changes.set.iter().map(|(name, value)| match value.parse() {
         Ok(number) => Ok((name.clone(), Some(number))),
@@ -78,7 +78,7 @@ pub fn alter(admin: &Admin, entities: &Entities, changes: &Changes) -> Done {
     Ok(block_on(admin.alter_client_quotas(&entity, &ops))?)
 }
 
-/// Whether all that is to be changed are quotas of this kind of entities.
+/// Fails unless every changed config is a quota for this entity type.
 fn check(entities: &Entities, changes: &Changes) -> Done {
     let kind = entities.first().0;
     let known = if kind == "ips" { OF_ADDRESSES } else { OF_CLIENTS };
@@ -89,12 +89,12 @@ fn check(entities: &Entities, changes: &Changes) -> Done {
     let delete = unknown(changes.delete.iter().map(String::as_str).collect());
     let is_scram = |names: &[String]| names.iter().any(|name| name.starts_with("SCRAM-SHA-"));
     if kind == "users" && entities.types.len() == 1 && (is_scram(&add) || is_scram(&delete)) {
-        return said("SCRAM credentials are not here, only quotas");
+        return invalid("SCRAM credentials are not supported; only quotas can be changed");
     }
     let (whose, what) = match (kind, entities.types.len()) {
         ("ips", _) if !add.is_empty() || !delete.is_empty() => {
             let names = [add, delete].concat().join(",");
-            return said(format!(
+            return invalid(format!(
                 "Only connection quota configs can be added for 'ips' using --bootstrap-server. Unexpected config \
                  names: {names}"
             ));
@@ -104,7 +104,7 @@ fn check(entities: &Entities, changes: &Changes) -> Done {
     };
     for (verb, names, collection) in [("added", add, "Set"), ("deleted", delete, "ArrayBuffer")] {
         if !names.is_empty() {
-            return said(format!(
+            return invalid(format!(
                 "Only {what} can be {verb} for '{whose}' using --bootstrap-server. Unexpected config names: \
                  {collection}({})",
                 names.join(", ")

@@ -5,7 +5,7 @@ use ottla_client::Admin;
 use ottla_client::admin::{ConfigResourceType, Resource};
 use ottla_client::blocking::block_on;
 
-use super::{Changes, Done, Entities, said, singular};
+use super::{Changes, Done, Entities, invalid, singular};
 
 fn kind_of(kind: &str) -> ConfigResourceType {
     match kind {
@@ -60,7 +60,7 @@ pub fn alter(admin: &Admin, kind: &str, name: &str, changes: &Changes) -> Done {
         let unknown = changes.names().filter(|name| !own.iter().any(|config| config.name == *name));
         let unknown: Vec<_> = unknown.collect();
         if !unknown.is_empty() {
-            return said(format!("Invalid broker logger(s): {}", unknown.join(",")));
+            return invalid(format!("Invalid broker logger(s): {}", unknown.join(",")));
         }
     }
     Ok(block_on(configs::alter(admin, &resource, &changes.set, &changes.delete))?)

@@ -1,4 +1,4 @@
-//! `kafka-console-consumer`: prints what comes in topics.
+//! `kafka-console-consumer`: prints the records of topics.
 
 use std::collections::BTreeSet;
 use std::io::{Write, stdout};
@@ -19,38 +19,38 @@ use crate::interrupt::Interrupt;
 
 pub const OPTIONS: &str = "
     --topic <name>                     The topic to read
-    --include <pattern>                The topics to read
-    --partition <number>               Read only this partition, from its end without --offset
-    --offset <offset>                  Where to begin in --partition: a number, earliest or latest
-    --from-beginning                   Begin at the beginning where the group has committed nothing
-    --max-messages <number>            End after so many records
-    --timeout-ms <ms>                  End when no record comes for so long
-    --group <id>                       The group; one of its own without it
+    --include <pattern>                A regular expression for the topics to read
+    --partition <number>               Read only this partition, from its end unless --offset is given
+    --offset <offset>                  Where to start in --partition: a number, earliest or latest
+    --from-beginning                   Start at the log start offset if the group has no committed offset
+    --max-messages <number>            Stop after this many records
+    --timeout-ms <ms>                  Stop if no record arrives for this long
+    --group <id>                       The group id (default: a generated one)
     --isolation-level <level>          read_uncommitted (the default) or read_committed
-    --formatter <class>                DefaultMessageFormatter, OffsetsMessageFormatter, …: Apache's own
+    --formatter <class>                One of Apache Kafka's formatters, such as OffsetsMessageFormatter
     --formatter-property <name=value>  print.key, print.offset, key.separator, …; may be repeated
-    --property <name=value>            The older name of --formatter-property
-    --formatter-config <file>          Properties of the formatter
-    --key-deserializer <class>         What keys are: StringDeserializer, LongDeserializer, …
-    --value-deserializer <class>       What values are
-    --command-property <name=value>    A setting of the consumer; may be repeated
-    --consumer-property <name=value>   The older name of --command-property
-    --consumer.config <file>           The older name of --command-config
-    --skip-message-on-error            Accepted: what cannot be read is told, and passed over
-    --enable-systest-events            Without effect
+    --property <name=value>            Deprecated name of --formatter-property
+    --formatter-config <file>          A properties file for the formatter
+    --key-deserializer <class>         The key deserializer: StringDeserializer, LongDeserializer, …
+    --value-deserializer <class>       The value deserializer
+    --command-property <name=value>    A consumer config; may be repeated
+    --consumer-property <name=value>   Deprecated name of --command-property
+    --consumer.config <file>           Deprecated name of --command-config
+    --skip-message-on-error            Has no effect: unreadable records are always reported and skipped
+    --enable-systest-events            Has no effect
 ";
 
 const DEFAULT: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
-/// What an older name of an option is told with.
-const TOLD: &str = "Option";
+/// The prefix of the warning about a deprecated option.
+const DEPRECATION_PREFIX: &str = "Option";
 
 pub fn run(options: &Options) -> Outcome {
     check(options)?;
     let settings = settings(options)?;
     let mut formatting = properties(
         options,
-        TOLD,
+        DEPRECATION_PREFIX,
         ["formatter-config", "formatter-config"],
         ["formatter-property", "property"],
     )?;
@@ -69,10 +69,10 @@ pub fn run(options: &Options) -> Outcome {
     let bootstrap = options.value("bootstrap-server")?;
     let config = session::config(bootstrap, settings.into_iter().collect(), CONSUMER)?;
     let failed = |error: Error| Exit::Failed(java::message(&error));
-    let mut interrupt =
-        Interrupt::listen().map_err(|error| Exit::Failed(format!("cannot listen to signals: {error}")))?;
+    let mut interrupt = Interrupt::listen()
+        .map_err(|error| Exit::Failed(format!("cannot install signal handlers: {error}")))?;
     let mut consumer = Consumer::new(&config).map_err(failed)?;
-    place(&mut consumer, options, start)?;
+    subscribe(&mut consumer, options, start)?;
     let mut printed = 0;
     let ended = print(&mut consumer, &formatter, limit, timeout, &mut printed, &mut interrupt);
     let closed = block_on(consumer.close());
@@ -104,7 +104,7 @@ fn check(options: &Options) -> Outcome {
 fn settings(options: &Options) -> Outcome<Properties> {
     let mut settings = properties(
         options,
-        TOLD,
+        DEPRECATION_PREFIX,
         ["command-config", "consumer.config"],
         ["command-property", "consumer-property"],
     )?;
@@ -170,8 +170,8 @@ fn start(options: &Options) -> Outcome<Start> {
     }
 }
 
-/// Tells the consumer what to read.
-fn place(consumer: &mut Consumer, options: &Options, start: Start) -> Outcome {
+/// Assigns or subscribes the consumer.
+fn subscribe(consumer: &mut Consumer, options: &Options, start: Start) -> Outcome {
     let partition = options.number::<i32>("partition")?;
     let placed = match (options.value("topic")?, partition) {
         (Some(topic), Some(partition)) => {
@@ -184,7 +184,7 @@ fn place(consumer: &mut Consumer, options: &Options, start: Start) -> Outcome {
     placed.map_err(|error| Exit::Failed(java::message(&error)))
 }
 
-/// Prints until there is enough, nothing comes any more, nobody reads it, or a signal comes.
+/// Prints records until the limit or the timeout is reached, stdout is closed, or a signal arrives.
 fn print(
     consumer: &mut Consumer,
     formatter: &Formatter,
@@ -200,7 +200,7 @@ fn print(
         let records = block_on(async {
             tokio::select! {
                 biased;
-                () = interrupt.asked() => Ok(None),
+                () = interrupt.received() => Ok(None),
                 records = consumer.poll(left) => records.map(Some),
             }
         })?;
@@ -220,7 +220,7 @@ fn print(
             broken = formatter.write(&record, &mut out).is_err();
         }
         broken |= out.flush().is_err();
-        // What was fetched and not printed is not to be committed.
+        // Records that were fetched but not printed must not be committed.
         let mut seen = BTreeSet::new();
         for record in unprinted {
             if seen.insert(record.topic_partition().clone()) {

@@ -1,4 +1,4 @@
-//! How a record is printed: Apache's default formatter, and those that need no more.
+//! The formatters of `kafka-console-consumer`.
 
 use std::io::{Result, Write};
 
@@ -35,7 +35,7 @@ pub struct Columns {
     headers_form: Form,
 }
 
-/// What bytes stand for.
+/// The deserializer for a key, value or header.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     Raw,
@@ -49,12 +49,12 @@ impl Formatter {
         let name = class.rsplit('.').next().unwrap_or(class);
         match name {
             "NoOpMessageFormatter" => Ok(Self::NoOp),
-            // The second one logs each record too, which Apache's tools do not show.
+            // `LoggingMessageFormatter` also logs each record, at a level that Apache Kafka's tools do not show.
             "DefaultMessageFormatter" | "LoggingMessageFormatter" => {
                 Columns::new(properties).map(|columns| Self::Default(Box::new(columns)))
             }
             _ => Internal::new(name).map(Self::Internal).ok_or_else(|| {
-                format!("--formatter {class}: only Apache's own are here, not classes of Java")
+                format!("--formatter {class}: cannot load Java classes; only Apache Kafka's own formatters are supported")
             }),
         }
     }
@@ -146,8 +146,8 @@ impl Form {
             "IntegerDeserializer" => Ok(Self::Number(4)),
             "LongDeserializer" => Ok(Self::Number(8)),
             _ => Err(format!(
-                "{name}={class}: only StringDeserializer, ShortDeserializer, IntegerDeserializer and LongDeserializer \
-                 are here, not classes of Java"
+                "{name}={class}: cannot load Java classes; only StringDeserializer, ShortDeserializer, \
+                 IntegerDeserializer and LongDeserializer are supported"
             )),
         }
     }
@@ -162,7 +162,7 @@ impl Form {
                 let number = bytes.iter().fold(start, |number, byte| number << 8 | i64::from(*byte));
                 number.to_string().into_bytes()
             }
-            Self::Number(size) => format!("({} bytes, no number of {size})", bytes.len()).into_bytes(),
+            Self::Number(size) => format!("({} bytes, not a {size}-byte number)", bytes.len()).into_bytes(),
         }
     }
 }
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(Form::Number(4).print(&[255, 255, 255, 254]), b"-2");
         assert_eq!(Form::Number(8).print(&[0, 0, 0, 0, 0, 0, 1, 0]), b"256");
         assert_eq!(Form::Text.print(b"ab"), b"ab");
-        assert_eq!(Form::Number(2).print(b"abc"), b"(3 bytes, no number of 2)");
+        assert_eq!(Form::Number(2).print(b"abc"), b"(3 bytes, not a 2-byte number)");
         assert!(Form::new("key.deserializer", "my.Own").is_err_and(|error| error.contains("my.Own")));
     }
 }

@@ -89,7 +89,7 @@ impl Internal {
     }
 }
 
-/// Fields by the names of Java's; tagged ones only where they are not what they are without being said.
+/// Converts a struct to JSON with Java's field names. Tagged fields are omitted if they have their default value.
 fn of_struct(schema: &StructSchema, tree: Tree) -> Value {
     let Tree::Struct(values) = tree else { return Value::Null };
     let mut fields = Map::new();

@@ -19,7 +19,7 @@ use crate::interrupt::Interrupt;
 pub const OPTIONS: &str = "
     --topic <name>                        The topic; required
     --sync                                Wait for each record before the next is read
-    --compression-codec [codec]           none, gzip, snappy, lz4 or zstd; gzip without a name
+    --compression-codec [codec]           none, gzip, snappy, lz4 or zstd; gzip if no codec is named
     --batch-size <bytes>                  batch.size
     --message-send-max-retries <number>   retries
     --retry-backoff-ms <ms>               retry.backoff.ms
@@ -29,18 +29,18 @@ pub const OPTIONS: &str = "
     --metadata-expiry-ms <ms>             metadata.max.age.ms
     --max-block-ms <ms>                   max.block.ms
     --max-memory-bytes <bytes>            buffer.memory
-    --max-partition-memory-bytes <bytes>  batch.size; wins over --batch-size
+    --max-partition-memory-bytes <bytes>  batch.size; overrides --batch-size
     --socket-buffer-size <bytes>          send.buffer.bytes
-    --line-reader <class>                 Only Apache's default, which reads lines
+    --line-reader <class>                 Only Apache Kafka's default LineMessageReader is supported
     --reader-property <name=value>        parse.key, key.separator, parse.headers, headers.delimiter, …
-    --property <name=value>               The older name of --reader-property
-    --reader-config <file>                Properties of the reader
-    --command-property <name=value>       A setting of the producer; may be repeated
-    --producer-property <name=value>      The older name of --command-property
-    --producer.config <file>              The older name of --command-config
+    --property <name=value>               Deprecated name of --reader-property
+    --reader-config <file>                A properties file for the reader
+    --command-property <name=value>       A producer config; may be repeated
+    --producer-property <name=value>      Deprecated name of --command-property
+    --producer.config <file>              Deprecated name of --command-config
 ";
 
-/// Options that are settings: option, setting, default.
+/// Options that set a producer config: option, config, default.
 const SETTINGS: &[(&str, &str, &str)] = &[
     ("timeout", "linger.ms", "1000"),
     ("request-required-acks", "acks", "-1"),
@@ -56,9 +56,9 @@ const SETTINGS: &[(&str, &str, &str)] = &[
 ];
 
 const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
-/// What an older name of an option is told with.
-const TOLD: &str = "Warning:";
-/// Records under way whose outcome is still to be looked at.
+/// The prefix of the warning about a deprecated option.
+const DEPRECATION_PREFIX: &str = "Warning:";
+/// The most records in flight whose outcome has not been checked.
 const UNSEEN_MAX: usize = 10_000;
 
 pub fn run(options: &Options) -> Outcome {
@@ -69,12 +69,16 @@ pub fn run(options: &Options) -> Outcome {
     let bootstrap = options.value("bootstrap-server")?;
     let mut settings = properties(
         options,
-        TOLD,
+        DEPRECATION_PREFIX,
         ["command-config", "producer.config"],
         ["command-property", "producer-property"],
     )?;
-    let reading =
-        properties(options, TOLD, ["reader-config", "reader-config"], ["reader-property", "property"])?;
+    let reading = properties(
+        options,
+        DEPRECATION_PREFIX,
+        ["reader-config", "reader-config"],
+        ["reader-property", "property"],
+    )?;
     if options.has("compression-codec") {
         let codec = options.value("compression-codec")?.filter(|codec| !codec.is_empty());
         settings.insert("compression.type".into(), codec.unwrap_or("gzip").into());
@@ -88,7 +92,7 @@ pub fn run(options: &Options) -> Outcome {
     let class = or(options, "line-reader", LINE_READER)?;
     if class != LINE_READER {
         return Err(Exit::Failed(format!(
-            "--line-reader {class}: only {LINE_READER} is here, not classes of Java"
+            "--line-reader {class}: cannot load Java classes; only {LINE_READER} is supported"
         )));
     }
     let failed = |error: Error| Exit::Failed(java::message(&error));
@@ -99,7 +103,7 @@ pub fn run(options: &Options) -> Outcome {
     let sent = send_all(&producer, &reader, topic, options.has("sync"));
     let closed = block_on(producer.close(Duration::from_secs(3600)));
     if let (Ok(()), Err(error)) = (&sent, &closed) {
-        tracing::debug!(%error, "closing the producer");
+        tracing::debug!(%error, "cannot close the producer");
     }
     sent
 }
@@ -126,7 +130,7 @@ fn send_all(producer: &Producer, reader: &LineReader, topic: &str, sync: bool) -
         }
         Ok(())
     });
-    // What was read goes out, whatever came after it.
+    // Send the lines that were read, even if a later one was invalid.
     let _ = block_on(producer.flush());
     for (receipt, sizes) in unseen {
         if let Err(error) = receipt.wait() {
@@ -145,7 +149,7 @@ fn send(producer: &Producer, topic: &str, line: &Line<'_>) -> Result<Receipt, Er
     block_on(producer.send(record))
 }
 
-/// A record that did not arrive is told of and does not end the script.
+/// Reports a record that was not delivered. The script continues.
 fn report(topic: &str, (key, value): (Option<usize>, Option<usize>), error: &Error) {
     let size = |size: Option<usize>| size.map_or("null".to_owned(), |size| format!("{size} bytes"));
     eprintln!(
@@ -156,8 +160,8 @@ fn report(topic: &str, (key, value): (Option<usize>, Option<usize>), error: &Err
     );
 }
 
-/// Gives lines with their numbers, without what ends them, until one is refused or a signal comes. A terminal is shown
-/// a prompt.
+/// Passes each line, without its line ending, and its number to `take`, until that fails or a signal arrives. Shows a
+/// prompt on a terminal.
 fn read_lines(mut take: impl FnMut(&str, u64) -> Outcome) -> Outcome {
     let prompts = stdin().is_terminal() && stdout().is_terminal();
     let unreadable = |error| Exit::Failed(format!("cannot read standard input: {error}"));

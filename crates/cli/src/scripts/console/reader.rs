@@ -1,4 +1,4 @@
-//! Lines as records: value alone, or headers and key before it.
+//! Parses the console producer's lines: a value, optionally preceded by headers and a key.
 
 use regex::Regex;
 
@@ -20,7 +20,7 @@ struct HeaderSyntax {
     key_separator: String,
 }
 
-/// A record as a line says.
+/// A parsed line.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Line<'a> {
     pub key: Option<&'a str>,
@@ -95,8 +95,8 @@ impl LineReader {
         number: u64,
     ) -> Result<Option<&'a str>, String> {
         match rest.split_once(separator) {
-            Some((part, behind)) => {
-                *rest = behind;
+            Some((part, after)) => {
+                *rest = after;
                 Ok(Some(part))
             }
             None if self.ignore_error => Ok(None),
@@ -119,7 +119,7 @@ impl LineReader {
             None => Err(format!("No header key separator found in pair '{pair}' on line number {number}")),
         };
         let mut pairs: Vec<&str> = syntax.separator.split(text).collect();
-        // As Java splits: empty parts at the end are none, but an empty text is one.
+        // Like Java's `split`, drop trailing empty parts unless the whole text is empty.
         while !text.is_empty() && pairs.last() == Some(&"") {
             pairs.pop();
         }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_and_settings_are_refused() {
+    fn invalid_lines_and_properties_are_rejected() {
         let keyed = reader(&[("parse.key", "true"), ("key.separator", ":")]).unwrap();
         assert_eq!(keyed.read("no", 7).unwrap_err(), "No key separator found on line number 7: 'no'");
         let lenient = reader(&[("parse.key", "true"), ("ignore.error", "true")]).unwrap();

@@ -8,11 +8,11 @@ use ottla_client::{Admin, Error};
 
 use super::super::options::Options;
 use super::super::{java, table};
-use super::{Done, asked, print_error, selection};
+use super::{Done, group_ids, print_error, selection};
 
 pub fn groups(admin: &Admin, options: &Options) -> Done {
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    for group in asked(admin, options)? {
+    for group in group_ids(admin, options)? {
         match block_on(admin.delete_group(&group)) {
             Ok(()) => deleted.push(format!("'{group}'")),
             Err(error) => failed.push((group, error)),

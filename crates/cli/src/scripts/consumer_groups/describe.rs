@@ -10,11 +10,11 @@ use ottla_client::model::TopicPartition;
 
 use super::super::options::Options;
 use super::super::table;
-use super::{Done, Failure, asked, print_error};
+use super::{Done, Failure, group_ids, print_error};
 
 pub fn describe(admin: &Admin, options: &Options) -> Done {
     let mut groups = BTreeMap::new();
-    for id in asked(admin, options)? {
+    for id in group_ids(admin, options)? {
         let group = block_on(admin.describe_group(&id))?;
         groups.insert(id, group);
     }
@@ -31,7 +31,7 @@ pub fn describe(admin: &Admin, options: &Options) -> Done {
     Ok(())
 }
 
-/// Says what is to be said of the group's state; whether there are rows to be shown.
+/// Prints the notice for the group's state, and returns whether there are rows to print.
 fn has_rows(id: &str, group: &GroupDescription, rows: usize) -> Done<bool> {
     match group.state.as_str() {
         "Dead" => print_error(&format!("Consumer group '{id}' does not exist.")),
@@ -42,7 +42,7 @@ fn has_rows(id: &str, group: &GroupDescription, rows: usize) -> Done<bool> {
         "Stable" => {}
         other => {
             let message = format!("Expected a valid consumer group state, but found '{other}'.");
-            return Err(Failure::Said(message));
+            return Err(Failure::Message(message));
         }
     }
     Ok(group.state != "Dead" && rows > 0)
@@ -147,7 +147,7 @@ fn members(id: &str, group: &GroupDescription, verbose: bool) -> Done {
         lines.iter_mut().for_each(|cells| drop(cells.remove(2)));
     }
     println!();
-    // Without more columns a blank stands where they would begin.
+    // Apache Kafka's tool prints a space where the verbose columns would start.
     let end = if verbose { "" } else { " " };
     for cells in lines {
         println!("{}{end}", table::line(&cells, &widths));

@@ -1,4 +1,4 @@
-//! `--reset-offsets`: where groups without members are to go on reading.
+//! `--reset-offsets`: resets the offsets of groups that have no members.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use ottla_client::model::{Millis, TopicPartition};
 
 use super::super::options::Options;
 use super::super::table;
-use super::{Done, Failure, RESETS, asked, print_error, selection};
+use super::{Done, Failure, RESETS, group_ids, print_error, selection};
 use crate::utc::Timestamp;
 
 /// New offsets by partition.
@@ -20,7 +20,7 @@ type Plan = BTreeMap<TopicPartition, i64>;
 
 pub fn reset(admin: &Admin, options: &Options) -> Done {
     let mut plans = Vec::new();
-    for group in asked(admin, options)? {
+    for group in group_ids(admin, options)? {
         match block_on(reset::require_inactive(admin, &group, StateFrom::Description)) {
             Err(ottla_admin::Error::GroupActive { state, .. }) => {
                 print_error(&format!(
@@ -69,13 +69,13 @@ fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<
         "to-current" => ResetTo::Current,
         "to-datetime" => {
             let text = options.value(reset)?.unwrap_or_default();
-            let wrong = |reason: &str| Err(Failure::Said(format!("java.text.ParseException: {reason}")));
+            let wrong = |reason: &str| Err(Failure::Message(format!("java.text.ParseException: {reason}")));
             let Some((_, clock)) = text.split_once('T') else {
                 return wrong(
                     "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format",
                 );
             };
-            // A time without a zone is one of UTC, in Apache's words too.
+            // A time without a zone is UTC, and Apache Kafka's error message shows the added `Z`.
             let zone = if clock.contains(['Z', '+', '-']) { "" } else { "Z" };
             match time_of_java(text) {
                 Some(time) => ResetTo::Time(Millis(time)),
@@ -86,7 +86,7 @@ fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<
             let text = options.value(reset)?.unwrap_or_default();
             let Some(ResetPolicy::ByDuration { ms }) = ResetPolicy::parse(&format!("by_duration:{text}"))
             else {
-                return Err(Failure::Said("Text cannot be parsed to a Duration".into()));
+                return Err(Failure::Message("Text cannot be parsed to a Duration".into()));
             };
             ResetTo::Time(Millis(Timestamp::now().0 - ms))
         }
@@ -102,7 +102,7 @@ fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<
     Ok((to, partitions))
 }
 
-/// A time as Java's `SimpleDateFormat` reads it: behind the dot stands a number of milliseconds, so that `.5` is five.
+/// Parses a time as Java's `SimpleDateFormat` does: the digits after the dot count milliseconds, so `.5` is 5 ms.
 fn time_of_java(text: &str) -> Option<i64> {
     let (seconds, rest) = text.split_once('.')?;
     let (ms, zone) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
@@ -111,7 +111,7 @@ fn time_of_java(text: &str) -> Option<i64> {
     Some(time + ms)
 }
 
-/// The partitions that `--topic` and `--all-topics` mean. Each has a leader.
+/// Returns the partitions that `--topic` or `--all-topics` selects. Fails unless each has a leader.
 fn partitions(admin: &Admin, options: &Options, group: &str) -> Done<Vec<TopicPartition>> {
     let metadata = block_on(admin.metadata())?;
     let mut partitions = Vec::new();
@@ -155,7 +155,7 @@ fn warn(to: &ResetTo, partitions: &[TopicPartition], plan: &ResetPlan) {
 fn from_file(options: &Options) -> Done<BTreeMap<String, Plan>> {
     let path = options.value("from-file")?.unwrap_or_default();
     let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::Said(format!("cannot read {path}: {error}")))?;
+        .map_err(|error| Failure::Message(format!("cannot read {path}: {error}")))?;
     let groups: Vec<_> = options.values("group").collect();
     let mut plans = BTreeMap::<String, Plan>::new();
     for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
@@ -164,7 +164,7 @@ fn from_file(options: &Options) -> Done<BTreeMap<String, Plan>> {
         let Some((group, partition, offset)) = entry else {
             let expected =
                 if groups.len() == 1 { "topic,partition,offset" } else { "group,topic,partition,offset" };
-            return Err(Failure::Said(format!("{path}:{}: `{line}` is not {expected}", number + 1)));
+            return Err(Failure::Message(format!("{path}:{}: `{line}` is not {expected}", number + 1)));
         };
         plans.entry(group).or_default().insert(partition, offset);
     }
