@@ -5,6 +5,7 @@ mod dev;
 mod dump;
 mod format;
 mod node;
+mod released;
 mod server;
 
 use std::path::PathBuf;

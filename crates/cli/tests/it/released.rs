@@ -1,0 +1,133 @@
+//! The data directories of released versions, in `testdata/released`, must still open and serve everything.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+
+use flate2::read::GzDecoder;
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::node::{Home, Node};
+use crate::{ottla, stderr, stdout};
+
+#[test]
+fn data_of_c0a9feb_is_served_and_accepts_writes_across_restarts() {
+    let home = Home::new();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/released/c0a9feb.tar.gz");
+    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(home.path()).unwrap();
+    let mut expected: Value =
+        serde_json::from_slice(&fs::read(home.path().join("state.json")).unwrap()).unwrap();
+
+    let mut node = start(&home);
+    assert_eq!(state(&node), expected, "{}", node.log);
+
+    let value = home.path().join("value");
+    fs::write(&value, "new").unwrap();
+    run(&node, &["produce", "durable", value.to_str().unwrap()]);
+    let records = records(&node, "durable");
+    let (new, old) = records.split_last().unwrap();
+    let durable = &mut expected["topics"]["durable"];
+    assert_eq!((&new["offset"], &new["value"]), (&durable["offsets"][0][2], &json!("new")));
+    assert_eq!(digest(old), durable["sha256"]);
+    durable["offsets"][0][2] = json!(new["offset"].as_i64().unwrap() + 1);
+    durable["records"] = json!(old.len() + 1);
+    durable["sha256"] = json!(digest(&records));
+
+    for (signal, is_clean) in [("-KILL", false), ("-TERM", true)] {
+        assert_eq!(node.stop(signal).success(), is_clean, "{}", node.log);
+        assert!(!node.log.contains("ERROR"), "{}", node.log);
+        node = start(&home);
+        assert_eq!(state(&node), expected, "after {signal}: {}", node.log);
+    }
+}
+
+/// Starts a node from the archive's `server.properties`, but on free ports.
+fn start(home: &Home) -> Node {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.current_dir(home.path()).env_remove("OTTLA_LOG").args(["server", "server.properties"]);
+    for config in [
+        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "advertised.listeners=PLAINTEXT://127.0.0.1:0",
+        "controller.quorum.bootstrap.servers=127.0.0.1:0",
+    ] {
+        command.args(["--override", config]);
+    }
+    let mut node = Node::spawn(&mut command);
+    node.wait_for("(CONTROLLER)");
+    node
+}
+
+/// Runs a command that must succeed, and returns the JSON values that it prints.
+fn run(node: &Node, arguments: &[&str]) -> Vec<Value> {
+    let output = ottla([arguments, &["-b", node.address(), "--output", "json"]].concat());
+    assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+    serde_json::Deserializer::from_str(stdout(&output)).into_iter().map(Result::unwrap).collect()
+}
+
+/// Reads from the node everything that `state.json` lists, in the same form.
+fn state(node: &Node) -> Value {
+    let query = |arguments: &[&str]| run(node, arguments).remove(0);
+    let mut topics = Map::new();
+    for topic in items(&query(&["topics", "describe"])).iter().filter(|topic| topic["internal"] == false) {
+        let name = topic["topic"].as_str().unwrap();
+        let records = records(node, name);
+        let state = json!({
+            "id": topic["topic_id"],
+            "configs": topic["configs"],
+            "offsets": columns(items(&query(&["offsets", name])), &["partition", "beginning", "end"]),
+            "records": records.len(),
+            "sha256": digest(&records),
+        });
+        topics.insert(name.into(), state);
+    }
+    let mut groups = Map::new();
+    for group in items(&query(&["groups", "describe"])) {
+        let offsets = columns(items(&group["partitions"]), &["topic", "partition", "committed_offset"]);
+        groups.insert(group["group"].as_str().unwrap().into(), offsets);
+    }
+    json!({
+        "cluster": query(&["cluster", "id"]),
+        "broker defaults": columns(items(&query(&["configs", "describe", "broker", "default"])), &["name", "value"]),
+        "groups": groups,
+        "topics": topics,
+    })
+}
+
+fn records(node: &Node, topic: &str) -> Vec<Value> {
+    let mut records = run(node, &["consume", topic, "--until-end"]);
+    records.sort_by_key(|record| (record["partition"].as_i64(), record["offset"].as_i64()));
+    records
+}
+
+fn items(array: &Value) -> &[Value] {
+    array.as_array().unwrap()
+}
+
+/// Converts each object to an array of the named fields.
+fn columns(objects: &[Value], names: &[&str]) -> Value {
+    objects.iter().map(|object| names.iter().map(|name| object[name].clone()).collect::<Value>()).collect()
+}
+
+/// Computes `sha256` as the README beside the archives defines it.
+fn digest(records: &[Value]) -> String {
+    let rows = columns(records, &["partition", "offset", "timestamp", "key", "value", "headers"]);
+    Sha256::digest(canonical(&rows)).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn canonical(value: &Value) -> String {
+    match value {
+        Value::Array(values) => format!("[{}]", values.iter().map(canonical).collect::<Vec<_>>().join(", ")),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(name, value)| format!("{name:?}: {}", canonical(value)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+        scalar => {
+            let escape = |unit: u16| match u8::try_from(unit) {
+                Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+                _ => format!("\\u{unit:04x}"),
+            };
+            scalar.to_string().encode_utf16().map(escape).collect()
+        }
+    }
+}
