@@ -23,6 +23,32 @@ pub struct Unreachable(pub String);
 #[error("the errors have already been reported")]
 pub struct Reported(pub u8);
 
+/// The failures of a command that continues with its other objects after one has failed.
+#[derive(Default)]
+pub struct Failures(Option<u8>);
+
+impl Failures {
+    /// Returns the value, or else prints the error under the object's name.
+    pub fn check<T>(
+        &mut self,
+        name: impl ToString,
+        result: Result<T, impl Into<anyhow::Error>>,
+    ) -> Option<T> {
+        let error = match result {
+            Ok(value) => return Some(value),
+            Err(error) => error.into().context(name.to_string()),
+        };
+        report(&error);
+        self.0 = self.0.max(Some(code(&error)));
+        None
+    }
+
+    /// Fails with the highest exit code of any failure, or else returns the result of printing.
+    pub fn or(self, printed: anyhow::Result<()>) -> anyhow::Result<()> {
+        self.0.map_or(printed, |code| Err(Reported(code).into()))
+    }
+}
+
 /// Returns a usage error.
 pub fn usage<T>(reason: impl Into<String>) -> anyhow::Result<T> {
     Err(Usage(reason.into()).into())

@@ -7,7 +7,7 @@ use ottla_model::ErrorCode;
 use serde_json::Value;
 
 use crate::connect::{self, Actions};
-use crate::exit::{self, Reported};
+use crate::exit::Failures;
 use crate::table::Table;
 
 pub type Args = Actions<Action>;
@@ -32,7 +32,7 @@ pub fn run(args: Args) -> Result<()> {
         // A short timeout keeps a dead broker from delaying the others for long.
         let config = args.connection.config(&[("default.api.timeout.ms", "10000")])?;
         let admin = args.connection.admin_with(&config).await?;
-        let mut highest_code = None;
+        let mut failures = Failures::default();
         let Action::Describe { brokers, replicas, topics } = args.action;
         let metadata = admin.metadata().await?;
         selection::require_brokers(&metadata, brokers.iter().copied())?;
@@ -54,16 +54,8 @@ pub fn run(args: Args) -> Result<()> {
             .copied()
             .filter(|broker| brokers.is_empty() || brokers.contains(&broker.0))
         {
-            let described = match admin.describe_log_dirs(broker).await {
-                Ok(described) => described,
-                Err(error) => {
-                    let error = anyhow::Error::from(error).context(format!("broker {broker}"));
-                    exit::report(&error);
-                    highest_code = highest_code.max(Some(exit::code(&error)));
-                    continue;
-                }
-            };
-            for mut directory in described {
+            let described = failures.check(format!("broker {broker}"), admin.describe_log_dirs(broker).await);
+            for mut directory in described.unwrap_or_default() {
                 directory.topics.sort_by(|a, b| a.name.cmp(&b.name));
                 let (mut count, mut bytes) = (0, 0);
                 let wanted = directory.topics.iter_mut().filter(|topic| {
@@ -106,6 +98,6 @@ pub fn run(args: Args) -> Result<()> {
         directories.total(&["replicas", "replica_bytes"]);
         parts.total(&["size_bytes", "offset_lag"]);
         if replicas { parts } else { directories }.print(args.connection.output)?;
-        highest_code.map_or(Ok(()), |code| Err(Reported(code).into()))
+        failures.or(Ok(()))
     })
 }

@@ -7,8 +7,8 @@ use ottla_admin::selection::{self, Selection};
 use ottla_model::Offset;
 
 use crate::confirm::Consent;
-use crate::connect::{self, Actions};
-use crate::exit::{self, Reported};
+use crate::connect::Actions;
+use crate::exit::Failures;
 use crate::select;
 use crate::table::Table;
 
@@ -46,29 +46,19 @@ impl FromStr for Before {
 }
 
 pub fn run(args: Args) -> Result<()> {
-    connect::run(async move {
-        let admin = args.connection.admin().await?;
-        let Action::Delete { topics, before: Before(before), consent } = args.action;
+    args.run(async |admin, Action::Delete { topics, before: Before(before), consent }, format| {
         let partitions = selection::partitions(&*admin.metadata().await?, &topics)?;
         let which =
             before.map_or("all records".to_owned(), |before| format!("the records before offset {before}"));
         consent.confirm(&format!("delete {which} of {} partitions", partitions.len()))?;
         let mut table = Table::new(&["topic", "partition", "log_start_offset"]);
-        let mut failed = None;
-        for place in partitions {
-            match admin.delete_records(&place, before).await {
-                Ok(start) => {
-                    table.row([(&*place.topic).into(), place.partition.into(), start.0.into()]);
-                }
-                Err(error) => {
-                    let error = anyhow::Error::from(error).context(place.to_string());
-                    failed = failed.max(Some(exit::code(&error)));
-                    exit::report(&error);
-                }
+        let mut failures = Failures::default();
+        for of in partitions {
+            if let Some(start) = failures.check(&of, admin.delete_records(&of, before).await) {
+                table.row([(&*of.topic).into(), of.partition.into(), start.0.into()]);
             }
         }
-        let printed = table.print(args.connection.output);
-        failed.map_or(printed, |code| Err(Reported(code).into()))
+        failures.or(table.print(format))
     })
 }
 

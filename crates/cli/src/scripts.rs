@@ -38,61 +38,23 @@ struct Script {
 
 const SCRIPTS: &[Script] = &[
     Script {
-        name: "kafka-topics",
-        about: "This tool helps to create, delete, describe, or change a topic.",
         bare: "Create, delete, describe, or change a topic.",
-        options: topics::OPTIONS,
-        complaint: "",
-        run: topics::run,
+        ..Script::new("kafka-topics", TOPICS, topics::OPTIONS, topics::run)
     },
+    Script::new("kafka-consumer-groups", GROUPS, consumer_groups::OPTIONS, consumer_groups::run),
+    Script::new("kafka-console-producer", PRODUCER, console::producer::OPTIONS, console::producer::run),
+    Script::new("kafka-console-consumer", CONSUMER, console::consumer::OPTIONS, console::consumer::run),
     Script {
-        name: "kafka-consumer-groups",
-        about: GROUPS,
-        bare: GROUPS,
-        options: consumer_groups::OPTIONS,
-        complaint: "",
-        run: consumer_groups::run,
-    },
-    Script {
-        name: "kafka-console-producer",
-        about: PRODUCER,
-        bare: PRODUCER,
-        options: console::producer::OPTIONS,
-        complaint: "",
-        run: console::producer::run,
-    },
-    Script {
-        name: "kafka-console-consumer",
-        about: CONSUMER,
-        bare: CONSUMER,
-        options: console::consumer::OPTIONS,
-        complaint: "",
-        run: console::consumer::run,
-    },
-    Script {
-        name: "kafka-get-offsets",
-        about: OFFSETS,
-        bare: OFFSETS,
-        options: get_offsets::OPTIONS,
         complaint: "Error occurred: ",
-        run: get_offsets::run,
+        ..Script::new("kafka-get-offsets", OFFSETS, get_offsets::OPTIONS, get_offsets::run)
     },
-    Script {
-        name: "kafka-configs",
-        about: CONFIGS,
-        bare: CONFIGS,
-        options: configs::OPTIONS,
-        complaint: "",
-        run: configs::run,
-    },
-    Script {
-        name: "kafka-reassign-partitions",
-        about: REASSIGN,
-        bare: REASSIGN,
-        options: reassign_partitions::OPTIONS,
-        complaint: "",
-        run: reassign_partitions::run,
-    },
+    Script::new("kafka-configs", CONFIGS, configs::OPTIONS, configs::run),
+    Script::new(
+        "kafka-reassign-partitions",
+        REASSIGN,
+        reassign_partitions::OPTIONS,
+        reassign_partitions::run,
+    ),
 ];
 
 type Words = fn(&[String]) -> Outcome;
@@ -110,6 +72,7 @@ const VERSION: &str = "4.3.1";
 const GROUPS: &str = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group \
                       info, or reset consumer group offsets.";
 
+const TOPICS: &str = "This tool helps to create, delete, describe, or change a topic.";
 const PRODUCER: &str = "This tool helps to read data from standard input and publish it to Kafka.";
 const CONSUMER: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
 const CONFIGS: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, \
@@ -173,6 +136,15 @@ fn ended(outcome: Outcome, help: &str) -> ExitCode {
 }
 
 impl Script {
+    const fn new(
+        name: &'static str,
+        about: &'static str,
+        options: &'static str,
+        run: fn(&Options) -> Outcome,
+    ) -> Self {
+        Self { name, about, bare: about, options, complaint: "", run }
+    }
+
     fn run(&self, arguments: &[String]) -> ExitCode {
         let table = Table::new(&[self.options, COMMON]);
         let outcome = match Options::parse(&table, arguments) {

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use ottla_admin::groups;
 use ottla_admin::pattern::Glob;
 use ottla_client::Admin;
@@ -10,7 +10,7 @@ use ottla_client::admin::{GroupDescription, GroupListing, GroupMember};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::exit::{self, Reported};
+use crate::exit::Failures;
 use crate::table::{Format, Table, print_json};
 
 const PARTITION: &[&str] =
@@ -18,22 +18,15 @@ const PARTITION: &[&str] =
 const MEMBER: &[&str] = &["member_id", "instance_id", "client_id", "host", "partitions", "assignment"];
 
 pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format) -> Result<()> {
-    let (mut described, mut highest_code) = (Vec::new(), None);
+    let (mut described, mut failures) = (Vec::new(), Failures::default());
     for group in &groups::list(admin, patterns).await? {
-        match Described::fetch(admin, group).await.with_context(|| group.id.clone()) {
-            Ok(group) => described.push(group),
-            // The other groups are still printed.
-            Err(error) => {
-                exit::report(&error);
-                highest_code = highest_code.max(Some(exit::code(&error)));
-            }
-        }
+        described.extend(failures.check(&group.id, Described::fetch(admin, group).await));
     }
     let printed = match format {
         Format::Json => print_json(&described.iter().map(Described::to_json).collect()),
         Format::Table => write(&described, members),
     };
-    highest_code.map_or(printed, |code| Err(Reported(code).into()))
+    failures.or(printed)
 }
 
 fn write(described: &[Described], members: bool) -> Result<()> {

@@ -231,14 +231,11 @@ fn list(admin: &Admin, options: &Options) -> Done {
         let words: Option<Vec<_>> = text.split(',').map(find).collect();
         words.ok_or_else(|| {
             let text = if name == "type" { text.to_lowercase() } else { text.to_owned() };
-            Failure::Usage(format!("Invalid {what} list '{text}'. Valid {what} are: {}", valid.join(", ")))
+            Failure::Usage(format!("Invalid {what} list '{text}'. Valid {name}s are: {}", valid.join(", ")))
         })
     };
     let types = filter("type", "types", TYPES)?;
-    let states = filter("state", "state", STATES).map_err(|failure| match failure {
-        Failure::Usage(message) => Failure::Usage(message.replace("Valid state are", "Valid states are")),
-        other => other,
-    })?;
+    let states = filter("state", "state", STATES)?;
     let groups = listed(admin, &states, &types)?;
     if !with_type && !with_state {
         for group in groups {

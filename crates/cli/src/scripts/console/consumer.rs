@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{Write, stdout};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use ottla_admin::start::Start;
 use ottla_client::blocking::block_on;
@@ -127,7 +127,7 @@ fn settings(options: &Options) -> Outcome<Properties> {
         settings.entry("enable.auto.commit".into()).or_insert_with(|| "false".into());
     }
     let own = || {
-        let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+        let nanos = jiff::Timestamp::now().subsec_nanosecond().unsigned_abs();
         format!("console-consumer-{}", (nanos ^ std::process::id()) % 100_000)
     };
     settings.insert("group.id".into(), group.unwrap_or_else(own));
