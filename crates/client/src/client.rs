@@ -3,8 +3,8 @@
 //!
 //! Knows connections, retries of metadata and who coordinates; not what requests mean.
 
+mod connection;
 mod io_thread;
-mod line;
 mod node;
 mod refresh;
 mod request;

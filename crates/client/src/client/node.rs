@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Sleep, sleep, timeout_at};
 
-use super::line::{Line, broken, disconnected, push, range_of};
+use super::connection::{Line, broken, disconnected, push, range_of};
 use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
 use super::sockets::Sockets;
