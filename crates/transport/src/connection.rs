@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use rustix::net::{SendAncillaryBuffer, SendFlags, send, sendmsg, sockopt};
+use rustix::net::{SendAncillaryBuffer, send, sendmsg};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
@@ -20,6 +20,7 @@ use crate::budget::Budget;
 use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer};
 use crate::network::{Pipe, Stream};
 use crate::outgoing::{FileRange, Outgoing, Segment};
+use crate::platform::{self, COPY_BUFFER_BYTES, More};
 use crate::stalls::Stalls;
 
 const LENGTH_BYTES: usize = 4;
@@ -41,8 +42,6 @@ const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// File ranges up to this size are copied and leave with what is around them: `sendfile` would make a send of its own
 /// of each, and of every run of bytes between them, and wake the peer as often.
 const SHORT_RANGE_BYTES: u64 = 32 * 1024;
-/// What is copied at once.
-const COPIED_BYTES_MAX: usize = 128 * 1024;
 
 /// Limits that hold for one connection.
 #[derive(Clone, Copy, Debug)]
@@ -308,10 +307,11 @@ impl Connection {
                 Segment::File(range) if range.len > SHORT_RANGE_BYTES => {
                     // The few bytes that end an answer leave with the last of the range, and wake the peer once.
                     if !self.corked && self.outgoing.count() > 1 {
-                        sockopt::set_tcp_cork(stream, true)?;
+                        platform::set_cork(stream, true)?;
                         self.corked = true;
                     }
-                    self.stalls.call(|| send_file(stream, range))
+                    let count = range.len.min(SENDFILE_BYTES_MAX) as usize;
+                    self.stalls.call(|| platform::send_file(stream, range, count, &self.pool))
                 }
                 _ if self.outgoing.count() <= SLICES_USUAL => self.send_leading::<SLICES_USUAL>(stream),
                 _ => self.send_leading::<SLICES_MAX>(stream),
@@ -334,7 +334,7 @@ impl Connection {
             }
         }
         if let (true, Stream::Tcp(stream)) = (self.corked, &self.stream) {
-            sockopt::set_tcp_cork(stream, false)?;
+            platform::set_cork(stream, false)?;
             self.corked = false;
         }
         Poll::Ready(Ok(()))
@@ -352,10 +352,10 @@ impl Connection {
                 Segment::File(range) if range.len > SHORT_RANGE_BYTES => break,
                 Segment::File(range) => {
                     let end = copied + range.len as usize;
-                    if end > COPIED_BYTES_MAX {
+                    if end > COPY_BUFFER_BYTES {
                         break;
                     }
-                    let copies = copies.get_or_insert_with(|| self.pool.large(COPIED_BYTES_MAX));
+                    let copies = copies.get_or_insert_with(|| self.pool.large(COPY_BUFFER_BYTES));
                     let room = &mut copies.bytes[copied..end];
                     let read = self.stalls.call(|| range.file.read_at(room, range.position))?;
                     copied += read;
@@ -380,8 +380,8 @@ impl Connection {
                 }
             };
         }
-        let more = if count < self.outgoing.count() { SendFlags::MORE } else { SendFlags::empty() };
-        let flags = SendFlags::NOSIGNAL | more;
+        let more = if count < self.outgoing.count() { More::Follows } else { More::None };
+        let flags = platform::send_flags(more);
         stream.try_io(Interest::WRITABLE, || {
             Ok(match &slices[..count] {
                 [slice] => send(stream, slice, flags)?,
@@ -391,21 +391,9 @@ impl Connection {
     }
 }
 
-/// One send of a part of a file.
-fn send_file(stream: &TcpStream, range: &FileRange) -> io::Result<usize> {
-    let count = range.len.min(SENDFILE_BYTES_MAX) as usize;
-    let mut position = range.position;
-    match range.file.as_fd() {
-        Some(file) => stream.try_io(Interest::WRITABLE, || {
-            Ok(rustix::fs::sendfile(stream, file, Some(&mut position), count)?)
-        }),
-        None => stream.try_write(&copy_of(range)?),
-    }
-}
-
-/// What comes next of a part of a file that cannot be sent as such.
+/// Reads the start of a file range for a pipe, which cannot send from a file.
 fn copy_of(range: &FileRange) -> io::Result<Vec<u8>> {
-    let mut copy = vec![0; range.len.min(COPIED_BYTES_MAX as u64) as usize];
+    let mut copy = vec![0; range.len.min(COPY_BUFFER_BYTES as u64) as usize];
     let read = range.file.read_at(&mut copy, range.position)?;
     copy.truncate(read);
     Ok(copy)

@@ -13,6 +13,7 @@ mod connection;
 mod listener;
 mod network;
 mod outgoing;
+mod platform;
 mod rpc_channel;
 mod stalls;
 

@@ -11,6 +11,7 @@ use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::network::{Acceptor, BoundPort, ListenOptions, Pending, Stream};
+use crate::platform;
 
 /// A listener could not be opened.
 #[derive(Debug, Error)]
@@ -132,9 +133,8 @@ impl Acceptor for TcpAcceptor {
     fn accept(&self) -> Pending<'_, io::Result<(Stream, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) = self.socket.accept().await?;
-            stream.set_nodelay(true)?;
+            platform::configure(&stream)?;
             let socket = socket2::SockRef::from(&stream);
-            socket.set_keepalive(true)?;
             if let Some(bytes) = self.send_buffer_bytes {
                 socket.set_send_buffer_size(bytes)?;
             }

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::listener::{ListenError, TcpPort};
+use crate::platform;
 
 /// A future of an object-safe trait; once per connection, so its allocation is nobody's cost.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -71,8 +72,7 @@ impl Network for Tcp {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Pending<'a, io::Result<Stream>> {
         Box::pin(async move {
             let stream = connect(tokio::net::lookup_host((host, port)).await?.collect()).await?;
-            stream.set_nodelay(true)?;
-            socket2::SockRef::from(&stream).set_keepalive(true)?;
+            platform::configure(&stream)?;
             Ok(Stream::Tcp(stream))
         })
     }
