@@ -22,14 +22,15 @@ use hashbrown::HashMap;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::{ApiKey, Request, Str};
-use ottla_transport::{Budget, BufferPool, ConnectionLimits};
+pub(crate) use ottla_rpc::api_versions_request as probe;
+use ottla_rpc::{RpcNetwork, common_version};
+use ottla_transport::{Budget, BufferPool};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
 use self::io_thread::IoThread;
-pub(crate) use self::node::probe;
-use self::node::{Node, Shared, common_version};
+use self::node::{Node, Shared};
 pub use self::refresh::Interest;
 use self::refresh::Refresh;
 use self::request::Call;
@@ -43,11 +44,6 @@ use crate::state::metadata::{Broker, LeaderHint, Metadata};
 
 /// Unused receive buffers that are kept: for the answer that the application reads and the one that comes meanwhile.
 const POOL_BYTES_MAX: usize = 24 << 20;
-/// What an answer announces up to here is received without a copy: several partitions' worth at the defaults, and
-/// what the pool of receive buffers uses again.
-const ANSWER_FIRST_BYTES: usize = 16 << 20;
-/// The longest answer taken; what a TLS or HTTP server says reads as longer ones.
-const FRAME_BYTES_MAX: usize = 256 << 20;
 
 /// Who is to answer a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -158,16 +154,15 @@ impl Client {
         let (peers, bootstrap) = bootstrap(config)?;
         let idle = config.int("connections.max.idle.ms");
         let refresh = Arc::new(Refresh::new(config));
+        // Unlimited, because the application may keep records, and with them their frames, for as long as it likes.
+        let budget = Budget::new(u64::MAX);
         let shared = Shared {
             client_id: config.text("client.id").into(),
-            pool: BufferPool::new(POOL_BYTES_MAX),
-            // The application may keep records, and their frames with them, for as long as it likes.
-            budget: Budget::new(u64::MAX),
-            limits: ConnectionLimits {
-                frame_bytes_max: FRAME_BYTES_MAX,
-                large_first_bytes: ANSWER_FIRST_BYTES,
-            },
-            sockets: Sockets::new(config),
+            network: RpcNetwork::with_memory(
+                Arc::new(Sockets::new(config)),
+                BufferPool::new(POOL_BYTES_MAX),
+                budget,
+            ),
             setup: Backoff::new(
                 config.millis("socket.connection.setup.timeout.ms"),
                 config.millis("socket.connection.setup.timeout.max.ms"),
@@ -243,7 +238,7 @@ impl Client {
         if node.peer().is_none() {
             self.inner.call(&node, probe(), CallOptions::default()).await?;
         }
-        Ok(node.peer().and_then(|peer| common_version(&peer, key)))
+        Ok(node.peer().and_then(|peer| common_version(&peer.api_keys, key, key.stable_versions())))
     }
 
     /// Hands over a request whose completion is its own.
@@ -446,8 +441,7 @@ impl Inner {
     fn connection(&self, host: &Arc<str>, port: u16, lane: Lane) -> Node {
         let mut nodes = self.nodes.lock();
         let node = nodes.entry((Arc::clone(host), port, lane));
-        node.or_insert_with(|| Node::start(Arc::clone(&self.shared), Arc::clone(host), port, &self.runtime))
-            .clone()
+        node.or_insert_with(|| Node::start(Arc::clone(&self.shared), host, port, &self.runtime)).clone()
     }
 
     /// A connection that is likely to work: a known broker that does not fail at present, else a bootstrap server
@@ -464,7 +458,7 @@ impl Inner {
             // The first of equals: whose turn it is.
             let turned = (0..group.len()).map(|i| group[(turn + i) % group.len()]);
             let nodes = turned.map(|(host, port)| self.connection(host, port, lane));
-            let Some(node) = nodes.min_by_key(Node::reluctance) else { continue };
+            let Some(node) = nodes.min_by_key(Node::rank) else { continue };
             if node.failure().is_none() {
                 return node;
             }

@@ -14,7 +14,6 @@ mod listener;
 mod network;
 mod outgoing;
 mod platform;
-mod rpc_channel;
 mod stalls;
 
 pub use budget::{Budget, Charge};
@@ -23,5 +22,4 @@ pub use connection::{Connection, ConnectionLimits, FrameError, Received};
 pub use listener::{AcceptLimits, Admission, Admitted, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment};
-pub use rpc_channel::RpcChannel;
 pub use stalls::Stalls;

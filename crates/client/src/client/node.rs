@@ -1,8 +1,8 @@
-//! One connection to a broker, kept by one task: made when there is a request, opened again after a pause when it
-//! broke, closed when nobody used it for long.
+//! The task that owns one connection to a broker. It connects on the first request, reconnects after a backoff, and
+//! closes the connection after `connections.max.idle.ms` without requests.
 //!
-//! A request that was not done when the connection broke ends with [`Error::Disconnected`]: whether to repeat it is its
-//! owner's decision.
+//! When the connection breaks, its in-flight requests fail with [`Error::Disconnected`]. Retrying is the caller's
+//! decision.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -11,61 +11,56 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use ottla_model::ErrorCode;
-use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
-use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
-use ottla_transport::{Budget, BufferPool, ConnectionLimits, RpcChannel};
+use ottla_protocol::api::api_versions::ApiVersionsResponse;
+use ottla_protocol::{ApiKey, Str};
+use ottla_rpc::{NodeAddress, RpcError, RpcNetwork, SetupTimeout};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Sleep, sleep, timeout_at};
 
-use super::connection::{Line, broken, disconnected, push, range_of};
+use super::connection::{Connection, disconnected};
 use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
-use super::sockets::Sockets;
 use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
 
-/// What all connections of a client share.
+/// The resources and configs shared by all connections of a client.
 pub(crate) struct Shared {
     pub client_id: Str,
-    pub pool: Arc<BufferPool>,
-    pub budget: Arc<Budget>,
-    pub limits: ConnectionLimits,
-    pub sockets: Sockets,
-    /// How long making a connection may take, by failures in a row.
+    pub network: Arc<RpcNetwork>,
+    /// The connection setup timeout, which grows with consecutive failures.
     pub setup: Backoff,
     pub request_timeout: Duration,
     pub reconnect: Backoff,
     pub idle_max: Option<Duration>,
-    /// Asked for metadata when a connection ended: who closed it may have done so because others lead now.
+    /// Triggered when a connection ends, because the broker may have closed it after losing leadership.
     pub refresh: Arc<Refresh>,
     pub random: fn() -> f64,
 }
 
-/// How others hand requests to a connection's task.
+/// A handle for sending requests to a connection's task.
 #[derive(Clone)]
 pub(crate) struct Node {
     requests: UnboundedSender<Box<dyn Outgoing>>,
     state: Arc<NodeState>,
 }
 
-/// What others may know of a connection.
+/// The state that a connection's task shares with its handles.
 #[derive(Default)]
 pub(crate) struct NodeState {
-    /// What the peer said of itself when the connection was last made.
+    /// The peer's ApiVersions response from the latest handshake.
     peer: Mutex<Option<Arc<ApiVersionsResponse>>>,
     failure: Mutex<Option<Failure>>,
-    /// Requests that are not done; the one for which a connection is being made, too.
+    /// The number of in-flight requests, including one that is waiting for the connection to open.
     in_flight: AtomicUsize,
-    /// There while the connection is open.
-    line: Mutex<Option<Line>>,
+    /// `Some` while the connection is open.
+    connection: Mutex<Option<Connection>>,
 }
 
-/// A broker that failed is as good as any other after this time: else a single one might be asked for ever.
-const FORGIVEN_AFTER: Duration = Duration::from_secs(60);
+/// After this time a failure no longer counts against a broker. Otherwise one broker might get all requests forever.
+const FAILURE_EXPIRY: Duration = Duration::from_secs(60);
 
-/// Why there is no connection, until there is one again.
+/// The latest connection failure. Cleared when a connection is established.
 #[derive(Clone)]
 struct Failure {
     error: Error,
@@ -73,43 +68,44 @@ struct Failure {
 }
 
 impl Node {
-    /// Starts the task of a connection to `host:port`. Called on the I/O thread's runtime.
-    pub fn start(shared: Arc<Shared>, host: Arc<str>, port: u16, runtime: &tokio::runtime::Handle) -> Self {
+    /// Starts the task for a connection to `host:port` on the I/O thread's runtime.
+    pub fn start(shared: Arc<Shared>, host: &str, port: u16, runtime: &tokio::runtime::Handle) -> Self {
         let (requests, receiver) = unbounded_channel();
         let state = Arc::new(NodeState::default());
-        let address = Arc::from(format!("{host}:{port}"));
-        let task = NodeTask { shared, host, port, address, state: Arc::clone(&state), requests: receiver };
+        let endpoint = NodeAddress { host: host.to_owned(), port };
+        let address = Arc::from(endpoint.to_string());
+        let task = NodeTask { shared, endpoint, address, state: Arc::clone(&state), requests: receiver };
         runtime.spawn(task.run());
         Self { requests, state }
     }
 
     pub fn send(&self, request: Box<dyn Outgoing>) {
-        if let Err(refused) = self.requests.send(request) {
-            refused.0.complete(Err(Error::Closed), 0, "");
+        if let Err(unsent) = self.requests.send(request) {
+            unsent.0.complete(Err(Error::Closed), 0, "");
         }
     }
 
-    /// As [`Self::send`], but where the connection is open and nobody is at it, the calling thread writes the request
-    /// itself: it may overtake what was handed to the task.
+    /// Writes the request on the calling thread if the connection is open and not locked, and otherwise falls back to
+    /// [`Self::send`]. The request may overtake those queued for the task.
     pub fn send_at_once(&self, request: Box<dyn Outgoing>) {
-        match self.state.line.try_lock().as_deref_mut() {
-            Some(Some(line)) => {
-                line.send(request);
-                self.state.in_flight.store(line.in_flight(), Ordering::Relaxed);
+        match self.state.connection.try_lock().as_deref_mut() {
+            Some(Some(connection)) => {
+                connection.send(request);
+                self.state.in_flight.store(connection.in_flight(), Ordering::Relaxed);
             }
             _ => self.send(request),
         }
     }
 
-    /// Orders nodes that could all answer: who has the fewest unanswered requests is first, and last who failed lately
-    /// and is not connected again, of several the one that did so longest ago.
-    pub fn reluctance(&self) -> (Option<Instant>, usize) {
+    /// Returns the sort key for choosing among nodes; the lowest is best. Nodes with fewer in-flight requests come
+    /// first. Nodes that failed recently and have not reconnected come last, the oldest failure first.
+    pub fn rank(&self) -> (Option<Instant>, usize) {
         let failed = self.state.failure.lock().as_ref().map(|failure| failure.retry_at);
-        let failed = failed.filter(|retry_at| retry_at.elapsed() < FORGIVEN_AFTER);
+        let failed = failed.filter(|retry_at| retry_at.elapsed() < FAILURE_EXPIRY);
         (failed, self.state.in_flight.load(Ordering::Relaxed))
     }
 
-    /// The last failure, while the pause after it lasts.
+    /// Returns the latest failure while its reconnect backoff lasts.
     pub fn failure(&self) -> Option<Error> {
         let failure = self.state.failure.lock();
         failure
@@ -125,8 +121,8 @@ impl Node {
 
 struct NodeTask {
     shared: Arc<Shared>,
-    host: Arc<str>,
-    port: u16,
+    endpoint: NodeAddress,
+    /// `host:port`, for errors.
     address: Arc<str>,
     state: Arc<NodeState>,
     requests: UnboundedReceiver<Box<dyn Outgoing>>,
@@ -134,9 +130,9 @@ struct NodeTask {
 
 impl Drop for NodeTask {
     fn drop(&mut self) {
-        // Handles outlive the client's thread; the connection and who waits for its answers must not.
-        let line = self.state.line.lock().take();
-        drop(line);
+        // Handles outlive the I/O thread. Close the connection now so that its pending calls end.
+        let connection = self.state.connection.lock().take();
+        drop(connection);
     }
 }
 
@@ -146,17 +142,14 @@ impl NodeTask {
         while let Some(first) = self.requests.recv().await {
             self.state.in_flight.store(1, Ordering::Relaxed);
             match self.connect(failures).await {
-                Ok((channel, peer)) => {
+                Ok(mut connection) => {
                     failures = 0;
                     *self.state.failure.lock() = None;
-                    let peer = Arc::new(peer);
-                    *self.state.peer.lock() = Some(Arc::clone(&peer));
-                    let client_id = self.shared.client_id.clone();
-                    let mut line = Line::new(channel, Arc::clone(&self.address), client_id, peer);
-                    line.push(first);
-                    if let Err(error) = self.serve(line).await {
+                    *self.state.peer.lock() = Some(Arc::clone(connection.peer()));
+                    connection.push(first);
+                    if let Err(error) = self.serve(connection).await {
                         tracing::debug!(node = %self.address, %error, "connection ended");
-                        self.refuse_queued(&error);
+                        self.fail_queued(&error);
                         self.shared.refresh.request();
                     }
                 }
@@ -165,9 +158,9 @@ impl NodeTask {
                     let retry_at = self.failed(&error, failures);
                     failures += 1;
                     first.complete(Err(error.clone()), 0, &self.address);
-                    // Nobody waits for a pause: other brokers may be asked meanwhile.
+                    // Requests fail immediately during the backoff, so that callers can try other brokers.
                     loop {
-                        self.refuse_queued(&error);
+                        self.fail_queued(&error);
                         match timeout_at(retry_at.into(), self.requests.recv()).await {
                             Ok(Some(request)) => request.complete(Err(error.clone()), 0, &self.address),
                             Ok(None) => return,
@@ -179,8 +172,8 @@ impl NodeTask {
         }
     }
 
-    /// Who may ask any node asks others from now on: to be called before anybody hears of the failure. Returns when a
-    /// connection may be made again.
+    /// Records a failure and returns the end of the reconnect backoff. Call it before failing any request, so that
+    /// retries for any node choose another one.
     fn failed(&self, error: &Error, failures: u32) -> Instant {
         let retry_at = Instant::now() + self.shared.reconnect.delay(failures, (self.shared.random)());
         *self.state.failure.lock() = Some(Failure { error: error.clone(), retry_at });
@@ -188,140 +181,80 @@ impl NodeTask {
         retry_at
     }
 
-    fn refuse_queued(&mut self, error: &Error) {
+    fn fail_queued(&mut self, error: &Error) {
         while let Ok(request) = self.requests.try_recv() {
             request.complete(Err(error.clone()), 0, &self.address);
         }
     }
 
-    fn disconnected(&self, reason: impl std::fmt::Display) -> Error {
-        disconnected(&self.address, reason)
-    }
-
-    async fn connect(&self, failures: u32) -> Result<(RpcChannel, ApiVersionsResponse)> {
-        let timeout = self.shared.setup.delay(failures, (self.shared.random)());
-        let deadline = Instant::now() + timeout;
-        let (pool, budget) = (Arc::clone(&self.shared.pool), Arc::clone(&self.shared.budget));
-        let (sockets, limits) = (&self.shared.sockets, self.shared.limits);
-        let channel = RpcChannel::connect(sockets, &self.host, self.port, timeout, limits, pool, budget);
-        let mut channel = channel.await.map_err(|error| match error.kind() {
-            std::io::ErrorKind::TimedOut => {
-                self.disconnected(format_args!("not connected within {} ms", timeout.as_millis()))
-            }
-            _ => self.disconnected(error),
-        })?;
-        match timeout_at(deadline.into(), self.negotiate(&mut channel)).await {
-            Ok(peer) => Ok((channel, peer?)),
-            Err(_) => Err(self.disconnected(format_args!(
-                "connected, but ApiVersions was not answered within {} ms: is this the port of a Kafka broker, or of \
-                 an HTTP server?",
-                timeout.as_millis()
-            ))),
+    async fn connect(&self, failures: u32) -> Result<Connection> {
+        let Shared { network, client_id, setup, random, .. } = &*self.shared;
+        let timeout = SetupTimeout::Total(setup.delay(failures, random()));
+        match ottla_rpc::connect(network, &self.endpoint, client_id.clone(), timeout).await {
+            Ok(rpc) => Ok(Connection::new(rpc, Arc::clone(&self.address))),
+            Err(RpcError::Refused(code)) => Err(code.into()),
+            Err(RpcError::Encode(error)) => Err(unencodable(ApiKey::ApiVersions, error)),
+            Err(error) => Err(disconnected(&self.address, error)),
         }
     }
 
-    /// A peer that does not know the newest version says so in version 0, with those that it does know.
-    async fn negotiate(&self, channel: &mut RpcChannel) -> Result<ApiVersionsResponse> {
-        let request = probe();
-        let mut version = ApiKey::ApiVersions.stable_versions().max;
-        loop {
-            let segments = encode_request(&request, version, 0, Some(self.shared.client_id.clone()));
-            push(channel, segments.map_err(|error| unencodable(ApiKey::ApiVersions, error))?);
-            let frame = channel.answer().await.map_err(|error| match error.kind() {
-                std::io::ErrorKind::UnexpectedEof | std::io::ErrorKind::ConnectionReset => self.disconnected(
-                    "closed by the peer at the first request: this looks like a TLS listener, and this client speaks \
-                     in the clear only",
-                ),
-                _ => broken(&self.address, error),
-            })?;
-            if let Ok((_, response)) = decode_response::<ApiVersionsRequest>(frame.clone(), version)
-                && response.error_code == 0
-            {
-                return Ok(response);
-            }
-            let refusal = decode_response::<ApiVersionsRequest>(frame, 0);
-            let (_, refusal) = refusal.map_err(|error| {
-                self.disconnected(format_args!("it does not speak Kafka's protocol: {error}"))
-            })?;
-            let known = range_of(&refusal.api_keys, ApiKey::ApiVersions);
-            let common = known.intersect(Versions::new(0, version - 1));
-            if refusal.error_code != ErrorCode::UnsupportedVersion.code() || common.is_empty() {
-                return Err(Error::from_code(refusal.error_code));
-            }
-            version = common.max;
-        }
-    }
-
-    /// Sends requests and completes them until the connection breaks (`Err`) or nobody needs it (`Ok`).
-    async fn serve(&mut self, line: Line) -> Result<()> {
+    /// Sends and completes requests until the connection breaks (`Err`) or is idle or no longer needed (`Ok`).
+    async fn serve(&mut self, connection: Connection) -> Result<()> {
         let state = Arc::clone(&self.state);
-        *state.line.lock() = Some(line);
+        *state.connection.lock() = Some(connection);
         let mut timer = pin!(sleep(Duration::ZERO));
-        // Taken under the lock under which it is found to have ended: nothing is sent on it in between.
-        let (result, line) = poll_fn(|cx| {
-            let mut open = state.line.lock();
-            let line = open.as_mut().expect("only this task takes the line");
-            let result = ready!(self.poll_serve(line, timer.as_mut(), cx));
+        // The connection is removed under the same lock that detects its end, so no caller sends on it in between.
+        let (result, connection) = poll_fn(|cx| {
+            let mut open = state.connection.lock();
+            let connection = open.as_mut().expect("only this task takes the connection");
+            let result = ready!(self.poll_serve(connection, timer.as_mut(), cx));
             Poll::Ready((result, open.take()))
         })
         .await;
-        if let (Err(error), Some(line)) = (&result, line) {
+        if let (Err(error), Some(connection)) = (&result, connection) {
             self.failed(error, 0);
-            line.fail(error);
+            connection.fail(error);
         }
         result
     }
 
     fn poll_serve(
         &mut self,
-        line: &mut Line,
+        connection: &mut Connection,
         mut timer: Pin<&mut Sleep>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<()>> {
-        line.task.clone_from(cx.waker());
+        connection.task.clone_from(cx.waker());
         let is_wanted = loop {
             match self.requests.poll_recv(cx) {
-                Poll::Ready(Some(request)) => line.push(request),
+                Poll::Ready(Some(request)) => connection.push(request),
                 ended => break ended.is_pending(),
             }
         };
-        if let Poll::Ready(error) = line.poll_exchange(cx) {
+        if let Poll::Ready(error) = connection.poll_exchange(cx) {
             return Poll::Ready(Err(error));
         }
-        self.state.in_flight.store(line.in_flight(), Ordering::Relaxed);
-        let deadline = match (line.in_flight(), is_wanted) {
+        self.state.in_flight.store(connection.in_flight(), Ordering::Relaxed);
+        let deadline = match (connection.in_flight(), is_wanted) {
             (0, false) => return Poll::Ready(Ok(())),
-            (_, false) => return Poll::Ready(Err(self.disconnected("not a broker of the cluster any more"))),
-            (0, true) => self.shared.idle_max.and_then(|idle| line.used_at.checked_add(idle)),
-            (_, true) => line.deadline(),
+            (_, false) => {
+                return Poll::Ready(Err(disconnected(&self.address, "no longer a broker of the cluster")));
+            }
+            (0, true) => self.shared.idle_max.and_then(|idle| connection.used_at.checked_add(idle)),
+            (_, true) => connection.deadline(),
         };
-        // The timer is never put off: it is set once in a timeout, not for each request.
+        // The timer is never postponed, so it is set once per timeout period instead of once per request.
         loop {
-            if let Some(deadline) = deadline.filter(|deadline| line.overlooks(*deadline)) {
-                line.looks_at = Some(deadline);
+            if let Some(deadline) = deadline.filter(|deadline| connection.timer_misses(*deadline)) {
+                connection.timer_at = Some(deadline);
                 timer.as_mut().reset(deadline.into());
             }
-            let Some(looks_at) = line.looks_at else { return Poll::Pending };
+            let Some(timer_at) = connection.timer_at else { return Poll::Pending };
             ready!(timer.as_mut().poll(cx));
-            line.looks_at = None;
-            if deadline == Some(looks_at) {
-                return Poll::Ready(line.overdue(looks_at).map_or(Ok(()), Err));
+            connection.timer_at = None;
+            if deadline == Some(timer_at) {
+                return Poll::Ready(connection.overdue(timer_at).map_or(Ok(()), Err));
             }
         }
-    }
-}
-
-/// The highest version of `key` that both sides know.
-pub(crate) fn common_version(peer: &ApiVersionsResponse, key: ApiKey) -> Option<i16> {
-    let common = range_of(&peer.api_keys, key).intersect(key.stable_versions());
-    (!common.is_empty()).then_some(common.max)
-}
-
-/// A request for nothing but the peer's versions: it makes a connection be made.
-pub(crate) fn probe() -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: "ottla".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
     }
 }

@@ -1,0 +1,260 @@
+//! The core of a connection: correlation ids and the queue of in-flight requests.
+//!
+//! Requests are pipelined in the order in which they are pushed, and the peer responds in that order. No method blocks
+//! or reads a clock, so any thread with access to the connection may send on it. Timeouts are the owner's job.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use ottla_protocol::api::api_versions::ApiVersionsResponse;
+use ottla_protocol::{ApiKey, Decoder, EncodeError, Segment, Str, Versions};
+
+use crate::channel::Channel;
+use crate::error::RpcError;
+use crate::versions::common_version;
+
+/// An open connection, created by [`connect`](crate::connect).
+///
+/// The owner attaches a `T` to each request, such as a callback, and gets it back when the request completes.
+#[derive(Debug)]
+pub struct Connection<T> {
+    channel: Channel,
+    client_id: Str,
+    peer: Arc<ApiVersionsResponse>,
+    /// The id of the last request. Never negative.
+    correlation_id: i32,
+    /// Oldest first.
+    in_flight: VecDeque<InFlight<T>>,
+}
+
+/// Whether the peer responds to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expect {
+    /// The request completes with its response.
+    Response,
+    /// The request completes once it is written to the socket: Produce with `acks=0`. The owner must call
+    /// [`Connection::track_sent`] to collect it.
+    NoResponse,
+}
+
+/// A request that has left the in-flight queue.
+#[derive(Debug)]
+pub struct Completed<T> {
+    /// The value that was pushed with the request.
+    pub attachment: T,
+    /// The API version of the request, and therefore of the response.
+    pub version: i16,
+    /// The response with its header, without the length prefix. Empty for [`Expect::NoResponse`].
+    pub frame: Bytes,
+}
+
+#[derive(Debug)]
+struct InFlight<T> {
+    attachment: T,
+    correlation_id: i32,
+    version: i16,
+    expect: Expect,
+    /// The request occupies `begin..end` of all bytes queued on the channel.
+    begin: u64,
+    end: u64,
+}
+
+impl<T> InFlight<T> {
+    fn complete(self, frame: Bytes) -> Completed<T> {
+        Completed { attachment: self.attachment, version: self.version, frame }
+    }
+}
+
+impl Connection<()> {
+    /// Creates a connection for the handshake. The peer's versions are not known yet.
+    pub(crate) fn new(channel: Channel, client_id: Str) -> Self {
+        Self { channel, client_id, peer: Arc::default(), correlation_id: 0, in_flight: VecDeque::new() }
+    }
+
+    /// Ends the handshake and makes the connection ready for the owner's requests.
+    pub(crate) fn established<T>(self, peer: ApiVersionsResponse) -> Connection<T> {
+        let Self { channel, client_id, correlation_id, in_flight, .. } = self;
+        assert!(in_flight.is_empty(), "the handshake left a request in flight");
+        Connection { channel, client_id, peer: Arc::new(peer), correlation_id, in_flight: VecDeque::new() }
+    }
+}
+
+impl<T> Connection<T> {
+    /// Returns the peer's ApiVersions response: its API keys, versions and features.
+    pub fn peer(&self) -> &Arc<ApiVersionsResponse> {
+        &self.peer
+    }
+
+    /// Returns the highest version in `ours` that the peer supports for `key`.
+    pub fn version_of(&self, key: ApiKey, ours: Versions) -> Option<i16> {
+        common_version(&self.peer.api_keys, key, ours)
+    }
+
+    /// Returns the attachments of the in-flight requests, oldest first.
+    pub fn in_flight(&self) -> impl ExactSizeIterator<Item = &T> {
+        self.in_flight.iter().map(|request| &request.attachment)
+    }
+
+    /// Queues a request. The next [`Self::poll_flush`] or [`Self::poll_response`] sends it.
+    ///
+    /// `encode` receives the attachment, the correlation id and the client id, and returns the request's frame in
+    /// `version`. If it fails, nothing is queued and the attachment is returned with the error.
+    pub fn push(
+        &mut self,
+        attachment: T,
+        version: i16,
+        expect: Expect,
+        encode: impl FnOnce(&T, i32, Str) -> Result<Vec<Segment>, EncodeError>,
+    ) -> Result<(), (T, EncodeError)> {
+        self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
+        let correlation_id = self.correlation_id;
+        let segments = match encode(&attachment, correlation_id, self.client_id.clone()) {
+            Ok(segments) => segments,
+            Err(error) => return Err((attachment, error)),
+        };
+        let begin = self.channel.queued_bytes();
+        for segment in segments {
+            match segment {
+                Segment::Bytes(bytes) => self.channel.push(bytes),
+                Segment::External { .. } => unreachable!("requests carry no file ranges"),
+            }
+        }
+        let end = self.channel.queued_bytes();
+        self.in_flight.push_back(InFlight { attachment, correlation_id, version, expect, begin, end });
+        Ok(())
+    }
+
+    /// Writes queued requests to the socket. Ready when all of them are written.
+    pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.channel.poll_flush(cx)
+    }
+
+    /// Writes queued requests to the socket and returns the next response with its request's attachment.
+    pub fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<Completed<T>, RpcError>> {
+        let frame = ready!(self.channel.poll_frame(cx))?;
+        // The correlation id is the first field in every version of the response header.
+        let found = Decoder::new(frame.clone()).i32()?;
+        let next = self.in_flight.iter().position(|request| request.expect == Expect::Response);
+        let expected = next.map_or(-1, |index| self.in_flight[index].correlation_id);
+        let request = next.filter(|_| expected == found).and_then(|index| self.in_flight.remove(index));
+        Poll::Ready(
+            request.map(|request| request.complete(frame)).ok_or(RpcError::Correlation { expected, found }),
+        )
+    }
+
+    /// Reports how far the in-flight requests have been written. Call it after polling.
+    ///
+    /// `started` receives each request that has no unsent request ahead of it, again on every call. `completed`
+    /// receives each fully written request that expects no response, and that request leaves the queue.
+    pub fn track_sent(&mut self, mut started: impl FnMut(&mut T), mut completed: impl FnMut(Completed<T>)) {
+        let sent_bytes = self.channel.sent_bytes();
+        let mut index = 0;
+        while let Some(request) = self.in_flight.get_mut(index).filter(|request| request.begin <= sent_bytes)
+        {
+            started(&mut request.attachment);
+            if request.expect == Expect::Response || request.end > sent_bytes {
+                index += 1;
+            } else if let Some(request) = self.in_flight.remove(index) {
+                completed(request.complete(Bytes::new()));
+            }
+        }
+    }
+
+    /// Closes the connection and returns the attachment and version of each in-flight request, oldest first.
+    pub fn close(self) -> impl Iterator<Item = (T, i16)> {
+        self.in_flight.into_iter().map(|request| (request.attachment, request.version))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use ottla_protocol::api::api_versions::ApiVersionsRequest;
+    use ottla_protocol::encode_request;
+
+    use super::*;
+    use crate::mock_peer::Listener;
+
+    type Named = Connection<&'static str>;
+
+    fn push(connection: &mut Named, name: &'static str, expect: Expect) {
+        let encode =
+            |_: &_, id, client_id| encode_request(&ApiVersionsRequest::default(), 0, id, Some(client_id));
+        connection.push(name, 0, expect, encode).unwrap();
+    }
+
+    async fn response(connection: &mut Named) -> Result<&'static str, RpcError> {
+        Ok(poll_fn(|cx| connection.poll_response(cx)).await?.attachment)
+    }
+
+    /// Returns the requests that have started and those that have completed.
+    fn track_sent(connection: &mut Named) -> (Vec<&'static str>, Vec<&'static str>) {
+        let (mut started, mut completed) = (Vec::new(), Vec::new());
+        connection.track_sent(|name| started.push(*name), |done| completed.push(done.attachment));
+        (started, completed)
+    }
+
+    #[tokio::test]
+    async fn responses_skip_requests_that_expect_none() {
+        let (mut connection, mut peer) = Listener::established().await;
+        push(&mut connection, "acks=0", Expect::NoResponse);
+        push(&mut connection, "first", Expect::Response);
+        push(&mut connection, "second", Expect::Response);
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        peer.read_request().await;
+        for name in ["first", "second"] {
+            peer.respond(0, &ApiVersionsResponse::default()).await;
+            assert_eq!(response(&mut connection).await.unwrap(), name);
+        }
+        assert_eq!(track_sent(&mut connection).1, ["acks=0"]);
+        assert_eq!(connection.in_flight().len(), 0);
+    }
+
+    #[tokio::test]
+    async fn request_starts_when_those_ahead_of_it_are_written() {
+        let (mut connection, _peer) = Listener::established().await;
+        push(&mut connection, "a", Expect::NoResponse);
+        push(&mut connection, "b", Expect::Response);
+        push(&mut connection, "c", Expect::NoResponse);
+        assert_eq!(track_sent(&mut connection), (vec!["a"], vec![]));
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        assert_eq!(track_sent(&mut connection), (vec!["a", "b", "c"], vec!["a", "c"]));
+        assert_eq!(connection.close().collect::<Vec<_>>(), [("b", 0)]);
+    }
+
+    #[tokio::test]
+    async fn response_out_of_order_is_an_error_and_completes_nothing() {
+        let (mut connection, mut peer) = Listener::established().await;
+        push(&mut connection, "skipped", Expect::Response);
+        push(&mut connection, "second", Expect::Response);
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        peer.read_request().await;
+        peer.respond(0, &ApiVersionsResponse::default()).await;
+        let error = response(&mut connection).await.unwrap_err();
+        assert!(matches!(error, RpcError::Correlation { expected: 2, found: 3 }), "{error}");
+        assert_eq!(connection.in_flight().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn correlation_id_wraps_to_zero() {
+        let (mut connection, mut peer) = Listener::established().await;
+        connection.correlation_id = i32::MAX;
+        push(&mut connection, "wrapped", Expect::Response);
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        assert_eq!(peer.read_request().await.correlation_id, 0);
+    }
+
+    #[tokio::test]
+    async fn unencodable_request_returns_its_attachment_and_queues_nothing() {
+        let (mut connection, _peer) = Listener::established::<&str>().await;
+        let queued_bytes = connection.channel.queued_bytes();
+        let too_long = Str::from("x".repeat(40_000).as_str());
+        let encode = |_: &_, id, _| encode_request(&ApiVersionsRequest::default(), 0, id, Some(too_long));
+        assert_eq!(connection.push("bad", 0, Expect::Response, encode).unwrap_err().0, "bad");
+        assert_eq!((connection.in_flight().len(), connection.channel.queued_bytes()), (0, queued_bytes));
+    }
+}

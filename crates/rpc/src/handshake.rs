@@ -1,0 +1,159 @@
+//! Sets up a connection: opens the socket and negotiates API versions.
+//!
+//! Every step that must precede the first request belongs in [`connect`].
+
+use std::future::poll_fn;
+use std::io;
+use std::time::Duration;
+
+use ottla_model::ErrorCode;
+use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
+use tokio::time::{Instant, timeout};
+
+use crate::channel::Channel;
+use crate::connection::{Connection, Expect};
+use crate::diagnosis;
+use crate::error::RpcError;
+use crate::network::{NodeAddress, RpcNetwork};
+use crate::versions::common_version;
+
+/// The time allowed for setting up a connection.
+#[derive(Clone, Copy, Debug)]
+pub enum SetupTimeout {
+    /// One limit for the whole setup, such as a client's `socket.connection.setup.timeout.ms`.
+    Total(Duration),
+    /// The same limit for opening the socket and again for each response, such as a node's request timeout.
+    PerStep(Duration),
+}
+
+impl SetupTimeout {
+    fn limit(self) -> Duration {
+        let (Self::Total(limit) | Self::PerStep(limit)) = self;
+        limit
+    }
+
+    /// Returns the time allowed for the next step of a setup that began at `began`.
+    fn remaining(self, began: Instant) -> Duration {
+        match self {
+            Self::Total(limit) => limit.saturating_sub(began.elapsed()),
+            Self::PerStep(limit) => limit,
+        }
+    }
+}
+
+/// Connects to `address` and negotiates API versions.
+///
+/// # Errors
+///
+/// - [`RpcError::Io`] if the peer is unreachable or does not speak Kafka's protocol. The message says what the peer
+///   appears to be.
+/// - [`RpcError::HandshakeTimedOut`] if it accepts the connection but does not respond.
+/// - [`RpcError::Refused`] if it rejects ApiVersions.
+/// - [`RpcError::Encode`] if `client_id` is too long for the request header.
+pub async fn connect<T>(
+    network: &RpcNetwork,
+    address: &NodeAddress,
+    client_id: Str,
+    setup: SetupTimeout,
+) -> Result<Connection<T>, RpcError> {
+    let began = Instant::now();
+    let socket = timeout(setup.limit(), network.open(address)).await.map_err(|_| {
+        io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("not connected within {} ms", setup.limit().as_millis()),
+        )
+    })??;
+    let mut connection = Connection::new(Channel::new(socket), client_id);
+    let peer = negotiate(&mut connection, setup, began).await.map_err(diagnosis::of_handshake)?;
+    Ok(connection.established(peer))
+}
+
+/// Sends ApiVersions in the newest version. A peer that does not support it returns UNSUPPORTED_VERSION in version 0
+/// with the versions that it does support (KIP-511), and the request is repeated in the highest of those.
+async fn negotiate(
+    connection: &mut Connection<()>,
+    setup: SetupTimeout,
+    began: Instant,
+) -> Result<ApiVersionsResponse, RpcError> {
+    let request = api_versions_request();
+    let mut version = ApiKey::ApiVersions.stable_versions().max;
+    loop {
+        let encode = |_: &(), id, client_id| encode_request(&request, version, id, Some(client_id));
+        connection.push((), version, Expect::Response, encode).map_err(|((), error)| error)?;
+        let response = timeout(setup.remaining(began), poll_fn(|cx| connection.poll_response(cx))).await;
+        let frame = response.map_err(|_| RpcError::HandshakeTimedOut(setup.limit()))??.frame;
+        if let Ok((_, response)) = decode_response::<ApiVersionsRequest>(frame.clone(), version)
+            && response.error_code == 0
+        {
+            return Ok(response);
+        }
+        let (_, rejection) = decode_response::<ApiVersionsRequest>(frame, 0)?;
+        let code = ErrorCode::from_code(rejection.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        version = common_version(&rejection.api_keys, ApiKey::ApiVersions, Versions::new(0, version - 1))
+            .filter(|_| code == ErrorCode::UnsupportedVersion)
+            .ok_or(RpcError::Refused(code))?;
+    }
+}
+
+/// Returns the ApiVersions request that identifies this software to a peer.
+pub fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "ottla".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mock_peer::{Listener, supporting};
+
+    fn rejection(code: ErrorCode, version_max: i16) -> ApiVersionsResponse {
+        ApiVersionsResponse { error_code: code.code(), ..supporting(ApiKey::ApiVersions, version_max) }
+    }
+
+    #[tokio::test]
+    async fn handshake_is_repeated_in_the_version_of_an_older_peer() {
+        let listener = Listener::bind().await;
+        let peer = async {
+            let mut peer = listener.accept().await;
+            let first = peer.respond(0, &rejection(ErrorCode::UnsupportedVersion, 2)).await;
+            let second = peer.respond(2, &supporting(ApiKey::Vote, 1)).await;
+            [first.version, second.version]
+        };
+        let (connection, versions) = tokio::join!(listener.connect::<()>(), peer);
+        assert_eq!(versions, [ApiKey::ApiVersions.stable_versions().max, 2]);
+        assert_eq!(connection.unwrap().version_of(ApiKey::Vote, Versions::ALL), Some(1));
+    }
+
+    #[tokio::test]
+    async fn handshake_fails_when_an_older_version_cannot_help() {
+        // Another error, and a peer that lists no usable version.
+        for (code, version_max) in [(ErrorCode::InvalidRequest, 2), (ErrorCode::UnsupportedVersion, -1)] {
+            let listener = Listener::bind().await;
+            let peer = async { listener.accept().await.respond(0, &rejection(code, version_max)).await };
+            let error = tokio::join!(listener.connect::<()>(), peer).0.unwrap_err();
+            assert!(matches!(error, RpcError::Refused(found) if found == code), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn handshake_times_out_when_the_peer_is_silent() {
+        let listener = Listener::bind().await;
+        let limit = Duration::from_millis(300);
+        let setup = SetupTimeout::Total(limit);
+        let error =
+            connect::<()>(&RpcNetwork::new(), &listener.address, "test".into(), setup).await.unwrap_err();
+        assert!(matches!(error, RpcError::HandshakeTimedOut(found) if found == limit), "{error}");
+    }
+
+    #[test]
+    fn only_a_total_timeout_shrinks_as_the_setup_proceeds() {
+        let second = Duration::from_secs(1);
+        let began = Instant::now() - 2 * second;
+        assert_eq!(SetupTimeout::Total(second).remaining(began), Duration::ZERO);
+        assert_eq!(SetupTimeout::PerStep(second).remaining(began), second);
+    }
+}

@@ -1,0 +1,126 @@
+//! An async interface to a connection that one task owns. Nodes use it for requests to other nodes.
+
+use std::future::poll_fn;
+use std::time::Duration;
+
+use ottla_protocol::api::api_versions::ApiVersionsResponse;
+use ottla_protocol::{ApiKey, Request, decode_response, encode_request};
+use tokio::time::timeout;
+
+use crate::connection::{Completed, Connection, Expect};
+use crate::error::RpcError;
+use crate::handshake::{SetupTimeout, connect};
+use crate::network::{NodeAddress, RpcNetwork};
+
+/// A connection to another node. It does not reconnect: see [`RpcError`] for the errors that end it.
+#[derive(Debug)]
+pub struct NodeClient {
+    connection: Connection<()>,
+    request_timeout: Duration,
+}
+
+impl NodeClient {
+    /// Connects and negotiates API versions. `request_timeout` limits opening the socket and each wait for a response,
+    /// during the handshake and after it.
+    pub async fn connect(
+        network: &RpcNetwork,
+        address: &NodeAddress,
+        client_id: &str,
+        request_timeout: Duration,
+    ) -> Result<Self, RpcError> {
+        let connection =
+            connect(network, address, client_id.into(), SetupTimeout::PerStep(request_timeout)).await?;
+        Ok(Self { connection, request_timeout })
+    }
+
+    /// Returns the peer's ApiVersions response: its API keys, versions and features.
+    pub fn peer(&self) -> &ApiVersionsResponse {
+        self.connection.peer()
+    }
+
+    /// Returns the highest stable version of `key` that both sides support.
+    pub fn version_of(&self, key: ApiKey) -> Option<i16> {
+        self.connection.version_of(key, key.stable_versions())
+    }
+
+    /// Queues a request in the highest common version. Responses arrive in request order.
+    pub fn send<R: Request>(&mut self, request: &R) -> Result<(), RpcError> {
+        let version = self.version_of(R::KEY).ok_or(RpcError::UnsupportedVersion(R::KEY))?;
+        self.send_version(request, version)
+    }
+
+    /// Queues a request in the given version.
+    pub fn send_version<R: Request>(&mut self, request: &R, version: i16) -> Result<(), RpcError> {
+        let encode = |_: &(), id, client_id| encode_request(request, version, id, Some(client_id));
+        self.connection.push((), version, Expect::Response, encode).map_err(|((), error)| error.into())
+    }
+
+    /// Returns the number of requests whose responses have not been received.
+    pub fn in_flight(&self) -> usize {
+        self.connection.in_flight().len()
+    }
+
+    /// Sends the queued requests without waiting for a response.
+    pub async fn flush(&mut self) -> Result<(), RpcError> {
+        Ok(poll_fn(|cx| self.connection.poll_flush(cx)).await?)
+    }
+
+    /// Waits for the response to the oldest in-flight request, which must be an `R`. Cancel safe.
+    pub async fn receive<R: Request>(&mut self) -> Result<R::Response, RpcError> {
+        let Completed { frame, version, .. } = self.next_response().await?;
+        Ok(decode_response::<R>(frame, version)?.1)
+    }
+
+    /// Sends a request and waits for its response. Responses to earlier requests are discarded.
+    pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, RpcError> {
+        self.send(request)?;
+        while self.in_flight() > 1 {
+            self.next_response().await?;
+        }
+        self.receive::<R>().await
+    }
+
+    async fn next_response(&mut self) -> Result<Completed<()>, RpcError> {
+        let response = timeout(self.request_timeout, poll_fn(|cx| self.connection.poll_response(cx))).await;
+        response.map_err(|_| RpcError::TimedOut(self.request_timeout))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::api::api_versions::ApiVersionsRequest;
+    use ottla_protocol::api::metadata::MetadataRequest;
+
+    use super::*;
+    use crate::mock_peer::{Listener, Peer, TIMEOUT, VERSION_MAX};
+
+    async fn client(request_timeout: Duration) -> (NodeClient, Peer) {
+        let (connection, peer) = Listener::established().await;
+        (NodeClient { connection, request_timeout }, peer)
+    }
+
+    #[tokio::test]
+    async fn call_discards_responses_to_earlier_requests() {
+        let (mut client, mut peer) = client(TIMEOUT).await;
+        let request = ApiVersionsRequest::default();
+        client.send(&request).unwrap();
+        let peer = async {
+            for throttle_time_ms in [1, 2] {
+                let response = ApiVersionsResponse { throttle_time_ms, ..Default::default() };
+                assert_eq!(peer.respond(VERSION_MAX, &response).await.version, VERSION_MAX);
+            }
+        };
+        assert_eq!(tokio::join!(client.call(&request), peer).0.unwrap().throttle_time_ms, 2);
+        assert_eq!(client.in_flight(), 0);
+    }
+
+    #[tokio::test]
+    async fn call_fails_for_an_unsupported_api_or_a_silent_peer() {
+        let (mut client, _peer) = client(Duration::from_millis(10)).await;
+        let error = client.call(&MetadataRequest::default()).await.unwrap_err();
+        assert!(matches!(error, RpcError::UnsupportedVersion(ApiKey::Metadata)), "{error}");
+        assert_eq!(client.in_flight(), 0);
+        let error = client.call(&ApiVersionsRequest::default()).await.unwrap_err();
+        assert_eq!(error.to_string(), "no response within 10 ms");
+    }
+}
