@@ -1,7 +1,8 @@
-//! The network handle that producer, consumer and admin client share: brokers by id, by role or any, their metadata,
-//! and the thread on which all of it runs.
+//! The network handle that producers, consumers and admin clients share.
 //!
-//! Knows connections, retries of metadata and who coordinates; not what requests mean.
+//! A [`Client`] owns the connections to a cluster, a cache of its metadata and coordinators, and the thread that runs
+//! them. It routes a request to a [`Target`] and returns the response without interpreting it. Use it directly to share
+//! connections between clients, or to send a request that has no higher-level method.
 
 mod connection;
 mod io_thread;
@@ -42,86 +43,90 @@ use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
 use crate::state::metadata::{Broker, LeaderHint, Metadata};
 
-/// Unused receive buffers that are kept: for the answer that the application reads and the one that comes meanwhile.
+/// Unused receive buffers to keep: enough for the response that the application is reading and for the next one.
 const POOL_BYTES_MAX: usize = 24 << 20;
 
-/// Who is to answer a request.
+/// The broker to which a request is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Target {
-    /// The broker of this id, as metadata knows it.
+    /// The broker with this id, at the address in the cached metadata.
     Node(NodeId),
-    /// A broker that can be reached; a bootstrap server as long as none is known.
+    /// Any reachable broker, or a bootstrap server while no broker is known.
     Any,
-    /// The broker that metadata names as the controller, which passes on what the quorum has to decide.
+    /// The broker that metadata names as the controller, which forwards requests to the controller quorum.
     Controller,
-    /// The broker that coordinates this group or transaction, which is asked for if it is not known.
+    /// The coordinator of this group or transactional id. It is looked up with FindCoordinator if it is not cached.
     Coordinator(CoordinatorKey),
 }
 
-/// What a broker may coordinate.
+/// The key by which a coordinator is found.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum CoordinatorKey {
     /// A group, by its `group.id`.
     Group(Str),
-    /// Transactions, by their `transactional.id`.
+    /// A transactional producer, by its `transactional.id`.
     Transaction(Str),
 }
 
-/// Connections of one client to one broker: a broker answers each in order, so what waits long has its own.
+/// One of a client's connections to a broker.
+///
+/// A broker responds to the requests on a connection in order. Requests that may wait for a long time use a separate
+/// connection so that they do not delay others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Lane {
-    /// Whatever is answered soon.
+    /// Requests to which the broker responds promptly.
     #[default]
     Main,
-    /// JoinGroup and SyncGroup of the consumer with this number, whose answers wait for the other members.
+    /// JoinGroup and SyncGroup requests of the consumer with this number. They wait for the other group members.
     Coordinator(u64),
-    /// Fetch of the consumer with this number, which waits at the end of the log.
+    /// Fetch requests of the consumer with this number. They wait for new records at the end of the log.
     Fetch(u64),
 }
 
-/// Who writes a request to its socket.
+/// The thread that writes a request to its socket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Writer {
-    /// The connection's task: in the order in which requests come, and many with one system call.
+    /// The connection's task, which preserves the order of requests and writes many with one system call.
     Task,
-    /// The calling thread, where it can without waiting: no thread is woken.
+    /// The calling thread, if it can do so without blocking. This avoids waking the I/O thread.
     Caller,
 }
 
-/// How a request is sent, where the defaults do not do.
+/// Options for [`Client::call_with`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CallOptions {
-    /// On which of the connections to the broker.
+    /// The connection to use. Defaults to [`Lane::Main`].
     pub lane: Lane,
-    /// `request.timeout.ms` if `None`.
+    /// How long to wait for the response once the request is being sent. Defaults to `request.timeout.ms`.
     pub timeout: Option<Duration>,
-    /// No newer version than this.
+    /// The highest API version to use. Defaults to the highest stable version that both sides support.
     pub version_max: Option<i16>,
 }
 
-/// A client of a cluster: connections, metadata and the thread that serves them. Clones are handles of the same.
+/// A handle to a cluster: its connections, its cached metadata and the I/O thread that serves them.
 ///
-/// The thread ends with the last handle, or at [`Self::close`].
+/// Clones are cheap and share all of these. The async methods work on any executor. The thread stops when the last
+/// clone is dropped or [`Self::close`] is called.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
     thread: Arc<IoThread>,
 }
 
-/// Which nodes are known and asked.
+/// The kind of nodes to which a client connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peers {
-    /// Those of `bootstrap.servers`, and the brokers that they name.
+    /// The brokers discovered through `bootstrap.servers`.
     Brokers,
-    /// Those of `bootstrap.controllers`, and the controllers that they name (KIP-919): no topics, no groups.
+    /// The controllers discovered through `bootstrap.controllers` (KIP-919). Topics and groups are not available.
     Controllers,
 }
 
 /// Host and port.
 type Server = (Arc<str>, u16);
 
-/// Whose connection: host, port, and which of several.
-type Place = (Arc<str>, u16, Lane);
+/// Identifies a connection by host, port and lane.
+type ConnectionKey = (Arc<str>, u16, Lane);
 
 pub(crate) struct Inner {
     shared: Arc<Shared>,
@@ -129,8 +134,8 @@ pub(crate) struct Inner {
     timers: Arc<Timers>,
     bootstrap: Vec<Server>,
     peers: Peers,
-    nodes: Mutex<HashMap<Place, Node>>,
-    /// Spreads requests to any node.
+    nodes: Mutex<HashMap<ConnectionKey, Node>>,
+    /// The round-robin counter for [`Target::Any`].
     turn: AtomicUsize,
     metadata: ArcSwap<Metadata>,
     metadata_version: watch::Sender<u64>,
@@ -149,7 +154,12 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Checks the settings and starts the thread. Connections are made when they are needed.
+    /// Validates the config and starts the I/O thread. Connections are opened on first use.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Config`] if the bootstrap addresses are missing or malformed. [`Error::Invalid`] if both
+    /// `bootstrap.servers` and `bootstrap.controllers` are set, or if the thread cannot be started.
     pub fn new(config: &ClientConfig) -> Result<Self> {
         let (peers, bootstrap) = bootstrap(config)?;
         let idle = config.int("connections.max.idle.ms");
@@ -199,13 +209,24 @@ impl Client {
         Ok(Self { inner, thread })
     }
 
-    /// Sends a request in the highest common version and waits for its answer: one attempt, within
-    /// `request.timeout.ms`. Error codes in the answer are the caller's.
+    /// Sends a request in the highest version that both sides support and returns the response.
+    ///
+    /// The request is not retried; see [`Self::retry`]. The caller must check the error codes in the response.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Disconnected`] if the broker is unknown or unreachable, the connection breaks, or no response arrives
+    ///   within `request.timeout.ms`. The broker may have received the request.
+    /// - [`Error::Unsupported`] if the two sides have no version of the API in common.
+    /// - [`Error::Invalid`] if the request cannot be encoded in the chosen version.
+    /// - [`Error::Malformed`] if the response cannot be decoded.
+    /// - [`Error::Closed`] if the client is closed.
+    /// - An error of [`Self::coordinator`] or [`Self::updated_metadata`] if the target has to be looked up first.
     pub async fn call<R: Request>(&self, target: Target, request: R) -> Result<R::Response> {
         self.call_with(target, request, CallOptions::default()).await
     }
 
-    /// As [`Self::call`], with options.
+    /// Sends a request like [`Self::call`], with a choice of connection, timeout and highest version.
     pub async fn call_with<R: Request>(
         &self,
         target: Target,
@@ -232,7 +253,9 @@ impl Client {
         self.inner.call(&node, request, options).await
     }
 
-    /// The version of an API that both sides speak, after connecting if need be; `None` if there is none.
+    /// Returns the highest version of an API that both this client and the broker support, or `None` if there is none.
+    ///
+    /// Connects to the broker if its versions are not known yet, and then fails like [`Self::call`].
     pub async fn version_of(&self, node: NodeId, key: ApiKey) -> Result<Option<i16>> {
         let node = self.inner.node(node, Lane::Main)?;
         if node.peer().is_none() {
@@ -241,7 +264,7 @@ impl Client {
         Ok(node.peer().and_then(|peer| common_version(&peer.api_keys, key, key.stable_versions())))
     }
 
-    /// Hands over a request whose completion is its own.
+    /// Sends a request that handles its own completion.
     pub(crate) fn send(&self, node: NodeId, request: Box<dyn Outgoing>, writer: Writer) {
         match (self.inner.node(node, Lane::Main), writer) {
             (Ok(node), Writer::Task) => node.send(request),
@@ -250,14 +273,17 @@ impl Client {
         }
     }
 
-    /// Closes connections, to whichever brokers: what waits there for an answer fails.
+    /// Closes this lane's connections to all brokers. Their in-flight requests fail.
     pub(crate) fn close_lane(&self, lane: Lane) {
         self.inner.nodes.lock().retain(|(.., of), _| *of != lane);
     }
 
-    /// The coordinator's id, asked for if it is not known.
+    /// Returns the id of the coordinator for `key`. Sends one FindCoordinator request if the id is not cached.
     ///
-    /// Errors: one attempt; COORDINATOR_NOT_AVAILABLE and the like are retriable.
+    /// # Errors
+    ///
+    /// The errors of [`Self::call`], or [`Error::Broker`] with the code in the response. Codes such as
+    /// COORDINATOR_NOT_AVAILABLE are retriable.
     pub async fn coordinator(&self, key: &CoordinatorKey) -> Result<NodeId> {
         if let Some(id) = self.inner.coordinators.lock().get(key) {
             return Ok(*id);
@@ -268,8 +294,8 @@ impl Client {
         };
         let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![name], ..Default::default() };
         let any = self.inner.any_node(Lane::Main);
-        let answer = self.inner.call(&any, request, CallOptions::default()).await?;
-        let Some(found) = answer.coordinators.first() else {
+        let response = self.inner.call(&any, request, CallOptions::default()).await?;
+        let Some(found) = response.coordinators.first() else {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         };
         Error::check(found.error_code, found.error_message.as_deref())?;
@@ -280,7 +306,7 @@ impl Client {
         Ok(id)
     }
 
-    /// Forgets a coordinator that is none any more, unless another is known already.
+    /// Removes `node` as the cached coordinator for `key`, unless another node has already replaced it.
     pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey, node: NodeId) {
         let mut coordinators = self.inner.coordinators.lock();
         if coordinators.get(key) == Some(&node) {
@@ -288,8 +314,15 @@ impl Client {
         }
     }
 
-    /// Calls until the result is no retriable error, with pauses between (`retry.backoff.ms`), for at most `timeout`.
-    /// `attempt` gets the number of attempts made before.
+    /// Runs `attempt` until it succeeds or returns an error that is not [retriable](Error::is_retriable).
+    ///
+    /// `attempt` receives the number of earlier attempts. The backoff between attempts grows from `retry.backoff.ms` to
+    /// `retry.backoff.max.ms`.
+    ///
+    /// # Errors
+    ///
+    /// The first error that is not retriable, or [`Error::TimedOut`] after `timeout`. The latter contains the last
+    /// retriable error and `what`, a description of the operation such as "describing topics".
     pub async fn retry<T, F>(
         &self,
         timeout: Duration,
@@ -317,12 +350,12 @@ impl Client {
         }
     }
 
-    /// Waits, whatever executor this is called on; at most until the client is closed.
+    /// Sleeps on any executor. Returns early if the client is closed.
     pub(crate) async fn sleep(&self, duration: Duration) {
         self.inner.timers.sleep(duration).await;
     }
 
-    /// The future's output, or `None` when it takes longer.
+    /// Returns the future's output, or `None` if it takes longer than `duration`.
     pub(crate) async fn timeout<T>(&self, duration: Duration, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
         tokio::select! {
@@ -337,61 +370,69 @@ impl Client {
         self.inner.runtime.spawn(task);
     }
 
-    /// `default.api.timeout.ms`
+    /// Returns the value of `default.api.timeout.ms`.
     pub fn api_timeout(&self) -> Duration {
         self.inner.api_timeout
     }
 
-    /// The pause between attempts.
+    /// Returns the backoff between retries.
     pub(crate) fn retry_backoff(&self) -> Backoff {
         self.inner.retry
     }
 
-    /// Whether brokers are asked, or controllers.
+    /// Returns whether this client connects to brokers or to controllers.
     pub fn peers(&self) -> Peers {
         self.inner.peers
     }
 
-    /// Refuses a client that asks controllers, for what only brokers serve.
+    /// Fails if this client connects to controllers. For operations that only brokers serve.
     pub(crate) fn check_brokers(&self) -> Result<()> {
         match self.inner.peers {
             Peers::Brokers => Ok(()),
-            Peers::Controllers => Err(Error::invalid("records are at brokers: bootstrap.servers is needed")),
+            Peers::Controllers => {
+                Err(Error::invalid("controllers do not serve records: bootstrap.servers is needed"))
+            }
         }
     }
 
-    /// What is known of the cluster now.
+    /// Returns a snapshot of the cached metadata without sending a request. It is empty before the first update.
     pub fn metadata(&self) -> Arc<Metadata> {
         self.inner.metadata.load_full()
     }
 
-    /// A number that grows with every change of metadata.
+    /// Subscribes to a counter that increases whenever the metadata changes.
     pub(crate) fn subscribe_metadata(&self) -> watch::Receiver<u64> {
         self.inner.metadata_version.subscribe()
     }
 
-    /// A place for the topics that the caller wants described. With `auto_create` asking for one may create it, where
-    /// the broker does that (`auto.create.topics.enable`).
+    /// Creates an empty [`Interest`], through which the caller chooses topics to keep in the cached metadata.
+    ///
+    /// With `auto_create`, requesting a missing topic creates it if the broker has `auto.create.topics.enable` set.
     pub fn interest(&self, auto_create: bool) -> Interest {
         self.inner.refresh.interest(auto_create)
     }
 
-    /// Asks for an update soon and does not wait for it.
+    /// Requests a metadata update and returns without waiting for it.
     pub fn refresh_metadata(&self) {
         self.inner.refresh.request();
     }
 
-    /// Asks for updates until what is missing is there, the more rarely the longer that takes: to be called after each.
+    /// Schedules another metadata update with a growing backoff. Call it after each update that still lacks something.
     pub(crate) fn look_again(&self) {
-        self.inner.refresh.look_again();
+        self.inner.refresh.poll_for_missing();
     }
 
-    /// Metadata that was asked for after this call, within `default.api.timeout.ms`.
+    /// Returns metadata from a request that starts after this call.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::TimedOut`], with the last failure, if no request succeeds within `default.api.timeout.ms`.
+    /// [`Error::Closed`] if the client is closed.
     pub async fn updated_metadata(&self) -> Result<Arc<Metadata>> {
         self.updated_metadata_within(self.inner.api_timeout).await
     }
 
-    /// As [`Self::updated_metadata`], within a time of the caller's choice.
+    /// Returns fresh metadata like [`Self::updated_metadata`], waiting at most `timeout`.
     pub async fn updated_metadata_within(&self, timeout: Duration) -> Result<Arc<Metadata>> {
         if self.is_closed() {
             return Err(Error::Closed);
@@ -405,22 +446,23 @@ impl Client {
         }
     }
 
-    /// Why metadata could not be fetched at the last attempt, if it could not.
+    /// Returns the error of the latest metadata update, or `None` if it succeeded or none has finished yet.
     pub fn metadata_failure(&self) -> Option<Error> {
         self.inner.refresh.failure()
     }
 
-    /// Takes in what an answer said of a leader. An older epoch than the known one is no news.
+    /// Applies leader information from a response. A hint with an older leader epoch than the cached one is ignored.
     pub(crate) fn leader_hint(&self, hint: &LeaderHint<'_>) {
         self.inner.change_metadata(|known| known.with_leader(hint));
     }
 
-    /// Whether [`Self::close`] was called, on whichever handle: every call ends with [`Error::Closed`] now.
+    /// Returns whether [`Self::close`] was called on any clone of this client.
     pub fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Acquire)
     }
 
-    /// Ends all connections and tasks; calls under way end with [`Error::Closed`].
+    /// Closes all connections and waits for the I/O thread to stop. Pending and later calls on any clone of this client
+    /// fail with [`Error::Closed`].
     pub fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
         self.thread.stop();
@@ -428,12 +470,12 @@ impl Client {
 }
 
 impl Inner {
-    /// The connection to a broker by its id.
+    /// Returns the connection to the broker with this id.
     fn node(&self, id: NodeId, lane: Lane) -> Result<Node> {
         let metadata = self.metadata.load();
         let broker = metadata.broker(id).ok_or_else(|| Error::Disconnected {
             node: format!("broker {id}").into(),
-            reason: "metadata does not tell where it listens".into(),
+            reason: "its address is not in the metadata".into(),
         })?;
         Ok(self.connection(&broker.host, broker.port, lane))
     }
@@ -444,20 +486,22 @@ impl Inner {
         node.or_insert_with(|| Node::start(Arc::clone(&self.shared), host, port, &self.runtime)).clone()
     }
 
-    /// A connection that is likely to work: a known broker that does not fail at present, else a bootstrap server
-    /// (KIP-899), else whoever failed longest ago. They take turns, but for those with unanswered requests: one that is
-    /// silent keeps nobody else waiting, and one that is behind the others does not have the only word.
+    /// Returns a connection that is likely to work: a known broker that is not in reconnect backoff, else a bootstrap
+    /// server (KIP-899), else the node whose failure is oldest.
+    ///
+    /// Nodes with fewer in-flight requests are preferred, so an unresponsive broker does not delay other requests. Ties
+    /// are broken round-robin, so a broker with stale metadata is not the only source.
     fn any_node(&self, lane: Lane) -> Node {
         let metadata = self.metadata.load();
         let known = metadata.brokers.values().map(|broker| (&broker.host, broker.port));
         let bootstrap = self.bootstrap.iter().map(|(host, port)| (host, *port));
-        let bootstrap_counts = self.rebootstraps || metadata.brokers.is_empty();
+        let uses_bootstrap = self.rebootstraps || metadata.brokers.is_empty();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let mut fallback = None;
-        for group in [known.collect::<Vec<_>>(), bootstrap.filter(|_| bootstrap_counts).collect()] {
-            // The first of equals: whose turn it is.
-            let turned = (0..group.len()).map(|i| group[(turn + i) % group.len()]);
-            let nodes = turned.map(|(host, port)| self.connection(host, port, lane));
+        for group in [known.collect::<Vec<_>>(), bootstrap.filter(|_| uses_bootstrap).collect()] {
+            // `min_by_key` returns the first of equal nodes, so rotating the list gives round-robin order.
+            let rotated = (0..group.len()).map(|i| group[(turn + i) % group.len()]);
+            let nodes = rotated.map(|(host, port)| self.connection(host, port, lane));
             let Some(node) = nodes.min_by_key(Node::rank) else { continue };
             if node.failure().is_none() {
                 return node;
@@ -474,11 +518,11 @@ impl Inner {
         if self.closed.load(Ordering::Acquire) {
             return Err(Error::Closed);
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let timeout = options.timeout.unwrap_or(self.shared.request_timeout);
         node.send(Box::new(Call { request, version_max: options.version_max, timeout, reply }));
-        // Dropped without a word only when the thread ends.
-        answer.await.unwrap_or(Err(Error::Closed))
+        // The sender is dropped unused only when the I/O thread stops.
+        response.await.unwrap_or(Err(Error::Closed))
     }
 
     fn learn_broker(&self, broker: Broker) {
@@ -494,7 +538,7 @@ impl Inner {
         });
     }
 
-    /// Replaces the snapshot where `change` gives a new one, and tells the subscribers.
+    /// Replaces the snapshot and notifies the subscribers if `change` returns a new one.
     fn change_metadata(&self, change: impl Fn(&Metadata) -> Option<Metadata>) {
         let mut changed = false;
         self.metadata.rcu(|known| {
@@ -515,13 +559,13 @@ impl Inner {
     }
 }
 
-/// A random number in 0..1; the keys of the standard hash maps are random enough to spread retries.
+/// Returns a random number in 0..1. The standard library's hash keys are random enough for retry jitter.
 pub(crate) fn random() -> f64 {
     let bits = std::hash::RandomState::new().build_hasher().finish();
     (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// The nodes to begin with, and what they are. An IPv6 address stands in brackets.
+/// Parses the bootstrap addresses and returns them with their kind. An IPv6 address is written in brackets.
 fn bootstrap(config: &ClientConfig) -> Result<(Peers, Vec<Server>)> {
     let (peers, name) = match config.list("bootstrap.controllers").is_empty() {
         true => (Peers::Brokers, "bootstrap.servers"),

@@ -8,12 +8,12 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-/// Bytes of large request frames that may be held at once. Small frames live in pooled receive chunks, whose
-/// number is bounded by the number of connections with requests under way.
+/// The bytes of large frames that may be held at once. Small frames are stored in pooled receive chunks, whose number
+/// is bounded by the number of connections with requests in progress.
 ///
-/// A frame is charged once, for all of its length, and let in as soon as anything is left: so the bound is exceeded by
-/// one frame at most, and nobody who holds a part waits for another. A peer that falls silent in the middle of a frame
-/// keeps its charge until its connection is closed: as idle, or before, if others wait.
+/// A frame is charged once, for its full length, as soon as any budget is left. The bound is therefore exceeded by at
+/// most one frame, and a connection that holds a charge never waits for another. A peer that stalls in the middle of a
+/// frame keeps its charge until its connection is closed: at the idle timeout, or earlier if others are waiting.
 #[derive(Debug)]
 pub struct Budget {
     available_bytes: AtomicI64,
@@ -31,8 +31,8 @@ impl Budget {
         })
     }
 
-    /// Takes `bytes` out of the budget as soon as anything is left of it. `released` is the caller's place among those
-    /// who wait, kept between calls.
+    /// Charges `bytes` as soon as any budget is left. `released` holds the caller's registration as a waiter between
+    /// calls.
     pub fn poll_charge(
         self: &Arc<Self>,
         bytes: usize,
@@ -45,7 +45,7 @@ impl Budget {
                 return Poll::Ready(charge);
             }
             match released {
-                // Before the next attempt: what is released in between is not missed.
+                // Register before the next attempt, so that a release in between is not missed.
                 None => *released = Some(Box::pin(Arc::clone(&self.released).notified_owned())),
                 Some(waiting) => {
                     ready!(waiting.as_mut().poll(cx));
@@ -65,19 +65,19 @@ impl Budget {
             .map(|_| Charge { budget: Arc::clone(self), bytes })
     }
 
-    /// Whether anybody waits for a part.
+    /// Returns whether any connection is waiting for a charge.
     pub(crate) fn is_waited_for(&self) -> bool {
-        // Each who waits holds on to what he is woken by.
+        // Each waiter holds a reference to the `Notify`.
         Arc::strong_count(&self.released) > 1
     }
 
-    /// Bytes charged at present.
+    /// Returns the bytes currently charged.
     pub fn used_bytes(&self) -> u64 {
         (self.capacity_bytes - self.available_bytes.load(Ordering::Acquire)) as u64
     }
 }
 
-/// A part of a [`Budget`], given back when dropped.
+/// A part of a [`Budget`], released when dropped.
 #[derive(Debug)]
 pub struct Charge {
     budget: Arc<Budget>,
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_charge_waits_until_anything_is_left() {
+    async fn charge_waits_until_some_budget_is_left() {
         let budget = Budget::new(100);
         let charge = async |bytes| {
             let mut released = None;

@@ -10,7 +10,7 @@ use crate::budget::Charge;
 
 /// Size of the buffer that small frames are received into, many at a time.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024;
-/// Large buffers are as long as powers of two between these sizes; what is larger is not reused.
+/// Pooled large buffers have power-of-two sizes between these bounds. Larger buffers are not reused.
 const POOLED_BYTES_MIN: usize = 128 * 1024;
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -23,7 +23,7 @@ pub struct BufferPool {
     large_bytes_max: usize,
 }
 
-/// Large buffers, the last that was given back last.
+/// Unused large buffers, the most recently returned last.
 #[derive(Debug, Default)]
 struct Unused {
     buffers: VecDeque<Vec<u8>>,
@@ -74,12 +74,12 @@ impl BufferPool {
         unused.buffers.remove(index)
     }
 
-    /// Those that lay unused longest make room: else frames of a size that has passed would keep all others out.
+    /// Returns a buffer to the pool and evicts the oldest ones, so that sizes no longer in use do not fill the pool.
     fn give_back_large(&self, buffer: Vec<u8>) {
         if buffer.len() > POOLED_BYTES_MAX.min(self.large_bytes_max) {
             return;
         }
-        // Freed after the lock is.
+        // Declared before the guard, so that the memory is freed after unlocking.
         let mut evicted = Vec::new();
         let mut unused = self.large.lock();
         unused.bytes += buffer.len();
@@ -124,7 +124,7 @@ impl Drop for LargeBuffer {
 mod tests {
     use super::*;
 
-    /// However often: the bound is on what lies unused, not on what has passed through.
+    /// The pool's limit applies to unused bytes, not to the total that has passed through it.
     #[test]
     fn a_dropped_buffer_is_used_again() {
         let pool = BufferPool::new(64 * 1024 * 1024);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_of_a_size_that_has_passed_make_room() {
+    fn oldest_buffers_are_evicted_when_the_pool_is_full() {
         let pool = BufferPool::new(16 << 20);
         let sizes = || pool.large.lock().buffers.iter().map(|buffer| buffer.len() >> 20).collect::<Vec<_>>();
         drop([pool.large(8 << 20), pool.large(4 << 20), pool.large(16 << 20)]);

@@ -1,4 +1,4 @@
-//! One socket as a stream of frames in and a queue of answers out.
+//! One socket as a stream of incoming frames and a queue of outgoing segments.
 //!
 //! A frame is a big-endian `i32` length and that many bytes. Small frames are sliced out of a receive chunk;
 //! a frame that does not fit is received straight into a buffer of its own.
@@ -26,33 +26,33 @@ use crate::stalls::Stalls;
 const LENGTH_BYTES: usize = 4;
 /// An unfinished frame of at most this size does not keep a receive chunk from being used by others.
 const SMALL_PARTIAL_BYTES: usize = 4 * 1024;
-/// What has to be there of a large frame before it gets a buffer: a peer that announces one and falls silent holds
-/// no memory and nothing of the budget.
+/// The bytes of a large frame that must arrive before it gets a buffer. A peer that only announces a large frame holds
+/// no memory and no budget.
 const LARGE_BEGUN_BYTES: usize = CHUNK_BYTES / 4;
-/// What is received in front of a large frame's buffer, and copied into it, where large frames follow each other.
+/// When large frames follow each other, only this much of each is received into a chunk and then copied to its buffer.
 const LARGE_HEAD_BYTES: usize = 4 * 1024;
-/// Of a large frame that others wait for, at least this part has to come between two looks at it.
+/// While others wait for the budget, at least one part in this many of a large frame must arrive between two checks.
 const PROGRESS_PART: usize = 32;
-/// Runs of bytes that go into one send.
+/// The most segments in one send.
 const SLICES_MAX: usize = 64;
-/// Those of a usual answer: to make room for more is a good part of what a small send costs.
+/// The segments of a typical response. Initializing a larger array is a noticeable part of the cost of a small send.
 const SLICES_USUAL: usize = 8;
-/// What one `sendfile` is asked for, so that a long answer does not keep its thread from others.
+/// The most bytes in one `sendfile`, so that a long response does not monopolize its thread.
 const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
-/// File ranges up to this size are copied and leave with what is around them: `sendfile` would make a send of its own
-/// of each, and of every run of bytes between them, and wake the peer as often.
+/// File ranges up to this size are copied and sent with their neighbours. With `sendfile`, each range and the bytes
+/// between ranges would need a send of their own, and each send would wake the peer.
 const SHORT_RANGE_BYTES: u64 = 32 * 1024;
 
-/// Limits that hold for one connection.
+/// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
     /// Frames above this size close the connection (`socket.request.max.bytes`).
     pub frame_bytes_max: usize,
-    /// What is allocated at once for a large frame that has begun to arrive; a longer one is copied as it grows.
+    /// The initial allocation for a large frame. A longer frame is copied as its buffer grows.
     pub large_first_bytes: usize,
 }
 
-/// A frame length that no peer may send; the connection is to be closed.
+/// An invalid frame length. The connection must be closed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum FrameError {
     #[error("frame length {0} is negative")]
@@ -67,7 +67,7 @@ impl From<FrameError> for io::Error {
     }
 }
 
-/// What a receive brought.
+/// The outcome of a receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Received {
     Bytes,
@@ -75,7 +75,7 @@ pub enum Received {
     Closed,
 }
 
-/// A socket with its receive buffer and the answers waiting to be sent. Owned by one task.
+/// A socket with its receive buffer and its send queue. Owned by one task.
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
@@ -85,24 +85,24 @@ pub struct Connection {
     /// Received and not yet taken; starts at a frame boundary.
     chunk: BytesMut,
     large: Option<LargeFrame>,
-    /// There while a large frame waits for the budget.
+    /// `Some` while a large frame waits for the budget.
     released: Option<Pin<Box<OwnedNotified>>>,
-    /// Whether the last frame was large: the next will be, too.
+    /// Whether the last frame was large, in which case the next one probably is too.
     after_large: bool,
     outgoing: Outgoing,
-    /// Whether the kernel keeps what fills no packet until something follows.
+    /// Whether the kernel is holding back partial packets (`TCP_CORK`).
     corked: bool,
-    /// Of file ranges that are not in memory.
+    /// Detects slow reads of file ranges that are not in the page cache.
     stalls: Stalls,
 }
 
-/// A frame on its way into a buffer of its own.
+/// A frame being received into a buffer of its own.
 #[derive(Debug)]
 struct LargeFrame {
     buffer: LargeBuffer,
     filled: usize,
     len: usize,
-    /// What was there when [`Connection::holds_up_others`] last looked.
+    /// The value of `filled` at the last call of [`Connection::holds_up_others`].
     seen: Option<usize>,
 }
 
@@ -128,9 +128,9 @@ impl Connection {
         }
     }
 
-    /// The next whole frame, without its length, of what was received so far.
+    /// Returns the next complete frame among the bytes received so far, without its length prefix.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
-        let Some(len) = self.whole_len()? else { return Ok(None) };
+        let Some(len) = self.complete_len()? else { return Ok(None) };
         let large = self.large.take();
         self.after_large = large.is_some();
         Ok(Some(match large {
@@ -139,8 +139,8 @@ impl Connection {
         }))
     }
 
-    /// The length of the next frame, if all of it is there.
-    fn whole_len(&self) -> Result<Option<usize>, FrameError> {
+    /// Returns the length of the next frame if it is complete.
+    fn complete_len(&self) -> Result<Option<usize>, FrameError> {
         Ok(match &self.large {
             Some(large) => Some(large.len).filter(|len| large.filled == *len),
             None => self.announced_len()?.filter(|len| self.chunk.len() >= LENGTH_BYTES + len),
@@ -157,13 +157,13 @@ impl Connection {
         Ok(Some(len))
     }
 
-    /// Whether a part of the budget is held for a frame that is not whole yet.
+    /// Returns whether budget is held for an incomplete frame.
     pub fn is_in_large_frame(&self) -> bool {
         self.large.as_ref().is_some_and(|large| large.filled < large.len)
     }
 
-    /// Whether others wait for the budget while hardly anything has come of a large frame since the last call. To be
-    /// called every few seconds while there is one; the connection is then to be closed.
+    /// Returns whether other connections wait for the budget while this one's large frame has barely progressed since
+    /// the last call. Call it every few seconds during a large frame, and close the connection if it returns true.
     pub fn holds_up_others(&mut self) -> bool {
         let Some(large) = &mut self.large else { return false };
         let seen = large.seen.replace(large.filled);
@@ -171,7 +171,7 @@ impl Connection {
         is_slow && self.budget.is_waited_for()
     }
 
-    /// Waits for bytes and receives once; answers that wait are sent meanwhile as the socket takes them.
+    /// Waits for bytes and receives once. Meanwhile it sends queued segments as the socket accepts them.
     pub async fn receive(&mut self) -> io::Result<Received> {
         poll_fn(|cx| {
             let flushed = self.poll_flush(cx)?;
@@ -212,14 +212,14 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// Receives once, without waiting for the buffers of answers. Ready, too, while a whole frame is there to be taken:
-    /// nothing is received behind it, and the peer's end is not told before.
+    /// Receives once, without sending. While a complete frame is waiting to be taken, this is ready without receiving,
+    /// so the end of the stream is reported only after the last frame.
     pub fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Received>> {
-        if self.whole_len()?.is_some() {
+        if self.complete_len()?.is_some() {
             return Poll::Ready(Ok(Received::Bytes));
         }
         ready!(self.poll_make_room(cx))?;
-        // Known to be readable before a buffer is taken: a silent connection holds none.
+        // Wait for readability before taking a buffer, so that an idle connection holds none.
         if self.large.is_none() && self.chunk.capacity() < CHUNK_BYTES / 2 {
             match self.stream.poll_read_ready(cx) {
                 Poll::Pending => {
@@ -263,8 +263,8 @@ impl Connection {
         Poll::Ready(Ok(if count == 0 { Received::Closed } else { Received::Bytes }))
     }
 
-    /// As [`Self::poll_receive`], for who only wants to know whether anything comes and may take long to come back: no
-    /// more than the beginning of a large frame is taken in, and nothing of the budget.
+    /// Checks whether the peer has sent anything more, for a caller that may not read it soon. Unlike
+    /// [`Self::poll_receive`], it receives only the start of a large frame and charges nothing to the budget.
     pub fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Received>> {
         match self.chunk.is_empty() && self.large.is_none() {
             true => self.poll_receive(cx),
@@ -272,7 +272,7 @@ impl Connection {
         }
     }
 
-    /// Gives the chunk back while nothing, or little, of a frame is in it.
+    /// Returns the chunk to the pool if it holds little or nothing of a frame.
     fn shrink(&mut self) {
         if self.chunk.capacity() >= CHUNK_BYTES / 2 && self.chunk.len() <= SMALL_PARTIAL_BYTES {
             let partial = BytesMut::from(&self.chunk[..]);
@@ -280,17 +280,17 @@ impl Connection {
         }
     }
 
-    /// Where the next answer is to be put; it leaves with the next flush.
+    /// Returns the send queue. The next flush sends its contents.
     pub fn outgoing(&mut self) -> &mut Outgoing {
         &mut self.outgoing
     }
 
-    /// Sends everything that waits.
+    /// Sends all queued segments.
     pub async fn flush(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_flush(cx)).await
     }
 
-    /// Sends what the socket takes; ready when nothing waits any more.
+    /// Sends as much as the socket accepts. Ready when the queue is empty.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(front) = self.outgoing.front() {
             let stream = match &self.stream {
@@ -305,7 +305,7 @@ impl Connection {
             };
             let sent = match front {
                 Segment::File(range) if range.len > SHORT_RANGE_BYTES => {
-                    // The few bytes that end an answer leave with the last of the range, and wake the peer once.
+                    // Send the response's trailing bytes with the end of the range, so the peer wakes only once.
                     if !self.corked && self.outgoing.count() > 1 {
                         platform::set_cork(stream, true)?;
                         self.corked = true;
@@ -320,7 +320,7 @@ impl Connection {
                 Ok(0) => return Poll::Ready(Err(truncated_file())),
                 Ok(count) => {
                     self.outgoing.advance(count as u64);
-                    // A peer that takes it as fast as the disk gives it would keep the thread from others.
+                    // Yield, or a peer that reads as fast as the disk delivers would monopolize the thread.
                     if count as u64 >= SENDFILE_BYTES_MAX && !self.outgoing.is_empty() {
                         cx.waker().wake_by_ref();
                         return Poll::Pending;
@@ -340,8 +340,8 @@ impl Connection {
         Poll::Ready(Ok(()))
     }
 
-    /// One send of everything up to the next long file range. With more behind it the kernel is told to wait for that,
-    /// so that a small header does not become a packet of its own. At most `N` runs of bytes.
+    /// Sends up to `N` segments before the next long file range with one system call. If more segments follow, the
+    /// kernel waits for them, so that a small header does not become a packet of its own.
     fn send_leading<const N: usize>(&self, stream: &TcpStream) -> io::Result<usize> {
         let mut copies = None;
         let mut lens = [0; N];
@@ -363,7 +363,7 @@ impl Connection {
                 }
             };
             count += 1;
-            // What is missing of a range is found to be missing when it comes first.
+            // Stop after a short read. A truncated file is detected when the rest of the range reaches the front.
             if matches!(segment, Segment::File(range) if range.len > *len as u64) {
                 break;
             }
@@ -374,8 +374,8 @@ impl Connection {
             *slice = match segment {
                 Segment::Bytes(bytes) => IoSlice::new(bytes),
                 Segment::File(_) => {
-                    let (copy, behind) = rest.split_at(len);
-                    rest = behind;
+                    let (copy, after) = rest.split_at(len);
+                    rest = after;
                     IoSlice::new(copy)
                 }
             };
@@ -399,7 +399,7 @@ fn copy_of(range: &FileRange) -> io::Result<Vec<u8>> {
     Ok(copy)
 }
 
-/// Hands a pipe what comes first.
+/// Writes the first queued segment to a pipe.
 fn write_to_pipe(pipe: &dyn Pipe, front: &Segment, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
     match front {
         Segment::Bytes(bytes) => pipe.poll_write(cx, bytes),
@@ -407,9 +407,9 @@ fn write_to_pipe(pipe: &dyn Pipe, front: &Segment, cx: &mut Context<'_>) -> Poll
     }
 }
 
-/// A file that ends before the range promised to the peer: nothing can be sent in its place.
+/// Returns the error for a file that ends before the range announced to the peer. The frame cannot be completed.
 fn truncated_file() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "file ended before the range that was announced")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends before the end of the range being sent")
 }
 
 #[cfg(test)]
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_of_every_size_arrive_whole_and_in_order() {
+    async fn frames_of_every_size_arrive_complete_and_in_order() {
         let (mut peer, mut connection, _, budget) = connected().await;
         let sizes = [
             0,
@@ -476,7 +476,7 @@ mod tests {
         assert_eq!(budget.used_bytes(), 0);
     }
 
-    /// Each is larger than the budget, and none has room for its next part before another has ended.
+    /// Each frame is larger than the budget, so each can proceed only after another is released.
     #[tokio::test]
     async fn frames_that_exceed_the_budget_together_all_arrive() {
         let budget = Budget::new(1024 * 1024);
@@ -485,7 +485,7 @@ mod tests {
             let (mut peer, mut connection, _, _) = connected().await;
             connection.budget = Arc::clone(&budget);
             std::thread::spawn(move || peer.write_all(&framed(&[7; 3_000_000])));
-            // The frame itself is dropped with the task: others wait for what it is charged.
+            // Drop the frame inside the task, because the other connections wait for its charge.
             connections.push(tokio::spawn(async move {
                 assert_eq!(next_frame(&mut connection).await.unwrap().unwrap().len(), 3_000_000);
             }));
@@ -497,11 +497,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_peers_end_is_not_told_before_all_frames_are_taken() {
+    async fn close_is_reported_only_after_all_frames_are_taken() {
         for size in [10, 3_000_000] {
             let (mut peer, mut connection, _, _) = connected().await;
             let sender = std::thread::spawn(move || peer.write_all(&framed(&vec![1; size])));
-            while connection.whole_len().unwrap().is_none() {
+            while connection.complete_len().unwrap().is_none() {
                 assert_eq!(connection.receive().await.unwrap(), Received::Bytes);
             }
             sender.join().unwrap().unwrap();
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_length_out_of_bounds_is_refused_before_anything_is_allocated() {
+    async fn invalid_length_is_rejected_before_any_allocation() {
         for (length, expected) in [
             (-1i32, FrameError::Negative(-1)),
             (i32::MAX, FrameError::TooLarge { len: i32::MAX as usize, limit: 10 * 1024 * 1024 }),
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_of_bytes_and_file_ranges_leave_in_order() {
+    async fn bytes_and_file_ranges_are_sent_in_order() {
         let (mut peer, mut connection, _, _) = connected().await;
         let content: Vec<u8> = (0..5_000_000u32).map(|i| (i / 7) as u8).collect();
         let mut file = tempfile::tempfile().unwrap();
@@ -549,7 +549,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn short_ranges_leave_between_runs_of_bytes() {
+    async fn short_ranges_are_sent_between_byte_segments() {
         let (mut peer, mut connection, _, _) = connected().await;
         let content: Vec<u8> = (0..100_000u32).map(|i| (i / 3) as u8).collect();
         let mut file = tempfile::tempfile().unwrap();

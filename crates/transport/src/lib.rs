@@ -1,11 +1,11 @@
-//! Sockets, framing, byte budgets and zero-copy sends. Knows nothing of what a frame means.
+//! Sockets, framing, byte budgets and zero-copy sends. This crate does not interpret frames.
 //!
-//! A [`Connection`] turns a socket into whole frames and a queue of answers into as few system calls as
-//! possible: one receive may bring many frames, one send carries all answers that are ready, and file ranges
-//! go from the page cache to the socket without passing through user space.
+//! A [`Connection`] turns a socket into complete frames, and a send queue into as few system calls as possible. One
+//! receive may yield many frames, and one send carries all responses that are ready. On Linux, file ranges go from the
+//! page cache to the socket without passing through user space; other systems copy them.
 //!
-//! Invariants: memory held for a connection that sends nothing is a few hundred bytes; memory held for a
-//! frame under way is bounded by what was received of it (times two) and charged to the [`Budget`].
+//! Invariants: an idle connection holds a few hundred bytes. A partly received frame holds at most twice the bytes
+//! received so far (or [`ConnectionLimits::large_first_bytes`]) and is charged to the [`Budget`].
 
 mod budget;
 mod buffer;

@@ -1,4 +1,4 @@
-//! Listening sockets and who may connect.
+//! Listening sockets and connection limits.
 
 use std::collections::HashMap;
 use std::io;
@@ -33,7 +33,7 @@ impl ListenError {
     }
 }
 
-/// How many connections are let in.
+/// Limits on the number of open connections.
 #[derive(Clone, Debug)]
 pub struct AcceptLimits {
     /// `max.connections`
@@ -50,7 +50,7 @@ impl Default for AcceptLimits {
     }
 }
 
-/// A socket that has its port, and does not listen.
+/// A socket that is bound but not listening.
 #[derive(Debug)]
 pub(crate) struct TcpPort {
     socket: Socket,
@@ -79,20 +79,20 @@ impl TcpPort {
             }
             socket.set_nonblocking(true)?;
             socket.bind(&address.into())?;
-            // Linux lets several sockets that may reuse an address have one, as long as none listens.
+            // Linux lets several sockets with SO_REUSEADDR bind the same address as long as none of them listens.
             socket.set_reuse_address(false)?;
             Ok(socket)
         };
-        // Only where ended connections are in the way: of a port that was first taken so, Linux remembers that it may
-        // be shared, whatever its socket says later.
+        // Use SO_REUSEADDR only if closed connections still occupy the port. Linux remembers that a port first bound
+        // with it may be shared, even after the option is cleared.
         let socket =
             bind(false).or_else(|_| bind(true)).map_err(|source| ListenError::of(address, source))?;
         Ok(Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes })
     }
 }
 
-/// What Java takes to listen on: for every address a socket of IPv6, which takes connections of both kinds, where the
-/// machine knows it; of a name's addresses one of IPv4.
+/// Chooses the listen address as Java does. A wildcard host means a dual-stack IPv6 socket if the machine supports
+/// IPv6. For a host name, an IPv4 address is preferred.
 async fn address_of(host: &str, port: u16) -> io::Result<SocketAddr> {
     if host.is_empty() || host.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
         let knows_ipv6 = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP)).is_ok();
@@ -111,7 +111,7 @@ impl BoundPort for TcpPort {
 
     fn listen(self: Box<Self>) -> Result<Box<dyn Acceptor>, ListenError> {
         let Self { socket, address, backlog, send_buffer_bytes, receive_buffer_bytes } = *self;
-        // Connections take it over, and those that have just ended must not keep the next start from the port.
+        // Accepted sockets inherit SO_REUSEADDR, so that recently closed ones do not block the port at the next start.
         let socket = socket
             .set_reuse_address(true)
             .and_then(|()| socket.listen(backlog))
@@ -141,7 +141,7 @@ impl Acceptor for TcpAcceptor {
             if let Some(bytes) = self.receive_buffer_bytes {
                 socket.set_recv_buffer_size(bytes)?;
             }
-            // One of IPv4 that came over a socket of IPv6 is shown as what it is.
+            // Report an IPv4-mapped IPv6 address as plain IPv4.
             Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
         })
     }
@@ -154,7 +154,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Lets a connection in, or refuses it because a limit is reached.
+    /// Counts a new connection, or returns `None` if a limit is reached.
     pub fn admit(self: &Arc<Self>, peer: IpAddr, limits: &AcceptLimits) -> Option<Admitted> {
         let mut open = self.open.lock();
         let total: usize = open.values().sum();
@@ -167,13 +167,13 @@ impl Admission {
         Some(Admitted { admission: Arc::clone(self), peer })
     }
 
-    /// Connections open now.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.open.lock().values().sum()
     }
 }
 
-/// A connection's place among those let in, given up when dropped.
+/// An admitted connection's slot, released when dropped.
 #[derive(Debug)]
 pub struct Admitted {
     admission: Arc<Admission>,
@@ -206,11 +206,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_on_every_address_takes_both_kinds_of_them() {
+    async fn wildcard_listener_accepts_ipv4_and_ipv6() {
         for host in ["", "0.0.0.0", "::"] {
             let (address, acceptor) = listen(host).await;
             for peer in ["127.0.0.1", "::1"].map(|peer| peer.parse::<IpAddr>().unwrap()) {
-                // Where the machine has such an address.
+                // Only if the machine has this address.
                 if std::net::TcpListener::bind((peer, 0)).is_ok() {
                     let _stream = TcpStream::connect((peer, address.port())).await.unwrap();
                     assert_eq!(acceptor.accept().await.unwrap().1.ip(), peer);
@@ -219,9 +219,9 @@ mod tests {
         }
     }
 
-    /// Between taking a port and listening on it a broker loads its logs.
+    /// A broker loads its logs between binding a port and listening on it.
     #[tokio::test]
-    async fn a_port_that_is_taken_is_nobody_elses_before_it_is_open() {
+    async fn bound_port_is_exclusive_before_it_listens() {
         let options = |port| ListenOptions {
             host: "127.0.0.1",
             port,
@@ -234,7 +234,7 @@ mod tests {
         assert!(matches!(TcpPort::bind(options(port)).await, Err(ListenError::InUse { .. })));
         let acceptor = taken.listen().unwrap();
         let mut peer = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        // The side that closes first waits for what may still be on its way.
+        // The side that closes first enters TIME_WAIT.
         drop((acceptor.accept().await.unwrap(), acceptor));
         assert_eq!(tokio::io::AsyncReadExt::read(&mut peer, &mut [0]).await.unwrap(), 0);
         drop(peer);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_means_an_address_of_ipv4() {
+    async fn host_name_resolves_to_ipv4() {
         assert_eq!(listen("localhost").await.0.ip(), IpAddr::from([127, 0, 0, 1]));
     }
 

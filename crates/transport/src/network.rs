@@ -1,4 +1,4 @@
-//! Where connections come from: the machine's TCP, or pipes in memory where a whole cluster lives in one process.
+//! The source of connections: TCP, or in-memory pipes when a whole cluster runs in one process.
 
 use std::fmt::Debug;
 use std::io;
@@ -14,15 +14,15 @@ use tokio::task::JoinSet;
 use crate::listener::{ListenError, TcpPort};
 use crate::platform;
 
-/// A future of an object-safe trait; once per connection, so its allocation is nobody's cost.
+/// The boxed future of an object-safe trait. It is allocated once per connection, so its cost is negligible.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// What a listener is opened with.
+/// The options for opening a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenOptions<'a> {
     /// Empty for every address of the machine.
     pub host: &'a str,
-    /// 0 for any that is free.
+    /// 0 for any free port.
     pub port: u16,
     pub backlog: i32,
     /// `None` leaves the choice to the system.
@@ -33,18 +33,18 @@ pub struct ListenOptions<'a> {
 
 /// A network that a node listens on and connects through.
 pub trait Network: Debug + Send + Sync {
-    /// Takes a port, so that nobody else has it.
+    /// Reserves a port without listening on it yet.
     fn bind<'a>(&'a self, options: ListenOptions<'a>)
     -> Pending<'a, Result<Box<dyn BoundPort>, ListenError>>;
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Pending<'a, io::Result<Stream>>;
 }
 
-/// A port where connections are refused yet.
+/// A reserved port that does not accept connections yet.
 pub trait BoundPort: Debug + Send + Sync {
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// Lets connections come, which wait to be accepted.
+    /// Starts listening. Incoming connections queue until they are accepted.
     fn listen(self: Box<Self>) -> Result<Box<dyn Acceptor>, ListenError>;
 }
 
@@ -54,7 +54,7 @@ pub trait Acceptor: Debug + Send + Sync {
     fn accept(&self) -> Pending<'_, io::Result<(Stream, SocketAddr)>>;
 }
 
-/// The machine's own network.
+/// The operating system's TCP.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
@@ -78,17 +78,17 @@ impl Network for Tcp {
     }
 }
 
-/// How long an address has to itself before the next one is tried beside it (RFC 8305).
+/// The delay before the next address is tried concurrently with the earlier ones (RFC 8305).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that answers: one that swallows packets does not use up the others' time.
+/// Connects to the first address that accepts. An address that drops packets does not use up the whole timeout.
 async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     if let [only] = addresses[..] {
         return TcpStream::connect(only).await;
     }
     let mut left = addresses.into_iter();
     let mut attempts = JoinSet::new();
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
     loop {
         if let Some(next) = left.next() {
             attempts.spawn(TcpStream::connect(next));
@@ -109,19 +109,19 @@ async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
 }
 
-/// A byte pipe in both directions that is no socket. Dropping it closes it.
+/// A bidirectional byte stream that is not a socket. Dropping it closes it.
 pub trait Pipe: Debug + Send + Sync {
-    /// Whether a read would bring something, the end or an error.
+    /// Ready when a read would return data, the end of the stream or an error.
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Fills `room` with what has arrived; leaves it as it is when the peer will send nothing more.
+    /// Reads the available bytes into `room`. Leaves it unchanged at the end of the stream.
     fn poll_read(&self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>>;
 
-    /// How many of the bytes were taken.
+    /// Writes some of `bytes` and returns how many were accepted.
     fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>>;
 }
 
-/// A connection's two ways.
+/// The byte stream underneath a connection.
 #[derive(Debug)]
 pub enum Stream {
     Tcp(TcpStream),
@@ -159,8 +159,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_address_that_does_not_answer_holds_up_no_other() {
-        // Nobody accepts there: when its queue is full the system drops what comes.
+    async fn unresponsive_address_does_not_block_the_others() {
+        // This listener never accepts. Once its backlog is full, the kernel drops further attempts.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let silent = silent.listen(0).unwrap();
@@ -171,13 +171,15 @@ mod tests {
         {
             queue.push(connected.unwrap());
         }
-        let answering = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        let all = vec![address, refusing, answering.local_addr().unwrap()];
-        let stream =
-            tokio::time::timeout(Duration::from_secs(20), connect(all)).await.expect("in time").unwrap();
-        assert_eq!(stream.peer_addr().unwrap(), answering.local_addr().unwrap());
-        assert!(connect(vec![refusing, refusing]).await.is_err());
+        let listening = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let all = vec![address, closed, listening.local_addr().unwrap()];
+        let stream = tokio::time::timeout(Duration::from_secs(20), connect(all))
+            .await
+            .expect("connect timed out")
+            .unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), listening.local_addr().unwrap());
+        assert!(connect(vec![closed, closed]).await.is_err());
         assert!(connect(Vec::new()).await.is_err());
     }
 }

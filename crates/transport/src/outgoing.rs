@@ -1,4 +1,4 @@
-//! What is to be sent: runs of bytes and file ranges.
+//! The send queue of a connection: byte buffers and file ranges.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -9,12 +9,12 @@ use std::os::unix::fs::FileExt;
 
 use bytes::{Buf, Bytes};
 
-/// Something that parts can be sent of.
+/// A file from which ranges can be sent.
 pub trait FileSource: Send + Sync + Debug {
-    /// The descriptor to send from; `None` where there is none, as in a simulated disk.
+    /// Returns the descriptor to send from, or `None` if there is none, as on a simulated disk.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 
-    /// Reads at most `buf.len()` bytes; 0 at or behind the end.
+    /// Reads at most `buf.len()` bytes. Returns 0 at or past the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 }
 
@@ -36,14 +36,14 @@ pub struct FileRange {
     pub len: u64,
 }
 
-/// One piece of an answer.
+/// One piece of an outgoing frame.
 #[derive(Debug)]
 pub enum Segment {
     Bytes(Bytes),
     File(FileRange),
 }
 
-/// Answers that wait to be sent, in order.
+/// The segments waiting to be sent, in order.
 #[derive(Debug, Default)]
 pub struct Outgoing {
     segments: VecDeque<Segment>,
@@ -65,7 +65,7 @@ impl Outgoing {
         }
     }
 
-    /// Bytes that are still to be sent.
+    /// Returns the number of bytes still to be sent.
     pub fn len(&self) -> u64 {
         self.len
     }
@@ -82,12 +82,12 @@ impl Outgoing {
         self.segments.iter()
     }
 
-    /// How many runs and ranges there are.
+    /// Returns the number of segments.
     pub(crate) fn count(&self) -> usize {
         self.segments.len()
     }
 
-    /// Forgets the first `sent` bytes.
+    /// Removes the first `sent` bytes.
     pub(crate) fn advance(&mut self, mut sent: u64) {
         self.len -= sent;
         while sent > 0 {

@@ -1,4 +1,4 @@
-//! Calls that are quick as a rule, and now and then wait for a disk.
+//! Runs calls that are usually fast but occasionally block on a disk.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::block_in_place;
 
-/// Waiting for a disk: what only moves memory is done before.
+/// A call that takes longer than this waited for a disk. Copying memory is faster.
 const SLOW: Duration = Duration::from_millis(10);
 
-/// Makes calls on the thread of the task. After one that was slow, the next ones hand this thread's other tasks to
-/// another first, until one is quick again: a disk that stalls holds up no more than what needs it.
+/// Runs calls on the task's own thread. After a slow call, later calls first hand the thread's other tasks to another
+/// worker, until a call is fast again. A stalled disk then delays only the tasks that need it.
 #[derive(Debug, Default)]
 pub struct Stalls {
     is_slow: AtomicBool,
 }
 
 impl Stalls {
-    /// Does `work`, which may block, and returns what it returned. In a runtime of one thread that thread waits.
+    /// Runs `work`, which may block, and returns its result. In a single-threaded runtime it blocks the runtime.
     pub fn call<T>(&self, work: impl FnOnce() -> T) -> T {
         let began = Instant::now();
         let result = match self.is_slow.load(Ordering::Relaxed) && has_other_threads() {
@@ -43,15 +43,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn after_a_slow_call_other_tasks_go_on_beside_the_next() {
+    async fn other_tasks_run_during_the_call_after_a_slow_one() {
         let calls = tokio::spawn(async {
             let stalls = Stalls::default();
-            // A disk that stalls: nothing comes here.
+            // Simulates a stalled disk: nothing is sent on this channel.
             let (_disk, wakes) = mpsc::channel::<()>();
             stalls.call(|| wakes.recv_timeout(2 * SLOW).unwrap_err());
             let (other_task, went_on) = mpsc::channel();
             tokio::spawn(async move { other_task.send(()) });
-            // The other task is of this worker, which there is no second of.
+            // The other task is queued on this worker, which is the only one.
             stalls.call(|| went_on.recv_timeout(Duration::from_secs(10)))
         });
         assert_eq!(calls.await.unwrap(), Ok(()));

@@ -1,5 +1,5 @@
-//! The one thread of a client: a single-threaded runtime with all its sockets, timers and tasks. Applications keep
-//! their own runtime, or none.
+//! A client's I/O thread: a single-threaded runtime with all its sockets, timers and tasks. The application may use any
+//! runtime of its own, or none.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
 
-/// The thread; it ends when this is dropped or [`Self::stop`] is called, and all its tasks with it.
+/// Owns the thread. Dropping this value or calling [`Self::stop`] stops the thread and all its tasks.
 pub(crate) struct IoThread {
     handle: Handle,
     stop: Arc<Notify>,
@@ -20,7 +20,8 @@ pub(crate) struct IoThread {
 impl IoThread {
     pub fn start() -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Error::invalid(format!("cannot start a runtime: {error}")))?;
+        let runtime =
+            runtime.map_err(|error| Error::invalid(format!("cannot start the client's runtime: {error}")))?;
         let handle = runtime.handle().clone();
         let stop = Arc::new(Notify::new());
         let stopped = Arc::clone(&stop);
@@ -29,7 +30,8 @@ impl IoThread {
             runtime.shutdown_background();
         };
         let thread = std::thread::Builder::new().name("ottla-client".into()).spawn(run);
-        let thread = thread.map_err(|error| Error::invalid(format!("cannot start a thread: {error}")))?;
+        let thread = thread
+            .map_err(|error| Error::invalid(format!("cannot start the client's I/O thread: {error}")))?;
         Ok(Self { handle, stop, thread: Mutex::new(Some(thread)) })
     }
 
@@ -37,15 +39,15 @@ impl IoThread {
         &self.handle
     }
 
-    /// Ends all tasks and waits for the thread, unless it is the thread itself that calls.
+    /// Stops all tasks and joins the thread, unless called on that thread.
     pub fn stop(&self) {
         self.stop.notify_one();
-        // Not under the lock: a task that is ended may call this as well.
+        // Join without holding the lock, because dropping a task may call this method too.
         let thread = self.thread.lock().take();
         if let Some(thread) = thread
             && thread.thread().id() != std::thread::current().id()
         {
-            // A panic there was reported by the thread; there is nobody to hand it to.
+            // The thread has already reported any panic, and there is no caller to return it to.
             let _ = thread.join();
         }
     }

@@ -1,5 +1,5 @@
-//! The task that keeps metadata fresh: when somebody asks, when it is old, and from the bootstrap servers when nobody
-//! else answers (KIP-899, KIP-1102).
+//! The task that refreshes metadata on request and after `metadata.max.age.ms`. It falls back to the bootstrap servers
+//! when no known broker responds (KIP-899, KIP-1102).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
 use crate::state::metadata::Metadata;
 
-/// What is asked of the task.
+/// The state that the refresh task shares with the users of a client.
 pub(super) struct Refresh {
-    wishes: Mutex<Wishes>,
-    /// Something was asked for.
+    state: Mutex<State>,
+    /// Wakes the task when an update is requested.
     wake: Notify,
     /// The number of the last fetch that succeeded.
     fetched: watch::Sender<u64>,
@@ -31,96 +31,98 @@ pub(super) struct Refresh {
     backoff: Backoff,
 }
 
-/// What one user of the client wants to know.
+/// The topics of one [`Interest`].
 #[derive(Default)]
-struct Wish {
-    /// With the time when they were last asked for.
+struct Selection {
+    /// Each topic with the time when it was last requested.
     topics: HashMap<Arc<str>, Instant>,
     all: bool,
     auto_create: bool,
 }
 
-/// What all users want together.
+/// The union of all interests.
 #[derive(Default)]
 struct Wanted {
     topics: HashSet<Arc<str>>,
-    /// Those that asking for them may create.
+    /// The topics that a metadata request may create.
     creatable: HashSet<Arc<str>>,
     all: bool,
 }
 
 #[derive(Default)]
-struct Wishes {
-    /// By their number.
-    users: HashMap<u64, Wish>,
-    users_begun: u64,
-    /// The fetch that must have succeeded for all wishes to be fulfilled.
+struct State {
+    /// Keyed by [`Interest::user`].
+    users: HashMap<u64, Selection>,
+    last_user: u64,
+    /// The number of the fetch that must succeed to satisfy all requests so far.
     requested: u64,
-    /// Fetches begun.
+    /// The number of fetches started.
     begun: u64,
-    /// Topics were added that no fetch has asked for: it need not wait.
+    /// Topics were added since the last fetch started, so the next one skips the backoff.
     urgent: bool,
-    /// Something is missing that no fetch since has brought.
+    /// A user found something missing from the metadata since the last fetch started.
     lacking: bool,
     failure: Option<Error>,
 }
 
-/// The topics that one user of a [`Client`](super::Client) wants described, until this is dropped. Others do not change
-/// them: the cluster is asked for what all want together.
+/// A set of topics that a [`Client`](super::Client) keeps in its cached metadata until this value is dropped.
+///
+/// Created by [`Client::interest`](super::Client::interest). Interests are independent of each other: the client
+/// requests metadata for their union.
 pub struct Interest {
     refresh: Arc<Refresh>,
     user: u64,
 }
 
 impl Interest {
-    /// What tells this user of the client from others.
+    /// Returns a number that is unique among the client's interests.
     pub(crate) fn user(&self) -> u64 {
         self.user
     }
 
-    /// Adds topics, unless all are described. An update is asked for if one is new.
+    /// Adds topics, and requests a metadata update if any is new. Has no effect while [`Self::want_all`] applies.
     pub fn want(&self, topics: impl IntoIterator<Item = Arc<str>>) {
-        self.change(|wish| {
-            let before = wish.topics.len();
-            if !wish.all {
-                wish.topics.extend(topics.into_iter().map(|topic| (topic, Instant::now())));
+        self.change(|selection| {
+            let before = selection.topics.len();
+            if !selection.all {
+                selection.topics.extend(topics.into_iter().map(|topic| (topic, Instant::now())));
             }
-            wish.topics.len() > before
+            selection.topics.len() > before
         });
     }
 
-    /// These topics are described from now on, and no others. An update is asked for if one is new.
+    /// Replaces the set of topics, and requests a metadata update if any is new.
     pub fn want_only(&self, topics: impl IntoIterator<Item = Arc<str>>) {
         let topics: HashMap<_, _> = topics.into_iter().map(|topic| (topic, Instant::now())).collect();
-        self.change(|wish| {
-            let is_more = topics.keys().any(|topic| !wish.topics.contains_key(topic));
-            (wish.topics, wish.all) = (topics, false);
+        self.change(|selection| {
+            let is_more = topics.keys().any(|topic| !selection.topics.contains_key(topic));
+            (selection.topics, selection.all) = (topics, false);
             is_more
         });
     }
 
-    /// All topics of the cluster are described, as they come and go: none is created for this user then.
+    /// Selects all topics of the cluster, including future ones. This interest then creates no topics.
     pub fn want_all(&self) {
-        self.change(|wish| {
-            wish.topics.clear();
-            !std::mem::replace(&mut wish.all, true)
+        self.change(|selection| {
+            selection.topics.clear();
+            !std::mem::replace(&mut selection.all, true)
         });
     }
 
-    /// Gives up the topics that were not asked for again within this time.
+    /// Removes the topics that were not requested again within `idle_max`.
     pub(crate) fn forget_idle(&self, idle_max: Duration) {
-        self.change(|wish| {
-            wish.topics.retain(|_, wanted_at| wanted_at.elapsed() < idle_max);
+        self.change(|selection| {
+            selection.topics.retain(|_, wanted_at| wanted_at.elapsed() < idle_max);
             false
         });
     }
 
-    /// Changes the wish; an update is asked for if `change` says that more is wanted.
-    fn change(&self, change: impl FnOnce(&mut Wish) -> bool) {
-        let mut wishes = self.refresh.wishes.lock();
-        if wishes.users.get_mut(&self.user).is_some_and(change) {
-            wishes.urgent = true;
-            wishes.requested = wishes.begun + 1;
+    /// Applies `change`, and requests an update if it returns true to report added topics.
+    fn change(&self, change: impl FnOnce(&mut Selection) -> bool) {
+        let mut state = self.refresh.state.lock();
+        if state.users.get_mut(&self.user).is_some_and(change) {
+            state.urgent = true;
+            state.requested = state.begun + 1;
             self.refresh.wake.notify_one();
         }
     }
@@ -128,7 +130,7 @@ impl Interest {
 
 impl Drop for Interest {
     fn drop(&mut self) {
-        self.refresh.wishes.lock().users.remove(&self.user);
+        self.refresh.state.lock().users.remove(&self.user);
     }
 }
 
@@ -138,14 +140,14 @@ impl std::fmt::Debug for Interest {
     }
 }
 
-impl Wishes {
+impl State {
     fn wanted(&self) -> Wanted {
         let mut wanted = Wanted::default();
-        for wish in self.users.values() {
-            wanted.all |= wish.all;
-            wanted.topics.extend(wish.topics.keys().cloned());
-            if wish.auto_create {
-                wanted.creatable.extend(wish.topics.keys().cloned());
+        for selection in self.users.values() {
+            wanted.all |= selection.all;
+            wanted.topics.extend(selection.topics.keys().cloned());
+            if selection.auto_create {
+                wanted.creatable.extend(selection.topics.keys().cloned());
             }
         }
         wanted
@@ -155,7 +157,7 @@ impl Wishes {
 impl Refresh {
     pub fn new(config: &ClientConfig) -> Self {
         Self {
-            wishes: Mutex::default(),
+            state: Mutex::default(),
             wake: Notify::new(),
             fetched: watch::Sender::new(0),
             max_age: config.millis("metadata.max.age.ms"),
@@ -164,27 +166,27 @@ impl Refresh {
         }
     }
 
-    /// A new user, who wants nothing yet.
+    /// Registers an empty interest.
     pub fn interest(self: &Arc<Self>, auto_create: bool) -> Interest {
-        let mut wishes = self.wishes.lock();
-        wishes.users_begun += 1;
-        let user = wishes.users_begun;
-        wishes.users.insert(user, Wish { auto_create, ..Default::default() });
+        let mut state = self.state.lock();
+        state.last_user += 1;
+        let user = state.last_user;
+        state.users.insert(user, Selection { auto_create, ..Default::default() });
         Interest { refresh: Arc::clone(self), user }
     }
 
-    /// The number of a fetch that begins after this call.
+    /// Requests a fetch that starts after this call, and returns its number.
     pub fn request(&self) -> u64 {
-        let mut wishes = self.wishes.lock();
-        wishes.requested = wishes.begun + 1;
+        let mut state = self.state.lock();
+        state.requested = state.begun + 1;
         self.wake.notify_one();
-        wishes.requested
+        state.requested
     }
 
-    /// Something is missing that may come at any time, and nobody tells when. It is looked for at the pace of retries,
-    /// the more rarely the longer nothing else is asked for.
-    pub fn look_again(&self) {
-        self.wishes.lock().lacking = true;
+    /// Schedules a fetch because something is missing that may appear without notice. The retry backoff grows for as
+    /// long as no fetch is requested for another reason.
+    pub fn poll_for_missing(&self) {
+        self.state.lock().lacking = true;
         self.wake.notify_one();
     }
 
@@ -196,7 +198,7 @@ impl Refresh {
     }
 
     pub fn failure(&self) -> Option<Error> {
-        self.wishes.lock().failure.clone()
+        self.state.lock().failure.clone()
     }
 }
 
@@ -206,23 +208,23 @@ pub(super) async fn run(inner: Arc<Inner>) {
     let mut fetched_at = Instant::now();
     let mut failures = 0;
     let mut failing_since = None;
-    let mut looks = 0;
+    let mut polls = 0;
     loop {
-        wait_for_work(refresh, fetched_at, failures, looks).await;
+        wait_for_work(refresh, fetched_at, failures, polls).await;
         let (number, wanted) = {
-            let mut wishes = refresh.wishes.lock();
-            let is_look = std::mem::take(&mut wishes.lacking) && wishes.requested <= wishes.begun;
-            looks = if is_look { looks + 1 } else { 0 };
-            wishes.begun += 1;
-            wishes.urgent = false;
-            (wishes.begun, wishes.wanted())
+            let mut state = refresh.state.lock();
+            let is_poll = std::mem::take(&mut state.lacking) && state.requested <= state.begun;
+            polls = if is_poll { polls + 1 } else { 0 };
+            state.begun += 1;
+            state.urgent = false;
+            (state.begun, state.wanted())
         };
         match fetch(&inner, wanted).await {
             Ok(()) => {
                 failures = 0;
                 failing_since = None;
                 fetched_at = Instant::now();
-                refresh.wishes.lock().failure = None;
+                refresh.state.lock().failure = None;
                 refresh.fetched.send_replace(number);
             }
             Err(error) => {
@@ -236,9 +238,9 @@ pub(super) async fn run(inner: Arc<Inner>) {
                     inner.forget_brokers();
                 }
                 {
-                    let mut wishes = refresh.wishes.lock();
-                    wishes.requested = wishes.begun + 1;
-                    wishes.failure = Some(error);
+                    let mut state = refresh.state.lock();
+                    state.requested = state.begun + 1;
+                    state.failure = Some(error);
                 }
                 // Every known server is tried once before the first pause.
                 let known = inner.bootstrap.len() + inner.metadata.load().brokers.len();
@@ -251,20 +253,20 @@ pub(super) async fn run(inner: Arc<Inner>) {
     }
 }
 
-async fn wait_for_work(refresh: &Refresh, fetched_at: Instant, failures: u32, looks: u32) {
+async fn wait_for_work(refresh: &Refresh, fetched_at: Instant, failures: u32, polls: u32) {
     loop {
         let (wanted, urgent, lacking) = {
-            let wishes = refresh.wishes.lock();
-            (wishes.requested > wishes.begun, wishes.urgent, wishes.lacking)
+            let state = refresh.state.lock();
+            (state.requested > state.begun, state.urgent, state.lacking)
         };
         if wanted && (urgent || failures > 0 || *refresh.fetched.borrow() == 0) {
             return;
         }
-        // What is asked for again and again (a partition without a leader) is fetched at the pace of retries.
+        // Repeated requests, as for a partition without a leader, are spaced by the retry backoff.
         let at = if wanted {
             fetched_at + refresh.backoff.delay(0, random())
         } else if lacking {
-            fetched_at + refresh.backoff.delay(looks, random())
+            fetched_at + refresh.backoff.delay(polls, random())
         } else {
             fetched_at + refresh.max_age.max(refresh.backoff.delay(0, random()))
         };
@@ -279,7 +281,7 @@ async fn wait_for_work(refresh: &Refresh, fetched_at: Instant, failures: u32, lo
     }
 }
 
-/// Topics by their names, or all.
+/// Requests metadata for the named topics, or for all topics if `names` is `None`.
 async fn describe(
     inner: &Inner,
     names: Option<&HashSet<Arc<str>>>,
@@ -288,68 +290,70 @@ async fn describe(
     let topic =
         |name: &Arc<str>| MetadataRequestTopic { name: Some(Str::from(&**name)), topic_id: Uuid::ZERO };
     let topics = names.map(|names| names.iter().map(topic).collect());
-    let answer =
-        ask(inner, MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }).await?;
-    Error::check(answer.error_code, None::<&str>)?;
-    Ok(answer)
+    let response =
+        call_any_node(inner, MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() })
+            .await?;
+    Error::check(response.error_code, None::<&str>)?;
+    Ok(response)
 }
 
 async fn fetch(inner: &Inner, mut wanted: Wanted) -> Result<()> {
     if inner.peers == Peers::Controllers {
         return fetch_controllers(inner).await;
     }
-    // The permission to create is the whole request's: where not all have it, missing topics are asked for apart. Who
-    // asks for all topics creates none.
+    // The permission to create topics applies to a whole request. Unless all topics have it, the missing ones that do
+    // are requested separately. A request for all topics creates none.
     let creates = !wanted.all && wanted.creatable.len() == wanted.topics.len();
     let names = (!wanted.all).then_some(&wanted.topics);
-    let mut answer = describe(inner, names, creates || wanted.all).await?;
+    let mut response = describe(inner, names, creates || wanted.all).await?;
     if !creates {
         let missing = ErrorCode::UnknownTopicOrPartition.code();
-        for topic in answer.topics.iter().filter(|topic| topic.error_code != missing) {
+        for topic in response.topics.iter().filter(|topic| topic.error_code != missing) {
             wanted.creatable.remove(topic.name.as_deref().unwrap_or_default());
         }
         if !wanted.creatable.is_empty() {
-            // The later word on a topic counts.
-            answer.topics.extend(describe(inner, Some(&wanted.creatable), true).await?.topics);
+            // A later entry for a topic replaces an earlier one.
+            response.topics.extend(describe(inner, Some(&wanted.creatable), true).await?.topics);
         }
     }
     let wanted = (!wanted.all).then(|| {
-        let now = inner.refresh.wishes.lock().wanted();
-        // Until all topics have been asked for, those that were wanted by name stay.
+        let now = inner.refresh.state.lock().wanted();
+        // Keep the topics that were requested by name until a request for all topics has been made.
         if now.all { wanted.topics } else { now.topics }
     });
     let known = inner.metadata.load_full();
-    inner.change_metadata(|known| Some(known.updated(&answer, wanted.as_ref())));
+    inner.change_metadata(|known| Some(known.updated(&response, wanted.as_ref())));
     for topic in inner.metadata.load().topics.values() {
         if let Some(code) = topic.error
             && known.topic(&topic.name).is_none_or(|known| known.error != topic.error)
         {
-            tracing::warn!(topic = %topic.name, %code, "a topic cannot be used");
+            tracing::warn!(topic = %topic.name, %code, "metadata response has an error for the topic");
         }
     }
     Ok(())
 }
 
-/// Controllers know themselves only: who they are, and who of them is active.
+/// Fetches the only metadata that controllers serve: their addresses and the id of the active one.
 async fn fetch_controllers(inner: &Inner) -> Result<()> {
-    let answer = ask(inner, DescribeClusterRequest { endpoint_type: 2, ..Default::default() }).await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
-    inner.change_metadata(|_| Some(Metadata::of_controllers(&answer)));
+    let response =
+        call_any_node(inner, DescribeClusterRequest { endpoint_type: 2, ..Default::default() }).await?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    inner.change_metadata(|_| Some(Metadata::of_controllers(&response)));
     Ok(())
 }
 
-async fn ask<R: Request>(inner: &Inner, request: R) -> Result<R::Response> {
+async fn call_any_node<R: Request>(inner: &Inner, request: R) -> Result<R::Response> {
     let node = inner.any_node(Lane::Main);
     let call = inner.call(&node, request, CallOptions::default());
-    // A node that takes the request and falls silent is noticed by its connection; this is for one that never connects.
+    // The connection times out a node that does not respond. This limit covers a node that never connects.
     let limit = inner.shared.setup.max() + inner.shared.request_timeout;
     timeout(limit, call).await.map_err(|_| inner.timed_out("a metadata request", limit, None))?
 }
 
 impl Inner {
-    /// Begins anew at the bootstrap servers.
+    /// Forgets all brokers and connections, so that the next fetch goes to the bootstrap servers.
     fn forget_brokers(&self) {
-        tracing::info!("no known broker answers: starting from the bootstrap servers again");
+        tracing::info!("no known broker is responding; reconnecting to the bootstrap servers");
         self.change_metadata(|known| Some(Metadata { brokers: Default::default(), ..known.clone() }));
         self.nodes.lock().clear();
     }

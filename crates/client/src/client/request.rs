@@ -1,4 +1,4 @@
-//! A request on its way: what a connection needs to know of it.
+//! The interface through which a connection encodes and completes a request of any API.
 
 use std::time::Duration;
 
@@ -8,26 +8,27 @@ use tokio::sync::oneshot;
 
 use crate::error::{Error, Result};
 
-/// A request of any API, and what happens with its answer.
+/// A request of any API, with the callback for its response.
 pub(crate) trait Outgoing: Send {
     fn key(&self) -> ApiKey;
-    /// The versions that this side can speak.
+    /// Returns the versions in which this request can be sent.
     fn versions(&self) -> Versions;
     fn timeout(&self) -> Duration;
-    /// Whether the broker answers at all (not to a produce request with acks=0).
+    /// Returns whether the broker responds. It does not respond to Produce with `acks=0`.
     fn expects_answer(&self) -> bool {
         true
     }
-    /// Whether the caller has gone.
+    /// Returns whether the caller has stopped waiting.
     fn is_cancelled(&self) -> bool {
         false
     }
     fn encode(&self, version: i16, correlation_id: i32, client_id: Str) -> Result<Vec<Segment>, EncodeError>;
-    /// Called once, on the I/O thread: with the answer's frame, or why there is none.
-    fn complete(self: Box<Self>, answer: Result<Bytes>, version: i16, node: &str);
+    /// Receives the response frame or the error. Called at most once, usually on the I/O thread. `version` is 0 if the
+    /// request was never queued on a connection.
+    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str);
 }
 
-/// A request with a caller that waits.
+/// A request whose response is passed to a waiting caller.
 pub(crate) struct Call<R: Request> {
     pub request: R,
     pub version_max: Option<i16>,
@@ -60,13 +61,13 @@ impl<R: Request> Outgoing for Call<R> {
         encode_request(&self.request, version, correlation_id, Some(client_id))
     }
 
-    fn complete(self: Box<Self>, answer: Result<Bytes>, version: i16, node: &str) {
+    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str) {
         // The caller may have given up meanwhile.
-        let _ = self.reply.send(answer.and_then(|frame| decode::<R>(frame, version, node)));
+        let _ = self.reply.send(response.and_then(|frame| decode::<R>(frame, version, node)));
     }
 }
 
-/// The answer to an `R`.
+/// Decodes the response to an `R`.
 pub(crate) fn decode<R: Request>(frame: Bytes, version: i16, node: &str) -> Result<R::Response> {
     let response = decode_response::<R>(frame, version);
     response.map(|(_, response)| response).map_err(|error| malformed(node, error))
@@ -76,7 +77,7 @@ fn malformed(node: &str, reason: impl std::fmt::Display) -> Error {
     Error::Malformed { node: node.into(), reason: reason.to_string().into() }
 }
 
-/// A request that says what its version has no place for: it can be sent to no broker.
+/// Returns the error for a request with a value that its version cannot represent. Retrying does not help.
 pub(crate) fn unencodable(key: ApiKey, error: EncodeError) -> Error {
     Error::invalid(format!("cannot encode {key:?}: {error}"))
 }

@@ -1,4 +1,4 @@
-//! Connections with the buffers that the settings ask for.
+//! Applies `send.buffer.bytes` and `receive.buffer.bytes` to the client's sockets.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use socket2::SockRef;
 
 use crate::config::ClientConfig;
 
-/// The machine's network. Buffers are the system's, which grows them as a connection needs it, unless they were set.
+/// TCP with the configured buffer sizes. Where a size is not configured, the kernel tunes it for each connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sockets {
     send_buffer_bytes: Option<usize>,

@@ -1,7 +1,7 @@
-//! Timeouts that any thread and any executor may wait for.
+//! Timers that can be awaited on any thread and any executor.
 //!
-//! A consumer sets one at each poll and gives it up a moment later. So setting one is an insertion, giving it up a
-//! removal, and the task that wakes who has waited long enough is woken itself only for a time before all others.
+//! A consumer sets a timer at each poll and cancels it a moment later. Both are therefore cheap: one insertion and one
+//! removal. The timer task is woken only when a new deadline is earlier than all others.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Longer than anybody waits.
-const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The longest sleep. The cap keeps `Instant` arithmetic from overflowing.
+const SLEEP_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Default)]
 pub(super) struct Timers {
@@ -23,24 +23,24 @@ pub(super) struct Timers {
 
 #[derive(Default)]
 struct State {
-    /// By time, and a number that tells those of one time apart.
+    /// Keyed by deadline and by a sequence number that separates equal deadlines.
     waiting: BTreeMap<(Instant, u64), Waker>,
     number: u64,
-    /// When the task looks next.
-    looks_at: Option<Instant>,
+    /// When the timer task wakes next.
+    wakes_at: Option<Instant>,
     ended: bool,
 }
 
 impl Timers {
-    /// Wakes who waits, until it is dropped, be it before it ran; then everybody.
+    /// Returns the timer task. Dropping it, even before its first poll, wakes all sleepers.
     pub fn run(self: Arc<Self>) -> impl Future<Output = ()> {
         let end = End(self);
         async move {
             let timers = &end.0;
             loop {
                 match timers.wake_due() {
-                    Some(looks_at) => {
-                        let _ = tokio::time::timeout_at(looks_at.into(), timers.sooner.notified()).await;
+                    Some(wakes_at) => {
+                        let _ = tokio::time::timeout_at(wakes_at.into(), timers.sooner.notified()).await;
                     }
                     None => timers.sooner.notified().await,
                 }
@@ -48,22 +48,22 @@ impl Timers {
         }
     }
 
-    /// Wakes those whose time has come, and tells when to look again.
+    /// Wakes the sleepers that are due and returns the next deadline.
     fn wake_due(&self) -> Option<Instant> {
         let mut state = self.state.lock();
         let now = Instant::now();
         let later = state.waiting.split_off(&(now, u64::MAX));
         let due = std::mem::replace(&mut state.waiting, later);
-        state.looks_at = state.waiting.first_key_value().map(|((at, _), _)| *at);
-        let looks_at = state.looks_at;
+        state.wakes_at = state.waiting.first_key_value().map(|((at, _), _)| *at);
+        let wakes_at = state.wakes_at;
         drop(state);
         due.into_values().for_each(Waker::wake);
-        looks_at
+        wakes_at
     }
 
-    /// Ends after `duration`, or with [`Self::run`].
+    /// Returns a future that completes after `duration`, or when the timer task is dropped.
     pub fn sleep(self: &Arc<Self>, duration: Duration) -> Sleep {
-        let at = Instant::now() + duration.min(FAR);
+        let at = Instant::now() + duration.min(SLEEP_MAX);
         let mut state = self.state.lock();
         state.number += 1;
         Sleep { timers: Arc::clone(self), key: (at, state.number) }
@@ -96,11 +96,11 @@ impl Future for Sleep {
         if state.ended || Instant::now() >= at {
             return Poll::Ready(());
         }
-        // Dropped without the lock: what a waker keeps alive may be somebody who waits here too.
+        // Drop the old waker after unlocking: it may own another `Sleep`, whose drop takes this lock.
         let before = state.waiting.insert(self.key, cx.waker().clone());
-        let is_first = state.looks_at.is_none_or(|looks_at| at < looks_at);
+        let is_first = state.wakes_at.is_none_or(|wakes_at| at < wakes_at);
         if is_first {
-            state.looks_at = Some(at);
+            state.wakes_at = Some(at);
         }
         drop(state);
         drop(before);
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_waits_is_woken_in_time_and_at_the_end() {
+    fn sleep_ends_at_its_deadline_or_when_the_timer_task_stops() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let timers = Arc::new(Timers::default());
         let run = runtime.spawn(Arc::clone(&timers).run());
@@ -133,7 +133,7 @@ mod tests {
             let mut long = std::pin::pin!(long);
             let given_up = tokio::time::timeout(Duration::from_millis(1), &mut long).await;
             assert!(given_up.is_err());
-            // Sooner than what the task sleeps for, and one that nobody waits for any more.
+            // A cancelled timer, then one that is earlier than the task's next wake-up.
             drop(timers.sleep(Duration::from_millis(5)));
             timers.sleep(Duration::from_millis(20)).await;
             assert!(begun.elapsed() >= Duration::from_millis(20));
