@@ -140,7 +140,7 @@ fn unresponsive_broker_is_avoided_for_requests_to_any_broker() {
         std::thread::yield_now();
     }
     request_any();
-    assert!(block_on(waiting).unwrap_err().to_string().contains("no answer within 1000 ms"));
+    assert!(block_on(waiting).unwrap_err().to_string().contains("no response within 1000 ms"));
     request_any();
     assert_eq!(silent.hits(), 1);
 }
