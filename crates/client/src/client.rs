@@ -418,7 +418,7 @@ impl Client {
     }
 
     /// Schedules another metadata update with a growing backoff. Call it after each update that still lacks something.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn poll_for_missing_metadata(&self) {
         self.inner.refresh.poll_for_missing();
     }
 

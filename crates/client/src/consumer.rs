@@ -416,7 +416,7 @@ impl Consumer {
         let error = |topic: Arc<str>| Some((topic.clone(), metadata.topic(&topic)?.error?));
         let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
         if failed.values().any(|code| code.is_retriable()) {
-            self.shared.client.look_again();
+            self.shared.client.poll_for_missing_metadata();
         }
         failed.retain(|_, code| !code.is_retriable());
         self.failed.retain(|topic| failed.contains_key(topic));

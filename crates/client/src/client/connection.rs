@@ -64,7 +64,7 @@ impl Connection {
     /// Returns the error that closes the connection if a request has timed out.
     pub fn overdue(&self, now: Instant) -> Option<Error> {
         let due = self.rpc.in_flight().find(|sent| sent.deadline().is_some_and(|at| at <= now))?;
-        let missing = if due.request.expects_answer() { "no response" } else { "not sent" };
+        let missing = if due.request.expects_response() { "no response" } else { "not sent" };
         let waited = due.request.timeout().as_millis();
         Some(disconnected(&self.address, format_args!("{missing} within {waited} ms")))
     }
@@ -79,7 +79,7 @@ impl Connection {
             let error = Error::Unsupported { key, node: Arc::clone(&self.address) };
             return request.complete(Err(error), 0, &self.address);
         };
-        let expect = if request.expects_answer() { Expect::Response } else { Expect::NoResponse };
+        let expect = if request.expects_response() { Expect::Response } else { Expect::NoResponse };
         let encode = |sent: &InFlight, id, client_id| sent.request.encode(version, id, client_id);
         if let Err((unsent, error)) =
             self.rpc.push(InFlight { request, started_at: None }, version, expect, encode)

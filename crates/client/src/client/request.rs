@@ -15,7 +15,7 @@ pub(crate) trait Outgoing: Send {
     fn versions(&self) -> Versions;
     fn timeout(&self) -> Duration;
     /// Returns whether the broker responds. It does not respond to Produce with `acks=0`.
-    fn expects_answer(&self) -> bool {
+    fn expects_response(&self) -> bool {
         true
     }
     /// Returns whether the caller has stopped waiting.

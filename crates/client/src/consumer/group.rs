@@ -186,7 +186,7 @@ impl GroupTask {
             metadata.topic(topic).and_then(|known| known.error).is_some_and(ErrorCode::is_retriable)
         };
         if watched.iter().any(may_come) {
-            self.shared.client.look_again();
+            self.shared.client.poll_for_missing_metadata();
         }
         Event::Topics(partitions_of(&metadata, watched))
     }

@@ -84,7 +84,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         };
         if leaderless {
             // Each metadata update runs this loop again.
-            shared.client.look_again();
+            shared.client.poll_for_missing_metadata();
         }
         let retry_at = retry_at.unwrap_or(Millis::MAX);
         let wait = Duration::from_millis((retry_at - shared.now()).clamp(10, 60_000) as u64);

@@ -50,7 +50,7 @@ impl Outgoing for ProduceCall {
         self.timeout
     }
 
-    fn expects_answer(&self) -> bool {
+    fn expects_response(&self) -> bool {
         self.request.acks != 0
     }
 
@@ -59,7 +59,7 @@ impl Outgoing for ProduceCall {
     }
 
     fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str) {
-        let is_expected = self.expects_answer();
+        let is_expected = self.expects_response();
         let response = match response {
             Ok(_) if !is_expected => Ok(None),
             Ok(frame) => decode::<ProduceRequest>(frame, version, node).map(Some),
