@@ -13,13 +13,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Compiles what takes minutes, beside suites that leave cores idle and before those that need it. What fails here is
-/// tried again, and told, by them.
+use crate::tier::{self, Need};
+
+/// Builds the clients that compile librdkafka, ahead of the tests that use them. Those tests retry and report a failure.
 pub fn prepare() {
-    // Of this thread only, and of what it starts: the suites come first.
+    // Lowers the priority of this thread and its children only, so that running tests come first.
     let _ = rustix::process::setpriority_process(None, 10);
     let _ = rust_client();
-    let _ = node_client();
+    let _ = node_rdkafka_client();
 }
 
 /// Where this crate's sources are.
@@ -97,13 +98,20 @@ pub fn go_client() -> Result<PathBuf> {
     Ok(dir.join("client"))
 }
 
-/// A directory with the Node clients and their packages installed; librdkafka takes minutes to compile.
-pub fn node_client() -> Result<PathBuf> {
-    node_project("node", "clients/node", &["client.js", "rdkafka.js"])
+/// Returns a directory with the KafkaJS client and its packages.
+pub fn kafkajs_client() -> Result<PathBuf> {
+    // Without install scripts, npm does not compile the librdkafka of the other client in that project.
+    node_project("kafkajs", "clients/node", &["client.js"], &["--ignore-scripts"])
 }
 
-/// A copy of a Node project with its packages installed.
-fn node_project(name: &str, source: &str, programs: &[&str]) -> Result<PathBuf> {
+/// Returns a directory with the node-rdkafka client and its packages.
+pub fn node_rdkafka_client() -> Result<PathBuf> {
+    tier::require(Need::LibrdkafkaBuild)?;
+    node_project("node-rdkafka", "clients/node", &["rdkafka.js"], &[])
+}
+
+/// Returns a copy of a Node project with its packages installed.
+fn node_project(name: &str, source: &str, programs: &[&str], npm_options: &[&str]) -> Result<PathBuf> {
     let source = crate_dir().join(source);
     let names = ["package.json", "package-lock.json"].iter().chain(programs);
     let inputs: Vec<PathBuf> = names.map(|name| source.join(name)).collect();
@@ -112,7 +120,7 @@ fn node_project(name: &str, source: &str, programs: &[&str]) -> Result<PathBuf> 
             fs::copy(input, dir.join(input.file_name().context("name a Node input")?))?;
         }
         let mut npm = Command::new("npm");
-        npm.current_dir(dir).args(["ci", "--no-audit", "--no-fund", "--loglevel=error"]);
+        npm.current_dir(dir).args(["ci", "--no-audit", "--no-fund", "--loglevel=error"]).args(npm_options);
         // The headers that came with node, where it has brought them: else npm fetches them.
         if Path::new("/usr/include/node/node.h").is_file() {
             npm.env("npm_config_nodedir", "/usr");
@@ -123,6 +131,7 @@ fn node_project(name: &str, source: &str, programs: &[&str]) -> Result<PathBuf> 
 
 /// The Rust client on rdkafka, a package of its own because librdkafka takes minutes to compile.
 pub fn rust_client() -> Result<PathBuf> {
+    tier::require(Need::LibrdkafkaBuild)?;
     let source = crate_dir().join("clients/rust");
     let inputs = [source.join("Cargo.toml"), source.join("Cargo.lock"), source.join("src/main.rs")];
     let dir = made("rust", &inputs.each_ref().map(PathBuf::as_path), |dir| {
@@ -172,7 +181,7 @@ pub fn junit_wrapper() -> Result<PathBuf> {
 
 /// The Node wrapper of `testing/node` and its tests, with the packages they need.
 pub fn node_wrapper() -> Result<PathBuf> {
-    node_project("node-wrapper", "../../testing/node", &["index.js", "index.test.js"])
+    node_project("node-wrapper", "../../testing/node", &["index.js", "index.test.js"], &[])
 }
 
 /// The directory that `make` has filled, now or in an earlier run with the same `inputs`.

@@ -1,13 +1,14 @@
-//! Black-box suites for a Kafka node: Ottla is driven over loopback and real files, and Apache Kafka 4.4.0 runs
-//! beside it as the judge.
+//! The harness of the black-box tests. They drive Ottla over sockets and real files and compare it with the reference
+//! broker, Apache Kafka 4.4.0, either live or recorded. `docs/testing.md` explains how to run them.
 //!
-//! Owns: fetching the judge and the foreign clients ([`artifacts`]), starting, stopping and killing nodes ([`node`]),
-//! clusters of them ([`cluster`]) on networks and disks that can be broken ([`network`], [`disk`]), load with a ledger
-//! of its own ([`load`]), Apache's tools in one long-lived JVM ([`tools`]), raw frames ([`wire`]), and the shared state
-//! of a test run ([`world`]). Knows nothing of Ottla's crates: what is tested is what a client sees.
+//! Owns: downloads of Apache Kafka and foreign clients ([`artifacts`]), node processes ([`node`]), clusters
+//! ([`cluster`]) on networks and disks with injected faults ([`network`], [`disk`]), audited load ([`load`]), Apache's
+//! tools in one long-lived JVM ([`tools`]), raw frames ([`wire`]), recorded output ([`recording`]), the tiers
+//! ([`tier`]) and the nodes that tests share ([`world`]). It uses none of Ottla's crates, so it sees what a client
+//! sees.
 //!
-//! Invariants: no process outlives the test binary; every file lives below the target directory or a
-//! temporary one; a suite that cannot run fails and says what is missing.
+//! Invariants: no process outlives the test binary; every file except the recordings is stored in the target directory
+//! or a temporary one; a test that cannot run fails and names what is missing.
 
 pub mod artifacts;
 pub mod batch;
@@ -18,8 +19,10 @@ pub mod mask;
 pub mod network;
 pub mod node;
 pub mod process;
+pub mod recording;
 pub mod scenario;
 pub mod scripts;
+pub mod tier;
 pub mod tools;
 pub mod wire;
 pub mod world;

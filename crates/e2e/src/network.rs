@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::tier::{self, Need};
 use courier::{Courier, QUEUE};
 
 /// The host number of the clients: the bridge's own address.
@@ -40,6 +41,7 @@ pub struct Network {
 impl Network {
     /// Makes the bridge, the namespaces and the table of cuts.
     pub fn make(hosts: usize) -> Result<Network> {
+        tier::require(Need::Root)?;
         ensure!((1..CLIENTS).contains(&hosts), "a network has 1 to {} hosts", CLIENTS - 1);
         sweep();
         let number = UNUSED.lock().expect("numbers lock").pop_front();

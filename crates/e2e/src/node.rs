@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::disk::{Disk, Mount};
+use crate::tier::{self, Need};
 use crate::wire::{Connection, api_versions_request};
 use crate::{artifacts, process, tools};
 
@@ -37,7 +38,12 @@ impl Brand {
         }
     }
 
-    /// By the name that environment variables use.
+    /// Returns the implementation under test and, in the full tier, Apache Kafka.
+    pub fn available() -> Vec<Brand> {
+        std::iter::once(Brand::candidate()).chain(tier::is_full().then_some(Brand::Apache)).collect()
+    }
+
+    /// Parses the name that environment variables use.
     pub fn named(name: &str) -> Option<Brand> {
         match name {
             "apache" => Some(Brand::Apache),
@@ -237,6 +243,9 @@ impl Node {
         }
         match brand {
             Brand::Apache | Brand::Apache43 => {
+                if brand != Brand::candidate() {
+                    tier::require(Need::ApacheKafka)?;
+                }
                 let jars = artifacts::jars(if brand == Brand::Apache { "broker" } else { "tools" })?;
                 let jvm = [
                     "java",

@@ -36,7 +36,8 @@ pub fn knows(script: &str, arguments: &[String]) -> bool {
 /// Runs a call that `ottla` knows.
 pub fn run(script: &str, arguments: &[String], stdin: &[u8], limit: Duration) -> Result<Outcome> {
     let mut command = process::bound(&artifacts::ottla_binary()?.display().to_string());
-    command.arg(script).args(arguments);
+    // The same time zone as Apache's tools have.
+    command.arg(script).args(arguments).env("TZ", "UTC");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = process::spawn(command)?;
     let mut input = child.stdin.take().context("take the script's stdin")?;

@@ -37,10 +37,8 @@ impl Outcome {
 pub enum Jars {
     /// Apache's tools, 4.3.1. Their static fields allow one call at a time.
     Tools = 0,
-    /// The same, loaded again, for a call at the same time.
-    ToolsAgain = 1,
-    /// The judge, 4.4.0, and the classes of `clients/java`.
-    Broker = 2,
+    /// Apache Kafka 4.4.0 and the classes of `clients/java`.
+    Broker = 1,
 }
 
 /// The JVM; ended when it is dropped or the test binary ends.
@@ -97,6 +95,13 @@ impl Runner {
         let mut java = process::bound("java");
         java.args(["-Xms64m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", log4j_file()?.display()));
+        // Recorded output must not depend on the machine's locale or time zone.
+        java.args([
+            "-Dfile.encoding=UTF-8",
+            "-Duser.language=en",
+            "-Duser.country=US",
+            "-Duser.timezone=UTC",
+        ]);
         // The answers go to stdout: whatever the JVM itself has to say must not.
         java.args(["-XX:+DisplayVMOutputToStderr", "-Dlog4j2.disable.jmx=true"]);
         java.args(["-cp", &classes, "Runner", &tools, &broker, &classes]);

@@ -337,6 +337,32 @@ pub fn await_applied(bootstrap: &str) -> Result<()> {
     Ok(())
 }
 
+/// Makes a single broker create `__consumer_offsets`, and waits until it has loaded all partitions of that topic.
+pub fn await_coordinators(address: SocketAddr) -> Result<()> {
+    const UNKNOWN_MEMBER_ID: i16 = 25;
+    let mut connection = Connection::open(address, Duration::from_secs(20))?;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let mut await_code = |key: i16, body: Body, expected: i16| {
+        let payload = request(key, 0, 1, Header::Plain, body);
+        loop {
+            let code = Cursor(&connection.ask(&payload)?).i16()?;
+            if code == expected {
+                return Ok(());
+            }
+            ensure!(
+                Instant::now() < deadline,
+                "the group coordinator still returns error {code} for API {key}"
+            );
+            crate::cluster::pause();
+        }
+    };
+    await_code(10, Body::new().string("any"), 0)?;
+    // Consecutive characters have consecutive hashes, so these group ids cover all 50 partitions.
+    ('A'..).take(50).try_for_each(|id| {
+        await_code(12, Body::new().string(&id.to_string()).i32(1).string("m"), UNKNOWN_MEMBER_ID)
+    })
+}
+
 /// The metadata quorum as its leader sees it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Quorum {

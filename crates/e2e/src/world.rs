@@ -1,34 +1,32 @@
-//! The nodes that the tests of one run share: the judge and the candidate, started on first use.
+//! The nodes that the tests of one run share. Each starts on first use.
 
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 
 use crate::node::{Brand, Node};
+use crate::tier;
 
-static NODES: Mutex<[Option<Arc<Node>>; 5]> = Mutex::new([const { None }; 5]);
+static NODES: Mutex<[Option<Arc<Node>>; 2]> = Mutex::new([const { None }; 2]);
 
-/// Apache Kafka 4.4.0 with default settings.
+/// Returns Apache Kafka 4.4.0 with default configs.
 pub fn judge() -> Result<Arc<Node>> {
-    shared(0, Brand::Apache).context("start the judge")
+    shared(0, Brand::Apache).context("start the reference broker")
 }
 
-/// The node under test with default settings.
+/// Returns the broker under test with default configs.
 pub fn candidate() -> Result<Arc<Node>> {
-    shared(1, Brand::candidate()).context("start the candidate")
+    shared(1, Brand::candidate()).context("start the broker under test")
 }
 
-/// Where scripts are compared: Apache Kafka 4.4.0 with Apache's, the node under test and another Apache Kafka with
-/// Ottla's. Scripts list all that is there, so what other tests leave must not be.
-pub fn scripts() -> Result<[Arc<Node>; 3]> {
-    let judge = shared(2, Brand::Apache).context("start the scripts' judge")?;
-    let candidate = shared(3, Brand::candidate()).context("start the scripts' candidate")?;
-    Ok([judge, candidate, shared(4, Brand::Apache).context("start the scripts' second judge")?])
+/// Returns the broker under test and, in the full tier, the reference broker.
+pub fn available() -> Result<Vec<Arc<Node>>> {
+    std::iter::once(candidate()).chain(tier::is_full().then(judge)).collect()
 }
 
-/// Kills the shared nodes; called once at the end of the run, as statics are never dropped.
+/// Kills the shared nodes. Call it at the end of the run, because statics are never dropped.
 pub fn close() {
-    *NODES.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = [const { None }; 5];
+    *NODES.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = [const { None }; 2];
 }
 
 fn shared(slot: usize, brand: Brand) -> Result<Arc<Node>> {

@@ -69,8 +69,7 @@ public final class Runner {
         PrintStream stray = System.err;
         System.setOut(new Unclosable(new Demux(true, stray)));
         System.setErr(new Unclosable(new Demux(false, stray)));
-        // A tool's static fields are per class loader, so calls at the same time need one each.
-        ClassLoader[] lanes = {loader(args[0]), loader(args[0]), loader(args[1], args[2])};
+        ClassLoader[] lanes = {loader(args[0]), loader(args[1], args[2])};
         while (true) {
             int id;
             try {

@@ -1,6 +1,7 @@
 //! Foreign clients tell the story of `clients/README.md`: produce, consume, rebalance with two members, commit,
 //! resume.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -17,8 +18,8 @@ pub const TESTS: &[Named] = &[
     ("librdkafka_python", || python("confluent")),
     ("kafka_python", || python("kafka_python")),
     ("franz_go", franz_go),
-    ("kafkajs", || node("client")),
-    ("node_rdkafka", || node("rdkafka")),
+    ("kafkajs", || node(artifacts::kafkajs_client()?, "client")),
+    ("node_rdkafka", || node(artifacts::node_rdkafka_client()?, "rdkafka")),
     ("librdkafka_rust", librdkafka_rust),
     ("kcat", kcat),
 ];
@@ -51,8 +52,8 @@ fn franz_go() -> Result<()> {
     story("franz-go", |arguments| run(&client, arguments))
 }
 
-fn node(program: &str) -> Result<()> {
-    let script = artifacts::node_client()?.join(format!("{program}.js"));
+fn node(project: PathBuf, program: &str) -> Result<()> {
+    let script = project.join(format!("{program}.js"));
     story(program, |arguments| run("node", [vec![script.display().to_string()], arguments].concat()))
 }
 

@@ -14,9 +14,9 @@ use ottla_e2e::cluster::{Cluster, PATIENCE, Shape, pause};
 use ottla_e2e::disk::Disk;
 use ottla_e2e::load::Load;
 use ottla_e2e::node::{Brand, Roles};
+use ottla_e2e::tools;
 use ottla_e2e::tools::Jars;
 use ottla_e2e::wire::{Connection, Replicas};
-use ottla_e2e::{scenario, tools};
 
 use crate::Named;
 use crate::mixed::verify_replicas;
@@ -348,8 +348,5 @@ fn unclean_election() -> Result<()> {
         shape.members[3].1 = Roles::Controller;
         shape
     };
-    let mut judge = Cluster::start(&shape(Brand::Apache))?;
-    let mut candidate = Cluster::start(&shape(Brand::candidate()))?;
-    let outcome = scenario::compare("unclean", &mut judge, &mut candidate);
-    candidate.explained(outcome)
+    crate::tools::compare_clusters("unclean", shape)
 }

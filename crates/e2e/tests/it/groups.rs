@@ -2,14 +2,13 @@
 //! every group API. The answers must be equal once ids are masked, and so must be the records left on disk.
 
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::io::{Read, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::node::{Brand, Node};
-use ottla_e2e::{artifacts, mask};
+use ottla_e2e::{mask, recording};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
 use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
@@ -35,28 +34,19 @@ use ottla_record::Batches;
 
 use crate::Named;
 
-pub const TESTS: &[Named] = &[("every_version_answers_as_the_judge", every_version_answers_as_the_judge)];
+pub const TESTS: &[Named] =
+    &[("every_version_responds_like_apache_kafka", every_version_responds_like_apache_kafka)];
 
-/// Longer than any rebalance of the story may take.
+/// Longer than any rebalance of this test may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-fn every_version_answers_as_the_judge() -> Result<()> {
-    // Nodes of their own: the story lists all groups there are.
-    let (judge, candidate) = (Node::start(Brand::Apache, "")?, Node::start(Brand::candidate(), "")?);
-    let mut theirs = told_to(&judge).context("on the judge")?;
-    let mut ours = told_to(&candidate).context("on the candidate")?;
-    theirs.extend(written_by(&judge).context("in the judge's files")?);
-    ours.extend(written_by(&candidate).context("in the candidate's files")?);
-    let folder = artifacts::target_dir().join("e2e/transcripts");
-    std::fs::create_dir_all(&folder)?;
-    std::fs::write(folder.join("groups-raw.judge.txt"), theirs.join("\n"))?;
-    std::fs::write(folder.join("groups-raw.candidate.txt"), ours.join("\n"))?;
-    let mut report = String::new();
-    for (theirs, ours) in theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours) {
-        writeln!(report, "judge:     {theirs}\ncandidate: {ours}")?;
-    }
-    ensure!(report.is_empty() && theirs.len() == ours.len(), "answers differ:\n{report}");
-    Ok(())
+fn every_version_responds_like_apache_kafka() -> Result<()> {
+    let output = |brand| {
+        // A fresh node, because the requests list all groups.
+        let node = Node::start(brand, "")?;
+        Ok([told_to(&node)?, written_by(&node).context("read __consumer_offsets")?].concat())
+    };
+    recording::compare("group-requests", &output(Brand::candidate())?, || output(Brand::Apache))
 }
 
 fn told_to(node: &Node) -> Result<Vec<String>> {

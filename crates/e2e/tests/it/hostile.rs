@@ -5,12 +5,12 @@ mod batches;
 mod crowd;
 mod frames;
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use ottla_e2e::node::Node;
-use ottla_e2e::wire::{Connection, Reply};
+use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::recording;
+use ottla_e2e::wire::{self, Connection, Reply};
 
 use crate::Named;
 
@@ -47,7 +47,7 @@ fn outcome(node: &Node, case: &Case) -> Result<String> {
     let mut connection = Connection::open(node.address(), PATIENCE)?;
     connection.send(&case.bytes);
     Ok(match connection.read() {
-        Reply::Frame(_) if case.compare == Compare::Kind => "an answer".into(),
+        Reply::Frame(_) if case.compare == Compare::Kind => "a response".into(),
         Reply::Frame(mut frame) => {
             let port = i32::from(node.address().port()).to_be_bytes();
             for at in 0..frame.len().saturating_sub(3) {
@@ -55,53 +55,36 @@ fn outcome(node: &Node, case: &Case) -> Result<String> {
                     frame[at..at + 4].fill(0);
                 }
             }
-            format!("an answer: {frame:02x?}")
+            format!("a response: {}", frame.escape_ascii())
         }
         Reply::Closed => "closed".into(),
         Reply::Silence => "silence".into(),
     })
 }
 
-/// Sends every case to both nodes, several at a time, and fails with all differences.
-fn compare(cases: &[Case], judge: &Node, candidate: &Node) -> Result<()> {
-    let ask = |node: &Node| -> Result<Vec<String>> {
-        let mut outcomes = Vec::new();
-        for chunk in cases.chunks(8) {
-            let answers: Vec<Result<String>> = std::thread::scope(|scope| {
-                let asked: Vec<_> = chunk.iter().map(|case| scope.spawn(|| outcome(node, case))).collect();
-                asked.into_iter().map(|asked| asked.join().expect("a case does not panic")).collect()
-            });
-            for answer in answers {
-                outcomes.push(answer?);
-            }
-        }
-        Ok(outcomes)
-    };
-    let (theirs, ours) = (ask(judge)?, ask(candidate)?);
-    report(
-        cases
-            .iter()
-            .map(|case| case.name.as_str())
-            .zip(theirs.iter().map(String::as_str))
-            .zip(ours.iter().map(String::as_str)),
-    )?;
-    ensure!(candidate.answers(), "the node no longer answers; its log:\n{}", candidate.log_tail());
-    Ok(())
+/// Starts a node with loaded group coordinators. Responses depend on a node's state, so tests do not share one.
+fn fresh_node(brand: Brand) -> Result<Node> {
+    let node = Node::start(brand, "")?;
+    wire::await_coordinators(node.address())?;
+    Ok(node)
 }
 
-fn report<'a>(rows: impl Iterator<Item = ((&'a str, &'a str), &'a str)>) -> Result<()> {
-    let (mut report, mut differ, mut count) = (String::new(), 0, 0);
-    for ((name, theirs), ours) in rows {
-        count += 1;
-        if theirs != ours {
-            differ += 1;
-            let _ = write!(report, "\n{name}:\n- {theirs}\n+ {ours}");
+/// Sends every case, several at a time, and fails with all differences from the recording `name`.
+fn compare(name: &str, cases: &[Case]) -> Result<()> {
+    let outcomes = |brand| -> Result<Vec<String>> {
+        let node = fresh_node(brand)?;
+        let mut lines = Vec::new();
+        for chunk in cases.chunks(8) {
+            let outcomes: Vec<Result<String>> = std::thread::scope(|scope| {
+                let sent: Vec<_> = chunk.iter().map(|case| scope.spawn(|| outcome(&node, case))).collect();
+                sent.into_iter().map(|sent| sent.join().expect("a case does not panic")).collect()
+            });
+            for (case, outcome) in chunk.iter().zip(outcomes) {
+                lines.push(format!("{}: {}", case.name, outcome?));
+            }
         }
-    }
-    ensure!(
-        differ == 0,
-        "{differ} of {count} cases differ from Apache Kafka (- judge, + candidate):{report}"
-    );
-    eprintln!("e2e: {count} cases answered as Apache Kafka does");
-    Ok(())
+        ensure!(node.answers(), "the node no longer responds; its log:\n{}", node.log_tail());
+        Ok(lines)
+    };
+    recording::compare(name, &outcomes(Brand::candidate())?, || outcomes(Brand::Apache))
 }

@@ -1,8 +1,6 @@
-//! All black-box suites in one binary; `cargo test -p ottla-e2e -- tools::` selects a part.
+//! All black-box tests in one binary. `cargo xtask e2e` runs them; see `docs/testing.md`.
 //!
-//! They need an ottla binary (`cargo build --release`, or `OTTLA_BIN`), java 17, mvn, python3, go, node, kcat,
-//! g++, make and script (of util-linux); those with clusters also root, iproute2, nftables, iptables and e2fsprogs.
-//! Tests run one after the other, as they share two nodes and few cores; only a few that mostly wait run beside them.
+//! Tests run one at a time, because they share nodes and a few cores. Only some that mostly wait run in the background.
 
 mod clients;
 mod clients_suite;
@@ -11,9 +9,11 @@ mod crashes;
 mod failures;
 mod faults;
 mod groups;
+mod harness;
 mod hostile;
 mod intruders;
 mod mixed;
+mod needs;
 mod operations;
 mod readme;
 mod scripts;
@@ -21,87 +21,139 @@ mod takeover;
 mod tools;
 mod wrappers;
 
+use std::process::ExitCode;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Instant;
 
 use libtest_mimic::{Arguments, Trial};
-use ottla_e2e::{artifacts, world};
+use ottla_e2e::{artifacts, recording, tier, world};
 
 type Test = fn() -> anyhow::Result<()>;
 
 /// A test and the name it is selected by.
 type Named = (&'static str, Test);
 
-/// Tests that mostly wait, and share neither a node nor Apache's tools: a whole run has them beside the others.
-const BESIDE: [&str; 5] = [
-    "clients_suite::kills_ottla",
-    "clients_suite::cuts_ottla",
-    "faults::nemesis",
-    "faults::controllers_apart",
-    "intruders::three_nodes",
+const SUITES: &[(&str, &[Named])] = &[
+    ("tools", tools::TESTS),
+    ("harness", harness::TESTS),
+    ("scripts", scripts::TESTS),
+    ("commands", commands::TESTS),
+    ("groups", groups::TESTS),
+    ("clients", clients::TESTS),
+    ("clients_suite", clients_suite::TESTS),
+    ("readme", readme::TESTS),
+    ("wrappers", wrappers::TESTS),
+    ("takeover", takeover::TESTS),
+    ("crashes", crashes::TESTS),
+    ("faults", faults::TESTS),
+    ("failures", failures::TESTS),
+    ("mixed", mixed::TESTS),
+    ("intruders", intruders::TESTS),
+    ("operations", operations::TESTS),
+    ("hostile", hostile::TESTS),
 ];
 
-fn main() {
+/// Returns the tests that an unfiltered run has in the background. They mostly wait, and use neither a shared node nor
+/// Apache's tools.
+fn background_tests() -> &'static [&'static str] {
+    if tier::is_full() {
+        &[
+            "clients_suite::kills_ottla",
+            "clients_suite::cuts_ottla",
+            "faults::nemesis",
+            "faults::controllers_apart",
+            "intruders::three_nodes",
+        ]
+    } else {
+        &[
+            "hostile::framing",
+            "hostile::bodies",
+            "hostile::every_api",
+            "crashes::twenty_kills",
+            "operations::cluster",
+        ]
+    }
+}
+
+fn tests() -> impl Iterator<Item = (String, Test)> {
+    SUITES
+        .iter()
+        .flat_map(|(suite, tests)| tests.iter().map(move |(name, test)| (format!("{suite}::{name}"), *test)))
+}
+
+fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
-    let suites: [(&str, &[Named]); 16] = [
-        ("tools", tools::TESTS),
-        ("scripts", scripts::TESTS),
-        ("commands", commands::TESTS),
-        ("groups", groups::TESTS),
-        ("clients", clients::TESTS),
-        ("clients_suite", clients_suite::TESTS),
-        ("readme", readme::TESTS),
-        ("wrappers", wrappers::TESTS),
-        ("takeover", takeover::TESTS),
-        ("crashes", crashes::TESTS),
-        ("faults", faults::TESTS),
-        ("failures", failures::TESTS),
-        ("mixed", mixed::TESTS),
-        ("intruders", intruders::TESTS),
-        ("operations", operations::TESTS),
-        ("hostile", hostile::TESTS),
-    ];
-    let is_whole = arguments.filter.is_none() && arguments.skip.is_empty() && !arguments.list;
-    let (beside, in_turn): (Vec<_>, Vec<_>) = suites
-        .into_iter()
-        .flat_map(|(suite, tests)| tests.iter().map(move |(name, test)| (format!("{suite}::{name}"), *test)))
-        .partition(|(name, _)| is_whole && BESIDE.contains(&name.as_str()));
-    let trial = |(name, test): (String, Test)| Trial::test(name.clone(), move || Ok(timed(&name, test)?));
-    let mut trials: Vec<Trial> = in_turn.into_iter().map(trial).collect();
-    if is_whole {
-        trials.extend(start_beside(beside));
+    let is_unfiltered = arguments.filter.is_none() && arguments.skip.is_empty() && !arguments.list;
+    let (mut trials, mut background, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, test) in tests() {
+        let needs: Vec<String> = needs::of(&name).iter().map(ToString::to_string).collect();
+        let trial = Trial::test(name.clone(), {
+            let name = name.clone();
+            move || Ok(timed(&name, test)?)
+        });
+        if !needs.is_empty() && !tier::is_full() {
+            if !arguments.is_filtered_out(&trial) {
+                left_out.push(format!("    {name}: needs {}", needs.join(" and ")));
+            }
+        } else if is_unfiltered && background_tests().contains(&name.as_str()) {
+            background.push((name, test));
+        } else {
+            trials.push(trial);
+        }
+    }
+    if is_unfiltered {
+        trials.extend(start_in_background(background));
     }
     let conclusion = libtest_mimic::run(&arguments, trials);
     world::close();
-    conclusion.exit();
+    if !left_out.is_empty() {
+        eprintln!("{} tests are left to `cargo xtask e2e --full`:\n{}", left_out.len(), left_out.join("\n"));
+    }
+    let changes = recording::changes();
+    if !changes.is_empty() {
+        eprintln!(
+            "error: recordings of Apache Kafka changed; review and commit them:\n{}",
+            changes.join("\n")
+        );
+        return ExitCode::FAILURE;
+    }
+    if !arguments.list && conclusion.num_passed + conclusion.num_failed == 0 {
+        eprintln!("error: no test of this tier matches the filter");
+        return ExitCode::FAILURE;
+    }
+    conclusion.exit_code()
 }
 
-/// Compiles what later tests need and then runs these, on another thread. Their trials wait for the outcomes.
-fn start_beside(tests: Vec<(String, Test)>) -> Vec<Trial> {
+/// Runs tests one after the other on another thread, and returns trials that wait for their outcomes.
+fn start_in_background(tests: Vec<(String, Test)>) -> Vec<Trial> {
     let (mut trials, mut runs) = (Vec::new(), Vec::new());
     for (name, test) in tests {
-        let (ended, outcome) = mpsc::channel();
-        let outcome = move || outcome.recv().unwrap_or_else(|_| Err("it, or one before it, panicked".into()));
+        let (finished, outcome) = mpsc::channel();
+        let outcome = move || {
+            outcome.recv().unwrap_or_else(|_| Err("this or an earlier background test panicked".into()))
+        };
         trials.push(Trial::test(name.clone(), move || Ok(outcome()?)));
-        runs.push(move || drop(ended.send(timed(&name, test))));
+        runs.push(move || drop(finished.send(timed(&name, test))));
     }
     thread::spawn(move || {
-        // A thread of its own, as it gives up priority. What fails there is told by the tests that need it.
-        let _ = thread::spawn(artifacts::prepare).join();
+        if tier::is_full() {
+            // On a thread of its own, because it lowers the priority of its thread.
+            let _ = thread::spawn(artifacts::prepare).join();
+        }
         runs.into_iter().for_each(|run| run());
     });
     trials
 }
 
 fn timed(name: &str, test: Test) -> Result<(), String> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let outcome = test().map_err(|error| format!("{error:#}"));
-    eprintln!("e2e: {name} took {:.1} s", begun.elapsed().as_secs_f64());
-    if let Err(why) = &outcome {
-        // At once: who reads a long run from its middle sees it where it happened.
-        eprintln!("e2e: {name} failed: {why}");
+    eprintln!("e2e: {name} took {:.1} s", started.elapsed().as_secs_f64());
+    if let Err(error) = &outcome {
+        // Printed at once, so that the log of a long run shows the failure where it happened.
+        eprintln!("e2e: {name} failed: {error}");
     }
     outcome
 }

@@ -1,5 +1,6 @@
-//! Ottla by the names of Apache's scripts: the same scenarios as of `tools`, and more, with our binary in place of the
-//! Java tools. Outputs and exit codes must be what Apache's tools gave, against an Ottla node and an Apache node.
+//! Ottla under the names of Apache's scripts. These tests run the scenarios of `tools`, and more, with the `ottla` binary
+//! in place of the Java tools. Output and exit codes must match those of Apache's tools, against an Ottla node and, in
+//! the full tier, against an Apache Kafka node.
 
 use std::fs;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Brand, Node};
-use ottla_e2e::{mask, scenario, scripts, tools, world};
+use ottla_e2e::scenario::{Scenario, Tools};
+use ottla_e2e::{mask, scripts, tools};
 
 use crate::Named;
 
@@ -28,27 +30,38 @@ pub const TESTS: &[Named] = &[
     ("storage", storage),
 ];
 
-/// Apache's tools on the judge; then ours on the candidate, and on another Apache node.
 fn compare(name: &str) -> Result<()> {
-    let [judge, candidate, second] = world::scripts()?;
-    scenario::compare_scripts(name, &*judge, [&*candidate, &*second])
+    compare_with_configs(name, "")
 }
 
-/// Moves and voters on three nodes of each side.
-fn reassign() -> Result<()> {
-    let start = |brand| Cluster::start(&Shape::slow_trio(brand, Voters::Dynamic));
-    let (mut judge, mut candidate, mut second) =
-        (start(Brand::Apache)?, start(Brand::candidate())?, start(Brand::Apache)?);
-    let outcome = scenario::compare_scripts("scripts-reassign", &mut judge, [&mut candidate, &mut second]);
-    candidate.explained(outcome)
-}
-
-/// Moves between the two directories of a node.
+/// Reassignments between the two log directories of a node.
 fn directories() -> Result<()> {
-    let start = |brand| Node::start(brand, "log.dirs={home}/data,{home}/more\nreplica.fetch.max.bytes=16384");
-    let (judge, candidate, second) =
-        (start(Brand::Apache)?, start(Brand::candidate())?, start(Brand::Apache)?);
-    scenario::compare_scripts("scripts-directories", &judge, [&candidate, &second])
+    compare_with_configs(
+        "scripts-directories",
+        "log.dirs={home}/data,{home}/more\nreplica.fetch.max.bytes=16384",
+    )
+}
+
+fn compare_with_configs(name: &str, configs: &str) -> Result<()> {
+    let scenario = Scenario::read(name)?;
+    let start = |brand| Node::start(brand, configs);
+    let expected = scenario.recorded(start)?;
+    Brand::available()
+        .into_iter()
+        .try_for_each(|brand| scenario.check(Tools::Ottla, &start(brand)?, &expected))
+}
+
+/// Reassignments and voter changes on three nodes.
+fn reassign() -> Result<()> {
+    let scenario = Scenario::read("scripts-reassign")?;
+    let start = |brand| Cluster::start(&Shape::slow_trio(brand, Voters::Dynamic));
+    let expected = scenario.live(&mut start(Brand::Apache)?)?;
+    for brand in Brand::available() {
+        let mut cluster = start(brand)?;
+        let outcome = scenario.check(Tools::Ottla, &mut cluster, &expected);
+        cluster.explained(outcome)?;
+    }
+    Ok(())
 }
 
 /// kafka-storage of 4.4.0 and ours on directories of their own: what is printed and the exit code.

@@ -1,12 +1,11 @@
-//! Apache's command-line tools against both nodes: outputs and exit codes must be equal, errors included.
+//! Apache's command-line tools must print the same on Ottla as on Apache Kafka, including errors and exit codes.
 //!
-//! The scenarios are the files of `testdata/tools`; transcripts of the last run lie in
-//! `target/e2e/transcripts`.
+//! The scenarios are in `testdata/tools`. The transcripts of the last run are in `target/e2e/transcripts`.
 
 use anyhow::Result;
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Brand, Node};
-use ottla_e2e::{scenario, world};
+use ottla_e2e::scenario::{Scenario, Tools};
 
 use crate::Named;
 
@@ -18,36 +17,39 @@ pub const TESTS: &[Named] = &[
     ("controllers", || compare("controllers")),
     ("groups", || compare("groups")),
     ("offsets", || compare("offsets")),
-    ("dump", dump),
+    ("dump", || compare("dump")),
     ("metadata_shell", metadata_shell),
     ("perf", || compare("perf")),
-    ("three_nodes", || compare_clusters("three-nodes", Voters::Dynamic, None)),
-    ("three_static_nodes", || compare_clusters("three-static-nodes", Voters::Static, Some("4.2"))),
+    ("three_nodes", || compare_trios("three-nodes", Voters::Dynamic, None)),
+    ("three_static_nodes", || compare_trios("three-static-nodes", Voters::Static, Some("4.2"))),
 ];
 
 fn compare(name: &str) -> Result<()> {
-    let (judge, candidate) = (world::judge()?, world::candidate()?);
-    scenario::compare(name, &*judge, &*candidate)
+    compare_on(name, |brand| Node::start(brand, ""))
 }
 
-/// What other tests leave would be dumped too, and counted in producer ids: nodes of its own.
-fn dump() -> Result<()> {
-    let judge = Node::start(Brand::Apache, "")?;
-    let candidate = Node::start(Brand::candidate(), "")?;
-    scenario::compare("dump", &judge, &candidate)
-}
-
-/// Three nodes of the candidate beside three of the judge, with the features of a release.
-fn compare_clusters(name: &str, voters: Voters, release: Option<&'static str>) -> Result<()> {
-    let start = |brand| Cluster::start(&Shape { release, ..Shape::slow_trio(brand, voters) });
-    let (mut judge, mut candidate) = (start(Brand::Apache)?, start(Brand::candidate())?);
-    let outcome = scenario::compare(name, &mut judge, &mut candidate);
-    candidate.explained(outcome)
-}
-
-/// The shell exists up to 4.3.1 and knows no later metadata version, so it gets nodes of its own.
+/// kafka-metadata-shell is published up to 4.3.1 and knows no later metadata version.
 fn metadata_shell() -> Result<()> {
-    let judge = Node::start_as_of("4.3", Brand::Apache)?;
-    let candidate = Node::start_as_of("4.3", Brand::candidate())?;
-    scenario::compare("shell", &judge, &candidate)
+    compare_on("shell", |brand| Node::start_as_of("4.3", brand))
+}
+
+/// Uses a fresh node, because scenarios list all topics and groups and show producer ids.
+fn compare_on(name: &str, start: impl Fn(Brand) -> Result<Node>) -> Result<()> {
+    let scenario = Scenario::read(name)?;
+    let expected = scenario.recorded(&start)?;
+    scenario.check(Tools::Apache, &start(Brand::candidate())?, &expected)
+}
+
+/// Compares clusters of three nodes that have the features of `release`.
+fn compare_trios(name: &str, voters: Voters, release: Option<&'static str>) -> Result<()> {
+    compare_clusters(name, |brand| Shape { release, ..Shape::slow_trio(brand, voters) })
+}
+
+/// Runs a scenario on a cluster of Apache Kafka, and then on one of the implementation under test.
+pub fn compare_clusters(name: &str, shape: impl Fn(Brand) -> Shape) -> Result<()> {
+    let scenario = Scenario::read(name)?;
+    let expected = scenario.live(&mut Cluster::start(&shape(Brand::Apache))?)?;
+    let mut cluster = Cluster::start(&shape(Brand::candidate()))?;
+    let outcome = scenario.check(Tools::Apache, &mut cluster, &expected);
+    cluster.explained(outcome)
 }

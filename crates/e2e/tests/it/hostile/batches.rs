@@ -2,15 +2,13 @@
 
 use std::fmt::Write as _;
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::batch::{Batch, TIME, record, zigzag};
-use ottla_e2e::node::Node;
+use ottla_e2e::node::{Brand, Node};
 use ottla_e2e::wire::{Body, Connection, Cursor, Header, Reply, framed, request};
-use ottla_e2e::{mask, world};
-
-use super::report;
+use ottla_e2e::{mask, recording};
 
 pub fn batches() -> Result<()> {
     let good = || Batch::of(&[b"one", b"two", b"three"]);
@@ -121,33 +119,26 @@ pub fn batches() -> Result<()> {
         batch.records = gzip(&records)?;
         cases.push((name, batch.encode()));
     }
-    let ask = |node: &Node, topic: &str, config: &[(&str, &str)]| -> Result<Vec<String>> {
-        // The records are older than what is kept by default.
-        let config = [config, &[("retention.ms", "-1")]].concat();
-        Connection::open(node.address(), Duration::from_secs(20))?.create_topic(topic, 1, &config)?;
-        cases
-            .iter()
-            .map(|(name, batch)| produce(node, topic, batch).with_context(|| (*name).to_owned()))
-            .collect()
+    let responses = |brand| -> Result<Vec<String>> {
+        let node = Node::start(brand, "")?;
+        let mut lines = Vec::new();
+        for (topic, config) in [
+            ("hostile-plain", [].as_slice()),
+            ("hostile-compact", &[("cleanup.policy", "compact")]),
+            ("hostile-stamped", &[("message.timestamp.type", "LogAppendTime")]),
+            ("hostile-recompressed", &[("compression.type", "lz4")]),
+        ] {
+            // The records are older than the default retention.
+            let config = [config, &[("retention.ms", "-1")]].concat();
+            lines.extend(produce_all(&node, topic, &config, &cases)?);
+        }
+        Ok(lines)
     };
-    let (judge, candidate) = (world::judge()?, world::candidate()?);
-    for (topic, config) in [
-        ("hostile-plain", [].as_slice()),
-        ("hostile-compact", &[("cleanup.policy", "compact")]),
-        ("hostile-stamped", &[("message.timestamp.type", "LogAppendTime")]),
-        ("hostile-recompressed", &[("compression.type", "lz4")]),
-    ] {
-        let (theirs, ours) = (ask(&judge, topic, config)?, ask(&candidate, topic, config)?);
-        let names = cases.iter().map(|(name, _)| *name);
-        let rows = names.zip(theirs.iter().map(String::as_str)).zip(ours.iter().map(String::as_str));
-        report(rows).with_context(|| format!("topic {topic}"))?;
-    }
-    Ok(())
+    recording::compare("hostile-batches", &responses(Brand::candidate())?, || responses(Brand::Apache))
 }
 
 /// Batches of a few hundred KiB that hold a GiB: refused or taken as Kafka does, with memory in bounds.
 pub fn bombs() -> Result<()> {
-    let (judge, candidate) = (world::judge()?, world::candidate()?);
     let zeros = vec![0; 300 << 20];
     let big = record(0, None, &zeros);
     drop(zeros);
@@ -158,28 +149,31 @@ pub fn bombs() -> Result<()> {
     (batch.attributes, batch.records) = (4, zstd::encode_all(&big[..], 1).context("compress with zstd")?);
     cases.push(("zstd of 300 MiB", batch.encode()));
     drop(big);
-    let before = candidate.rss_kib()?;
-    let mut results = Vec::new();
-    for node in [&judge, &candidate] {
-        Connection::open(node.address(), Duration::from_secs(20))?.create_topic("hostile-bomb", 1, &[])?;
-        let mut row = Vec::new();
-        for (_, batch) in &cases {
-            let begun = Instant::now();
-            row.push(produce(node, "hostile-bomb", batch)?);
-            eprintln!(
-                "e2e: {:?} took {:.0} ms for a bomb",
-                node.brand(),
-                begun.elapsed().as_secs_f64() * 1000.0
-            );
-        }
-        results.push(row);
-    }
-    let after = candidate.rss_kib()?;
+    let node = Node::start(Brand::candidate(), "")?;
+    let before = node.rss_kib()?;
+    let responses = produce_all(&node, "hostile-bomb", &[], &cases)?;
+    let after = node.rss_kib()?;
     eprintln!("e2e: memory before and after the bombs: {} and {} MiB", before >> 10, after >> 10);
-    let names = cases.iter().map(|(name, _)| *name);
-    report(names.zip(results[0].iter().map(String::as_str)).zip(results[1].iter().map(String::as_str)))?;
+    recording::compare("hostile-bombs", &responses, || {
+        produce_all(&Node::start(Brand::Apache, "")?, "hostile-bomb", &[], &cases)
+    })?;
     ensure!(after < before + (128 << 10), "the bombs cost {} MiB of memory", (after - before) >> 10);
     Ok(())
+}
+
+/// Creates a topic, produces each case to it, and returns one line per response.
+fn produce_all(
+    node: &Node,
+    topic: &str,
+    config: &[(&str, &str)],
+    cases: &[(&str, Vec<u8>)],
+) -> Result<Vec<String>> {
+    Connection::open(node.address(), Duration::from_secs(20))?.create_topic(topic, 1, config)?;
+    let line = |(name, batch): &(&str, Vec<u8>)| {
+        let response = produce(node, topic, batch).with_context(|| format!("produce {name:?} to {topic}"))?;
+        Ok(format!("{topic}, {name}: {response}"))
+    };
+    cases.iter().map(line).collect()
 }
 
 fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::node::Node;
-use ottla_e2e::wire::{Body, Connection, Cursor, Header, framed, request};
-use ottla_e2e::world;
+use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::wire::{Body, Connection, Header, framed, request};
+use ottla_e2e::{recording, world};
 
 use super::{Case, Compare, compare};
 
@@ -49,7 +49,7 @@ pub fn framing() -> Result<()> {
         case("a controller's BrokerRegistration", header(62, 4)),
         case("an Envelope", header(58, 0)),
     ];
-    // The answer to an unknown ApiVersions version lists one key, and must be the same to the byte.
+    // The response to an unknown ApiVersions version lists one key, and must be the same to the byte.
     cases.push(case("ApiVersions version 99", header(18, 99)));
     for (name, tags) in [
         ("header tags beyond the frame", vec![0xff, 0xff, 0xff, 0xff, 0x0f]),
@@ -64,7 +64,7 @@ pub fn framing() -> Result<()> {
     // Two requests in one write, the second broken: the first is answered.
     let two = [framed(&request(18, 0, 5, Header::Plain, Body::new())), size(-5, b"")].concat();
     cases.push(kind("a good request before a bad one", two));
-    compare(&cases, &*world::judge()?, &*world::candidate()?)
+    compare("hostile-framing", &cases)
 }
 
 pub fn bodies() -> Result<()> {
@@ -72,7 +72,7 @@ pub fn bodies() -> Result<()> {
     let flexible = |key, version, body| framed(&request(key, version, 5, Header::Flexible, body));
     let b = Body::new;
     let cases = vec![
-        // All topics, and which there are depends on the tests before.
+        // Lists all topics, including those that other cases create.
         kind("Metadata: array of -2", plain(3, 1, b().i32(-2))),
         case("Metadata: the largest array", plain(3, 1, b().i32(i32::MAX))),
         case("Metadata: a million topics without bytes", plain(3, 1, b().i32(1_000_000))),
@@ -192,7 +192,7 @@ pub fn bodies() -> Result<()> {
         case("SaslHandshake without SASL", plain(17, 1, b().string("PLAIN"))),
         case("SaslAuthenticate without SASL", plain(36, 0, b().bytes(b"\0a\0b"))),
     ];
-    compare(&cases, &*world::judge()?, &*world::candidate()?)
+    compare("hostile-bodies", &cases)
 }
 
 fn create_twice() -> Body {
@@ -217,12 +217,15 @@ fn produce(length: i32, records: &[u8]) -> Vec<u8> {
 
 /// Every key and version the candidate offers, with no body, with zeros, with ones.
 pub fn every_api() -> Result<()> {
-    let (judge, candidate) = (world::judge()?, world::candidate()?);
-    let (theirs, ours) = (offered(&judge)?, offered(&candidate)?);
-    let missing: Vec<_> = theirs.iter().filter(|(key, range)| ours.get(key) != Some(range)).collect();
-    eprintln!("e2e: keys that Apache Kafka offers with other versions or alone: {missing:?}");
+    let line = |key: &i16, (low, high): &(i16, i16)| format!("key {key}: versions {low} to {high}");
+    let theirs = recording::apache_output("api-versions", || {
+        Ok(offered(Brand::Apache)?.iter().map(|(key, range)| line(key, range) + "\n").collect())
+    })?;
+    let ours = offered(Brand::candidate())?;
     let mut cases = Vec::new();
-    for (key, (low, high)) in ours.iter().filter(|(key, range)| theirs.get(key) == Some(range)) {
+    for (key, (low, high)) in
+        ours.iter().filter(|(key, range)| theirs.lines().any(|their| their == line(key, range)))
+    {
         for version in [*low, *high] {
             // A flexible header of a request that is not flexible reads as one stray byte of its body.
             for (name, fill) in [("no body", vec![]), ("zeros", vec![0; 80]), ("ones", vec![0xff; 80])] {
@@ -235,15 +238,12 @@ pub fn every_api() -> Result<()> {
             }
         }
     }
-    compare(&cases, &judge, &candidate)
+    compare("hostile-every-api", &cases)
 }
 
-fn offered(node: &Node) -> Result<BTreeMap<i16, (i16, i16)>> {
-    let mut connection = Connection::open(node.address(), Duration::from_secs(5))?;
-    let answer = connection.ask(&request(18, 0, 5, Header::Plain, Body::new()))?;
-    let mut cursor = Cursor(&answer);
-    ensure!(cursor.i16()? == 0, "ApiVersions is answered with an error");
-    (0..cursor.i32()?).map(|_| Ok((cursor.i16()?, (cursor.i16()?, cursor.i16()?)))).collect()
+fn offered(brand: Brand) -> Result<BTreeMap<i16, (i16, i16)>> {
+    let node = Node::start(brand, "")?;
+    Connection::open(node.address(), Duration::from_secs(5))?.offered()
 }
 
 /// Thousands of frames with random bytes changed: the node stays up and keeps answering others.

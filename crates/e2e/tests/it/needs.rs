@@ -1,0 +1,45 @@
+//! The tests that only the full tier runs, and why. Every other test runs in both tiers.
+
+use ottla_e2e::tier::Need::{self, ApacheKafka, LibrdkafkaBuild, Root};
+
+/// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
+pub const NEEDS: &[(&str, Need)] = &[
+    ("tools::three_*", ApacheKafka),
+    ("tools::three_*", Root),
+    ("scripts::reassign", ApacheKafka),
+    ("scripts::reassign", Root),
+    ("commands::*", ApacheKafka),
+    ("commands::partitions_move", Root),
+    ("commands::moves_and_voters", Root),
+    ("commands::levels_rise", Root),
+    ("commands::unclean_leaders", Root),
+    ("clients::node_rdkafka", LibrdkafkaBuild),
+    ("clients::librdkafka_rust", LibrdkafkaBuild),
+    ("clients_suite::*_apache", ApacheKafka),
+    ("clients_suite::aborted_transactions", ApacheKafka),
+    ("clients_suite::near_by_*", Root),
+    ("clients_suite::kills_*", Root),
+    ("clients_suite::cuts_*", Root),
+    ("takeover::*", ApacheKafka),
+    ("faults::*", Root),
+    ("faults::mixed_brands", ApacheKafka),
+    ("failures::*", Root),
+    ("failures::unclean_election", ApacheKafka),
+    ("mixed::*", ApacheKafka),
+    ("mixed::*", Root),
+    ("intruders::*", Root),
+    ("operations::migration", ApacheKafka),
+];
+
+/// Returns the needs of the test with this name.
+pub fn of(test: &str) -> Vec<Need> {
+    NEEDS.iter().filter(|(pattern, _)| matches(pattern, test)).map(|(_, need)| *need).collect()
+}
+
+/// Returns whether a pattern of [`NEEDS`] matches the name of a test.
+pub fn matches(pattern: &str, test: &str) -> bool {
+    match pattern.split_once('*') {
+        Some((prefix, suffix)) => test.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix)),
+        None => pattern == test,
+    }
+}
