@@ -66,8 +66,8 @@ pub struct Options {
     /// Where the data directories are made (default: the system's temporary directory)
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// The binary under test (default: target/release/ottla)
-    #[arg(long)]
+    /// The binary under test (default: target/dist/ottla)
+    #[arg(long, env = "OTTLA_BIN")]
     ottla: Option<PathBuf>,
 }
 
@@ -85,7 +85,7 @@ impl Options {
 fn measure(options: &Options, home: &Path) -> Result<(Report, client::Table)> {
     let ottla = match &options.ottla {
         Some(path) => path.clone(),
-        None => ottla_e2e::artifacts::target_dir().join("release/ottla"),
+        None => ottla_e2e::artifacts::target_dir().join("dist/ottla"),
     };
     if options.no_ottla {
         return Ok((cells::run(options, home, &ottla), client::Table::default()));

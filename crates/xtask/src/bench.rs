@@ -1,10 +1,10 @@
-//! `cargo xtask bench`: builds the node and the bench with optimisation, then runs the bench (`crates/bench`).
+//! `cargo xtask bench`: builds the node and the benchmark with the `dist` profile and runs it (`crates/bench`).
 
-use std::process::Command;
+use anyhow::Result;
 
-use anyhow::{Context, Result, ensure};
+use crate::command::{self, cargo};
 
-/// Passed on to the bench as they are; `--help` shows them.
+/// Passed to the benchmark unchanged; `--help` shows them.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub struct Args {
@@ -12,18 +12,13 @@ pub struct Args {
     arguments: Vec<String>,
 }
 
-pub fn run(args: Args) -> Result<()> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let bench = ["run", "--release", "--quiet", "--package", "ottla-bench", "--"];
-    // Without Ottla in the run there is no need to build it.
-    if !args.arguments.iter().any(|argument| argument == "--no-ottla" || argument == "--ottla") {
-        let built = Command::new(&cargo)
-            .args(["build", "--release", "--quiet", "--bin", "ottla"])
-            .status()
-            .context("run cargo")?;
-        ensure!(built.success(), "the release build failed");
+/// The options with which the benchmark does not run target/dist/ottla.
+const WITHOUT_OWN_BUILD: [&str; 5] = ["--no-ottla", "--ottla", "--list", "--help", "-h"];
+
+pub fn run(args: &Args) -> Result<()> {
+    let mut options = args.arguments.iter().filter_map(|argument| argument.split('=').next());
+    if std::env::var_os("OTTLA_BIN").is_none() && !options.any(|option| WITHOUT_OWN_BUILD.contains(&option)) {
+        command::run(&mut cargo("build --profile dist --package ottla-cli"))?;
     }
-    let status = Command::new(&cargo).args(bench).args(&args.arguments).status().context("run the bench")?;
-    ensure!(status.success(), "the bench failed");
-    Ok(())
+    command::run(cargo("run --profile dist --quiet --package ottla-bench --").args(&args.arguments))
 }

@@ -1,94 +1,171 @@
-//! `cargo xtask ci`: everything that must stay true, with the time that each part took.
+//! `cargo xtask ci`: runs the checks of the standard or the full tier, and reports the time that each took.
+//!
+//! The prerequisites of all selected parts are checked first. The standard tier stops at the first failure. The full
+//! tier takes much longer, so it continues and lists all failures at the end.
 
-use std::process::{Command, ExitStatus};
+mod parts;
+mod prerequisite;
+
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 
-use crate::QUICK_BUILD;
+use parts::{PARTS, Part, Tiers};
 
-/// Name, program, arguments.
-type Part = (&'static str, &'static str, &'static [&'static str]);
+#[derive(clap::Args, Default)]
+pub struct Args {
+    /// Run the full tier, which adds live Apache Kafka, clusters with injected faults, planted bugs, fuzzing and more
+    #[arg(long)]
+    full: bool,
+    /// Run only these parts, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "PART")]
+    only: Vec<String>,
+    /// Leave out these parts, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "PART")]
+    skip: Vec<String>,
+    /// Print the names of the selected parts and run nothing
+    #[arg(long)]
+    list: bool,
+}
 
-/// The parts, in an order that fails early; those of one line run side by side.
-const PARTS: &[&[Part]] = &[
-    &[("format", "cargo", &["fmt", "--all", "--check"])],
-    &[("tidy", "cargo", &["xtask", "tidy"])],
-    &[("clippy", "cargo", &["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])],
-    &[(
-        "links in comments",
-        "cargo",
-        &["doc", "--workspace", "--no-deps", "--document-private-items", "--quiet"],
-    )],
-    &[("schemas", "cargo", &["xtask", "schemas"])],
-    &[("unit and crate tests", "cargo", &["test", "--workspace", "--exclude", "ottla-e2e"])],
-    // A build leaves cores idle.
-    &[
-        ("release build", "cargo", &["build", "--release", "--package", "ottla-cli"]),
-        ("build of the simulator", "cargo", &["build", "--quiet", "--package", "ottla-sim"]),
-        ("build of the black-box tests", "cargo", &["test", "--quiet", "--no-run", "--package", "ottla-e2e"]),
-    ],
-    // Simulated worlds have their own time: they lose nothing by running only while the tests wait.
-    &[
-        ("black-box tests", "cargo", &["test", "--package", "ottla-e2e"]),
-        (
-            "simulated quorums",
-            "nice",
-            &["-n19", "cargo", "run", "-qp", "ottla-sim", "--", "--world=quorum", "--seeds=120"],
-        ),
-        (
-            "simulated clusters",
-            "nice",
-            &[
-                "-n19",
-                "cargo",
-                "run",
-                "-qp",
-                "ottla-sim",
-                "--",
-                "--world=cluster",
-                "--seeds=4",
-                "--seconds=60",
-            ],
-        ),
-    ],
-];
+/// The result of one part.
+struct Outcome {
+    name: &'static str,
+    time: Duration,
+    result: Result<()>,
+}
 
-pub fn run() -> Result<()> {
-    let mut times: Vec<(&str, Duration)> = Vec::new();
-    for step in PARTS {
-        let ended: Vec<_> = thread::scope(|scope| {
-            let started: Vec<_> = step.iter().map(|part| scope.spawn(|| run_part(part))).collect();
-            started.into_iter().map(|part| part.join()).collect()
-        });
-        let mut failed = None;
-        for ((name, ..), ended) in step.iter().zip(ended) {
-            let (status, time) = ended.map_err(|_| anyhow!("{name} panicked"))??;
-            times.push((name, time));
-            if !status.success() {
-                failed = failed.or(Some((name, status)));
+pub fn run(args: &Args) -> Result<()> {
+    let parts = select(args)?;
+    if args.list {
+        parts.iter().for_each(|part| println!("{}", part.name));
+        return Ok(());
+    }
+    check_prerequisites(&parts)?;
+    let outcomes = run_parts(&parts, args);
+    println!("==> summary");
+    for part in tier(args) {
+        match outcomes.iter().find(|outcome| outcome.name == part.name) {
+            Some(Outcome { name, time, result }) => {
+                let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+                println!("{name:<14}{verdict:<8}{:>7.1} s", time.as_secs_f64());
             }
-        }
-        if let Some((name, status)) = failed {
-            report(&times);
-            bail!("{name} failed ({status})");
+            None => println!("{:<14}not run", part.name),
         }
     }
-    report(&times);
+    let failure = |outcome: &Outcome| Some(format!("{}: {:#}", outcome.name, outcome.result.as_ref().err()?));
+    let failures: Vec<String> = outcomes.iter().filter_map(failure).collect();
+    ensure!(failures.is_empty(), "these parts failed:\n{}", failures.join("\n"));
     Ok(())
 }
 
-fn run_part((name, program, arguments): &Part) -> Result<(ExitStatus, Duration)> {
-    println!("==> {name}: {program} {}", arguments.join(" "));
-    let begun = Instant::now();
-    let status = Command::new(program).args(*arguments).envs(QUICK_BUILD).status();
-    Ok((status.with_context(|| format!("start {program} for {name}"))?, begun.elapsed()))
+fn tier(args: &Args) -> impl Iterator<Item = &'static Part> + use<> {
+    let other = if args.full { Tiers::Standard } else { Tiers::Full };
+    PARTS.iter().filter(move |part| part.tiers != other)
 }
 
-fn report(times: &[(&str, Duration)]) {
-    println!("==> time taken");
-    for (name, time) in times {
-        println!("{:>8.1} s  {name}", time.as_secs_f64());
+fn select(args: &Args) -> Result<Vec<&'static Part>> {
+    let names: Vec<&str> = tier(args).map(|part| part.name).collect();
+    if let Some(unknown) = args.only.iter().chain(&args.skip).find(|name| !names.contains(&name.as_str())) {
+        bail!("this tier has no part {unknown:?}; its parts are {}", names.join(", "));
+    }
+    let is_in = |names: &[String], part: &Part| names.iter().any(|name| name == part.name);
+    let selected =
+        |part: &&Part| (args.only.is_empty() || is_in(&args.only, part)) && !is_in(&args.skip, part);
+    Ok(tier(args).filter(selected).collect())
+}
+
+/// Fails with everything that is missing, and the parts that need it.
+fn check_prerequisites(parts: &[&Part]) -> Result<()> {
+    let mut users: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    for part in parts {
+        for need in part.needs.concat() {
+            users.entry(need).or_default().push(part.name);
+        }
+    }
+    let missing = users.into_iter().filter(|(need, _)| !need.is_met());
+    let missing: String =
+        missing.map(|(need, parts)| format!("    {}, for {}\n", need.name(), parts.join(", "))).collect();
+    ensure!(
+        missing.is_empty(),
+        "this machine lacks:\n{missing}On Debian, .ci/run with the same options installs the programs. Use --skip to \
+         leave out a part."
+    );
+    Ok(())
+}
+
+fn run_parts(parts: &[&Part], args: &Args) -> Vec<Outcome> {
+    let mut outcomes: Vec<Outcome> = Vec::new();
+    for concurrent in parts.split_inclusive(|part| !part.is_background) {
+        if !args.full && outcomes.iter().any(|outcome| outcome.result.is_err()) {
+            break;
+        }
+        thread::scope(|scope| {
+            let threads: Vec<_> = concurrent.iter().map(|part| scope.spawn(|| run_part(part))).collect();
+            outcomes
+                .extend(threads.into_iter().map(|thread| thread.join().expect("run_part catches panics")));
+        });
+    }
+    outcomes
+}
+
+fn run_part(part: &Part) -> Outcome {
+    println!("==> {}", part.name);
+    let started = Instant::now();
+    let result = std::panic::catch_unwind(part.run).unwrap_or_else(|_| Err(anyhow!("the part panicked")));
+    if let Err(error) = &result {
+        eprintln!("==> {} failed: {error:#}", part.name);
+    }
+    Outcome { name: part.name, time: started.elapsed(), result }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prerequisite::Prerequisite::{Probe, Program};
+    use super::*;
+
+    const PASSING: Part =
+        Part { name: "passing", tiers: Tiers::Both, needs: &[], is_background: false, run: || Ok(()) };
+    const FAILING: Part = Part { name: "failing", run: || bail!("as intended"), ..PASSING };
+
+    fn selected(args: &Args) -> Vec<&'static str> {
+        select(args).unwrap().iter().map(|part| part.name).collect()
+    }
+
+    #[test]
+    fn full_tier_has_every_part_of_the_standard_tier() {
+        let (standard, full) =
+            (selected(&Args::default()), selected(&Args { full: true, ..Args::default() }));
+        assert!(standard.iter().all(|name| full.contains(name)) && full.len() > standard.len(), "{full:?}");
+    }
+
+    #[test]
+    fn only_and_skip_select_parts_and_reject_names_of_another_tier() {
+        let only = vec!["tidy".to_owned(), "fuzz".to_owned()];
+        let args = Args { full: true, only, skip: vec!["tidy".to_owned()], list: false };
+        assert_eq!(selected(&args), ["fuzz"]);
+        assert!(select(&Args { full: false, ..args }).is_err());
+    }
+
+    #[test]
+    fn only_the_full_tier_continues_after_a_failure() {
+        for (full, expected) in [(false, &[false][..]), (true, &[false, true])] {
+            let outcomes = run_parts(&[&FAILING, &PASSING], &Args { full, ..Args::default() });
+            assert_eq!(outcomes.iter().map(|outcome| outcome.result.is_ok()).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn all_missing_prerequisites_are_named() {
+        let needs: &[&[_]] =
+            &[&[Program("no-such-program"), Probe("present", "true"), Probe("absent", "false")]];
+        let error = check_prerequisites(&[&Part { needs, ..PASSING }]).unwrap_err().to_string();
+        assert!(
+            error.contains("no-such-program, for passing") && error.contains("absent, for passing"),
+            "{error}"
+        );
+        assert!(!error.contains("present"), "{error}");
     }
 }

@@ -1,47 +1,39 @@
-//! `cargo xtask faults`: the disturbances of the e2e suites for longer than the continuous checks have time.
+//! `cargo xtask faults`: runs the fault injection of the black-box tests for longer than the full tier does.
 
-use std::process::Command;
+use anyhow::Result;
 
-use anyhow::{Context, Result, ensure};
+use crate::{command, e2e};
 
 #[derive(clap::Args)]
 pub struct Args {
-    /// How many faults the nemesis deals
+    /// How many faults to inject
     #[arg(long, default_value_t = 100)]
     faults: u32,
-    /// The seed of an earlier run, to deal its faults again, and nothing else
+    /// Repeat the faults of the earlier run with this seed, and run nothing else
     #[arg(long)]
     seed: Option<u64>,
-    /// Deal only faults whose names contain this, as Pause or LosePower(Leader)
+    /// Inject only faults whose names contain this text, such as Pause or LosePower(Leader)
     #[arg(long)]
     only: Option<String>,
-    /// What the nodes are: ottla, apache (4.4.0) or apache43, one per node
+    /// The implementation of each node: ottla, apache (4.4.0) or apache43
     #[arg(long, default_value = "ottla,ottla,ottla")]
     nodes: String,
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let status = Command::new("cargo")
-        .args(["build", "--release", "--package", "ottla-cli"])
-        .status()
-        .context("start cargo build")?;
-    ensure!(status.success(), "the build failed ({status})");
-    let mut dealt = vec![("E2E_FAULTS", args.faults.to_string()), ("E2E_NODES", args.nodes.clone())];
-    dealt.extend(args.seed.map(|seed| ("E2E_SEED", seed.to_string())));
-    dealt.extend(args.only.clone().map(|only| ("E2E_ONLY", only)));
-    test("faults::nemesis", dealt)?;
+    let mut variables = vec![("E2E_FAULTS", args.faults.to_string()), ("E2E_NODES", args.nodes.clone())];
+    variables.extend(args.seed.map(|seed| ("E2E_SEED", seed.to_string())));
+    variables.extend(args.only.clone().map(|only| ("E2E_ONLY", only)));
+    test("faults::nemesis", variables)?;
     if args.seed.is_some() || args.only.is_some() {
         return Ok(());
     }
-    // Under load of the client of this repository, which has to live through them with Apache Kafka's nodes too.
+    // Ottla's client must survive the same faults, against Ottla and against Apache Kafka.
     test("clients_suite::kills_", vec![("E2E_KILLS", "20".into())])?;
     test("clients_suite::cuts_", vec![("E2E_CUT_SECONDS", "600".into())])
 }
 
-fn test(name: &str, variables: Vec<(&str, String)>) -> Result<()> {
-    let mut test = Command::new("cargo");
-    test.args(["test", "--package", "ottla-e2e", "--", name]).envs(variables);
-    let status = test.status().context("start cargo test")?;
-    ensure!(status.success(), "{name} failed ({status})");
-    Ok(())
+fn test(filter: &str, variables: Vec<(&str, String)>) -> Result<()> {
+    let args = e2e::Args { full: true, arguments: vec![filter.to_owned()] };
+    command::run(e2e::prepare(&args)?.envs(variables))
 }

@@ -14,6 +14,8 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::command::{self, run_quietly};
+
 #[derive(clap::Args)]
 pub struct Args {
     /// Where the new files go; it is emptied first
@@ -36,21 +38,21 @@ const SAME_BYTES: [&str; 4] = [
 ];
 
 pub fn run(args: Args) -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().context("find the root")?;
+    let root = command::root();
     let golden = root.join("testdata/golden");
     let into = root.join(args.into);
     if into.exists() {
         fs::remove_dir_all(&into).with_context(|| format!("empty {}", into.display()))?;
     }
     fs::create_dir_all(&into).with_context(|| format!("create {}", into.display()))?;
-    let jars = jars(&root)?;
+    let jars = jars(root)?;
     for (name, arguments) in FORMATS {
         let dir = into.join("dirs").join(name);
         let properties = into.join(format!("{name}.properties"));
         let voters = arguments.is_empty();
         write_properties(&properties, &dir, [19092, 19093], voters)?;
         format(&jars, &properties, arguments)?;
-        let (old, new) = (masked_dump(&root, &golden.join("dirs").join(name))?, masked_dump(&root, &dir)?);
+        let (old, new) = (masked_dump(root, &golden.join("dirs").join(name))?, masked_dump(root, &dir)?);
         ensure!(old == new, "{name} differs\nwas {}\nnow {}", old.join("\n    "), new.join("\n    "));
         println!("{name}: the same but for ids and times");
     }
@@ -77,7 +79,7 @@ fn jars(root: &Path) -> Result<String> {
         maven.args(["--quiet", "--batch-mode", "--file"]).arg(root.join("crates/e2e/apache/pom.xml"));
         maven.args(["--activate-profiles", "broker", "dependency:copy-dependencies"]);
         maven.arg(format!("-DoutputDirectory={}", dir.display()));
-        succeed(&mut maven)?;
+        run_quietly(&mut maven)?;
         fs::write(dir.join("complete"), "").context("mark the jars as complete")?;
     }
     Ok(format!("{}/*", dir.display()))
@@ -100,7 +102,7 @@ fn write_properties(file: &Path, log_dir: &Path, [broker, controller]: [u16; 2],
 fn format(jars: &str, properties: &Path, arguments: &[&str]) -> Result<()> {
     let mut tool = Command::new("java");
     tool.args(["-cp", jars, "kafka.tools.StorageTool", "format", "--cluster-id", CLUSTER_ID, "--config"]);
-    succeed(tool.arg(properties).args(arguments))
+    run_quietly(tool.arg(properties).args(arguments))
 }
 
 /// One broker writes the topics and stops cleanly.
@@ -122,8 +124,10 @@ fn capture_topics(jars: &str, into: &Path, topics: &Path) -> Result<()> {
             .context("start Kafka")?,
     );
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/Capture.java");
-    succeed(Command::new("java").args(["-cp", jars]).arg(program).arg(format!("127.0.0.1:{}", ports[0])))?;
-    succeed(Command::new("kill").arg(broker.0.id().to_string()))?;
+    run_quietly(
+        Command::new("java").args(["-cp", jars]).arg(program).arg(format!("127.0.0.1:{}", ports[0])),
+    )?;
+    run_quietly(Command::new("kill").arg(broker.0.id().to_string()))?;
     broker.0.wait().context("wait for Kafka to stop")?;
     Ok(())
 }
@@ -181,12 +185,4 @@ fn mask(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(mask),
         _ => {}
     }
-}
-
-/// Runs a command whose words matter only if it fails.
-fn succeed(command: &mut Command) -> Result<()> {
-    let output = command.output().with_context(|| format!("start {command:?}"))?;
-    let words = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?} failed with {}\n{words}", output.status);
-    Ok(())
 }

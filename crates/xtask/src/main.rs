@@ -1,8 +1,11 @@
-//! `cargo xtask <task>`: what developers and the continuous checks run. One file per task.
+//! `cargo xtask <task>`: the tasks of developers and of continuous integration, one file per task.
 
 mod bench;
 mod ci;
+mod command;
+mod e2e;
 mod faults;
+mod fuzz;
 mod golden;
 mod schemas;
 mod sim;
@@ -12,35 +15,36 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// For cargo where minutes of building weigh more than the binary's speed: optimising it as a whole changes how fast it
-/// is, not what it does.
-const QUICK_BUILD: [(&str, &str); 2] =
-    [("CARGO_PROFILE_RELEASE_LTO", "off"), ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16")];
-
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Development tasks of Ottla")]
 enum Task {
-    /// Run everything that must stay true, and say how long each part took
-    Ci,
-    /// Check the rules of the house that a tool can hold
+    /// Run the checks of continuous integration, or all checks with --full
+    Ci(ci::Args),
+    /// Check the project's own rules, such as dependency order, purity and file sizes
     Tidy,
-    /// Measure Apache Kafka, Ottla and the limit of the machine under the same load (see its --help)
+    /// Run the black-box tests
+    E2e(e2e::Args),
+    /// Measure Apache Kafka, Ottla and the machine's limit under the same load (see its --help)
     Bench(bench::Args),
-    /// Break three nodes under load, again and again, and check every acknowledged record (see its --help)
+    /// Inject faults into three nodes under load, and check every acknowledged record
     Faults(faults::Args),
-    /// Have Apache Kafka write golden files again, and compare
+    /// Run the fuzz targets
+    Fuzz(fuzz::Args),
+    /// Capture the golden files from Apache Kafka again, and compare them with the committed ones
     Golden(golden::Args),
-    /// Play whole quorums in one thread with every fault that a seed can think of (see its --help)
+    /// Run seeds of the deterministic simulator (see its --help)
     Sim(sim::Args),
-    /// Compare the message structs with the schemas inside Apache Kafka's published jars
+    /// Compare the message structs with the schemas in Apache Kafka's published jars
     Schemas(schemas::Args),
 }
 
 fn main() -> ExitCode {
     let outcome = match Task::parse() {
-        Task::Ci => ci::run(),
+        Task::Ci(args) => ci::run(&args),
         Task::Tidy => tidy::run(),
-        Task::Bench(args) => bench::run(args),
+        Task::Bench(args) => bench::run(&args),
+        Task::E2e(args) => e2e::run(&args),
+        Task::Fuzz(args) => fuzz::run(&args),
         Task::Faults(args) => faults::run(&args),
         Task::Golden(args) => golden::run(args),
         Task::Sim(args) => sim::run(&args),

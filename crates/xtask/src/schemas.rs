@@ -17,11 +17,16 @@ use ottla_protocol::schema::{DefaultValue, FieldSchema, MessageKind, MessageSche
 use ottla_protocol::{ApiKey, Listener, Versions};
 use serde_json::{Map, Value};
 
+use crate::command::{self, run_quietly};
+
+/// The release of Apache Kafka that Ottla implements.
+pub const KAFKA_VERSION: &str = "4.4.0";
+
 #[derive(clap::Args)]
 pub struct Args {
     /// The release of Apache Kafka to compare with
-    #[arg(long, default_value = "4.4.0")]
-    kafka_version: String,
+    #[arg(long, default_value = KAFKA_VERSION)]
+    pub kafka_version: String,
 }
 
 /// The jars with schemas in them.
@@ -60,7 +65,7 @@ pub fn run(args: Args) -> Result<()> {
 
 /// Fetches the jars and reads their schemas, by message name.
 fn load(version: &str) -> Result<BTreeMap<String, Value>> {
-    let target = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/schemas").join(version);
+    let target = command::root().join("target/schemas").join(version);
     let mut schemas = BTreeMap::new();
     for artifact in ARTIFACTS {
         let jar = target.join(format!("{artifact}-{version}.jar"));
@@ -69,10 +74,10 @@ fn load(version: &str) -> Result<BTreeMap<String, Value>> {
             maven.args(["--quiet", "--batch-mode", "dependency:copy"]);
             maven.arg(format!("-Dartifact=org.apache.kafka:{artifact}:{version}"));
             maven.arg(format!("-DoutputDirectory={}", target.display()));
-            succeed(&mut maven)?;
+            run_quietly(&mut maven)?;
         }
         let unpacked = target.join(artifact);
-        succeed(Command::new("unzip").arg("-qo").arg(&jar).arg("*.json").arg("-d").arg(&unpacked))?;
+        run_quietly(Command::new("unzip").arg("-qo").arg(&jar).arg("*.json").arg("-d").arg(&unpacked))?;
         let mut files = Vec::new();
         json_files(&unpacked, &mut files)?;
         for file in files {
@@ -82,12 +87,6 @@ fn load(version: &str) -> Result<BTreeMap<String, Value>> {
         }
     }
     Ok(schemas)
-}
-
-fn succeed(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("start {command:?}"))?;
-    ensure!(status.success(), "{command:?} failed with {status}");
-    Ok(())
 }
 
 fn json_files(dir: &Path, found: &mut Vec<PathBuf>) -> Result<()> {

@@ -1,27 +1,36 @@
-//! `cargo xtask sim`: builds the simulator for speed and plays seeds.
+//! `cargo xtask sim`: runs the simulator (`crates/sim`).
 
+use std::hash::{BuildHasher, RandomState};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
-use crate::QUICK_BUILD;
+use crate::command::{self, cargo};
 
+/// Passed to the simulator unchanged; `--help` shows them.
 #[derive(clap::Args)]
+#[command(disable_help_flag = true)]
 pub struct Args {
-    /// Handed to the simulator: --seeds N, --hours H, --from SEED, --seconds S
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    let status = Command::new("cargo")
-        .args(["run", "--release", "--quiet", "--package", "ottla-sim", "--"])
-        .args(&args.arguments)
-        .envs(QUICK_BUILD)
-        .status()
-        .context("start the simulator")?;
-    if !status.success() {
-        bail!("the simulator found something ({status})");
+    command::run(cargo("run --release --quiet --package ottla-sim --").args(&args.arguments))
+}
+
+/// Runs seeds that start at a random one, with the debug binary that the crate tests have built.
+pub fn run_fresh_seeds() -> Result<()> {
+    command::run(&mut cargo("build --quiet --workspace --tests --bin ottla-sim"))?;
+    let first = RandomState::new().hash_one(()) % 1_000_000_000;
+    for selection in ["--world=quorum --seeds=60", "--world=cluster --seeds=4 --seconds=60"] {
+        let arguments = format!("{selection} --from={first}");
+        let replay = format!("replay with `cargo xtask sim {arguments}`");
+        println!("fresh simulator seeds from {first}: {replay}");
+        // Simulated time does not depend on the CPU share, but the black-box tests that run meanwhile do.
+        let mut simulator = Command::new("nice");
+        simulator.arg("-n19").arg(command::built("debug/ottla-sim")).args(arguments.split(' '));
+        command::run(&mut simulator).context(replay)?;
     }
     Ok(())
 }

@@ -1,0 +1,106 @@
+//! The table of the checks that `cargo xtask ci` runs.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::prerequisite::Prerequisite::{self, Probe, Program};
+use super::prerequisite::{CLIENTS, CLUSTERS};
+use crate::command::{self, cargo, run};
+use crate::{e2e, fuzz, schemas, sim, tidy};
+
+/// The last release, whose public API must keep working.
+const RELEASE: &str = "c0a9feb";
+/// The features that enable the test targets which `cargo test --workspace` leaves out.
+const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
+
+/// The tiers that run a part.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Tiers {
+    Both,
+    /// The full tier has a part that includes this one.
+    Standard,
+    Full,
+}
+
+/// One check.
+pub struct Part {
+    pub name: &'static str,
+    pub tiers: Tiers,
+    pub needs: &'static [&'static [Prerequisite]],
+    /// Whether the part runs concurrently with the next one.
+    pub is_background: bool,
+    pub run: fn() -> Result<()>,
+}
+
+const fn part(
+    name: &'static str,
+    tiers: Tiers,
+    needs: &'static [&'static [Prerequisite]],
+    run: fn() -> Result<()>,
+) -> Part {
+    Part { name, tiers, needs, is_background: false, run }
+}
+
+/// All parts, with the quick ones first.
+pub const PARTS: &[Part] = &[
+    part("format", Tiers::Both, &[&[Probe("rustfmt", "cargo fmt --version")]], format),
+    part("shellcheck", Tiers::Both, &[&[Program("shellcheck")]], shellcheck),
+    part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
+    part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
+    // The README's test command.
+    part("tests", Tiers::Both, &[], || run(&mut cargo("test --workspace"))),
+    part("clippy", Tiers::Both, &[&[Probe("clippy", "cargo clippy --version")]], clippy),
+    part("rustdoc", Tiers::Both, &[], rustdoc),
+    Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
+    part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
+    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS], || {
+        e2e::run(&e2e::Args { full: true, arguments: vec![] })
+    }),
+    part("schemas", Tiers::Full, &[&[Program("mvn"), Program("unzip")]], || {
+        schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
+    }),
+    part("planted-bugs", Tiers::Full, &[], || {
+        run(&mut cargo("test --workspace --features ottla-sim/planted-bugs --test planted_bugs"))
+    }),
+    // The benchmark compiles only on Linux, so `cargo test --workspace` leaves it out.
+    part("bench-tests", Tiers::Full, &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
+    part("portable", Tiers::Full, &[], || {
+        run(&mut cargo("test --workspace --features ottla-transport/portable"))
+    }),
+    part("fuzz", Tiers::Full, &[&[Probe("cargo-fuzz", "cargo fuzz --version"), Program("g++")]], || {
+        fuzz::run(&fuzz::Args { targets: vec![], seconds: fuzz::SECONDS })
+    }),
+    part("semver", Tiers::Full, &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]], semver),
+];
+
+fn format() -> Result<()> {
+    run(&mut cargo("fmt --all --check"))?;
+    run(&mut cargo("fmt --manifest-path fuzz/Cargo.toml --check"))
+}
+
+fn shellcheck() -> Result<()> {
+    run(Command::new("shellcheck").arg(".ci/run").current_dir(command::root()))
+}
+
+fn deny() -> Result<()> {
+    run(&mut cargo("deny --workspace check --hide-inclusion-graph licenses bans sources"))
+}
+
+fn clippy() -> Result<()> {
+    run(&mut cargo(&format!("clippy --quiet --workspace --all-targets {ALL_TESTS} -- -D warnings")))
+}
+
+fn rustdoc() -> Result<()> {
+    let mut doc = cargo("doc --quiet --workspace --no-deps --document-private-items");
+    run(doc.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Checks the two public crates, and the two that they re-export, for changes that break their users.
+fn semver() -> Result<()> {
+    let mut check = cargo(&format!("semver-checks --baseline-rev {RELEASE} --release-type minor"));
+    for package in ["ottla-client", "ottla-testing", "ottla-model", "ottla-protocol"] {
+        check.args(["--package", package]);
+    }
+    run(&mut check)
+}

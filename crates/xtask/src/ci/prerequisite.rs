@@ -1,0 +1,60 @@
+//! What the parts of `cargo xtask ci` need from the machine, and how to check for it.
+
+use std::process::{Command, Stdio};
+
+/// A prerequisite of a part.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Prerequisite {
+    /// A program in `PATH`.
+    Program(&'static str),
+    /// A description, and a shell command that succeeds if the prerequisite is met.
+    Probe(&'static str, &'static str),
+}
+
+use Prerequisite::{Probe, Program};
+
+/// For the black-box tests with foreign clients.
+pub const CLIENTS: &[Prerequisite] = &[
+    Program("java"),
+    Program("javac"),
+    Program("keytool"),
+    Program("mvn"),
+    Probe("Python 3 with venv", "python3 -c 'import ensurepip'"),
+    Probe("Go 1.26 or later", "go -C crates/e2e/clients/go list -m"),
+    Program("node"),
+    Program("npm"),
+    Program("kcat"),
+    Program("setpriv"),
+    Program("script"),
+];
+
+/// For network namespaces, loop devices and builds of librdkafka.
+pub const CLUSTERS: &[Prerequisite] = &[
+    Probe("root", "test \"$(id -u)\" = 0"),
+    Program("ip"),
+    Program("nft"),
+    Program("iptables"),
+    Program("nsenter"),
+    Program("mkfs.ext4"),
+    Program("g++"),
+    Program("make"),
+    Program("cmake"),
+];
+
+impl Prerequisite {
+    pub fn name(self) -> &'static str {
+        match self {
+            Program(name) | Probe(name, _) => name,
+        }
+    }
+
+    pub fn is_met(self) -> bool {
+        let script = match self {
+            Program(name) => format!("command -v {name}"),
+            Probe(_, script) => script.to_owned(),
+        };
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script]).current_dir(crate::command::root());
+        shell.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+    }
+}

@@ -1,0 +1,45 @@
+//! `cargo xtask fuzz`: runs the targets in `fuzz/fuzz_targets` with cargo-fuzz, on stable Rust.
+
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::command::{self, cargo};
+
+/// How long each target runs by default, and in the full tier.
+pub const SECONDS: u32 = 60;
+/// The limit for a single allocation. Inputs have at most 4 KiB, so a larger one trusts a length in the input.
+const ALLOCATION_MB_MAX: u32 = 64;
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The targets to run (default: all)
+    pub targets: Vec<String>,
+    /// How long to run each target
+    #[arg(long, default_value_t = SECONDS)]
+    pub seconds: u32,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let targets = if args.targets.is_empty() { all_targets()? } else { args.targets.clone() };
+    for target in targets {
+        let mut fuzz = cargo(&format!(
+            "fuzz run {target} -- -max_total_time={} -max_len=4096 -malloc_limit_mb={} -verbosity=0 -print_final_stats=1",
+            args.seconds, ALLOCATION_MB_MAX
+        ));
+        // Sanitizers are an unstable compiler option.
+        command::run(fuzz.env("RUSTC_BOOTSTRAP", "1"))?;
+    }
+    Ok(())
+}
+
+fn all_targets() -> Result<Vec<String>> {
+    let dir = command::root().join("fuzz/fuzz_targets");
+    let mut targets = Vec::new();
+    for entry in fs::read_dir(&dir).with_context(|| format!("list {}", dir.display()))? {
+        targets.extend(entry?.file_name().to_string_lossy().strip_suffix(".rs").map(str::to_owned));
+    }
+    ensure!(!targets.is_empty(), "{} has no targets", dir.display());
+    targets.sort();
+    Ok(targets)
+}
