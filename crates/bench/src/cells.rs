@@ -1,7 +1,7 @@
 //! The cells of the table, and the order in which they are measured.
 //!
-//! Every brand gets one node for the loads (so that its memory peak is that of the whole bench), ended by a
-//! kill -9 and the restart; start-up is measured on a directory of its own.
+//! Each implementation gets one node for all loads, so its peak memory covers the whole benchmark. That node ends with
+//! a kill -9 and a restart. Start-up is measured on a separate directory.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::latency::{self, Latencies};
 use crate::load::{self, Script};
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
-use crate::subject::{Brand, Subject};
+use crate::subject::{Implementation, Subject};
 use crate::throughput::{self, Load, Run};
 use crate::{Options, cluster, foreign};
 
@@ -33,31 +33,31 @@ pub fn names() -> Vec<String> {
 
 pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
     let mut report = Report::default();
-    for brand in Brand::ALL {
-        let skipped = match brand {
-            Brand::Kafka => options.no_kafka,
-            Brand::Ottla => options.no_ottla,
-            Brand::Limit => options.no_limit,
+    for implementation in Implementation::ALL {
+        let skipped = match implementation {
+            Implementation::Kafka => options.no_kafka,
+            Implementation::Ottla => options.no_ottla,
+            Implementation::Limit => options.no_limit,
         };
         if skipped {
             continue;
         }
-        eprintln!("{}", brand.name());
-        let bench = Bench { brand, home, ottla, options };
-        if brand != Brand::Limit && options.wants("startup") {
+        eprintln!("{}", implementation.name());
+        let bench = Bench { implementation, home, ottla, options };
+        if implementation != Implementation::Limit && options.wants("startup") {
             let outcome = bench.startup(&mut report);
-            report.note_failure(brand, outcome);
+            report.note_failure(implementation, outcome);
         }
         let outcome = bench.loads(&mut report);
-        report.note_failure(brand, outcome);
-        let outcome = cluster::run(brand, home, ottla, options, &mut report);
-        report.note_failure(brand, outcome);
+        report.note_failure(implementation, outcome);
+        let outcome = cluster::run(implementation, home, ottla, options, &mut report);
+        report.note_failure(implementation, outcome);
     }
     report
 }
 
 struct Bench<'a> {
-    brand: Brand,
+    implementation: Implementation,
     home: &'a Path,
     ottla: &'a Path,
     options: &'a Options,
@@ -65,8 +65,8 @@ struct Bench<'a> {
 
 impl Bench<'_> {
     fn subject(&self, name: &str) -> Result<Subject> {
-        let home = self.home.join(format!("{}-{name}", self.brand.name()));
-        Subject::formatted(self.brand, home, self.ottla)
+        let home = self.home.join(format!("{}-{name}", self.implementation.name()));
+        Subject::formatted(self.implementation, home, self.ottla)
     }
 
     /// Exec to the first acknowledged record, and memory before any load.
@@ -81,13 +81,13 @@ impl Bench<'_> {
             subject.start()?;
             first_acks(&mut subject, &topic)?;
             best = best.min(begun.elapsed().as_secs_f64() * 1e3);
-            // tidy: thread::sleep, as another process tells nothing when it is up.
+            // tidy: thread::sleep, because another process sends no notification when it is up.
             std::thread::sleep(Duration::from_secs(3));
             let idle = subject.memory_mib("VmRSS")?;
-            report.note(self.brand, "memory idle", "MiB", Target::Value(12.0), idle);
+            report.note(self.implementation, "memory idle", "MiB", Target::Value(12.0), idle);
             subject.stop()?;
         }
-        report.note(self.brand, "exec to first ack", "ms", Target::Value(30.0), best);
+        report.note(self.implementation, "exec to first ack", "ms", Target::Value(30.0), best);
         Ok(())
     }
 
@@ -100,7 +100,7 @@ impl Bench<'_> {
         for load in Load::all() {
             self.throughput(&mut subject, load, report)?;
         }
-        if self.brand == Brand::Limit {
+        if self.implementation == Implementation::Limit {
             return Ok(());
         }
         if self.options.wants("latency") {
@@ -114,7 +114,7 @@ impl Bench<'_> {
         }
         if self.options.wants("memory") {
             let peak = subject.memory_mib("VmHWM")?;
-            report.note(self.brand, "memory peak", "MiB", Target::Value(60.0), peak);
+            report.note(self.implementation, "memory peak", "MiB", Target::Value(60.0), peak);
         }
         if self.options.wants("restart") {
             self.restart(&mut subject, report)?;
@@ -166,19 +166,25 @@ impl Bench<'_> {
     fn note_runs(&self, report: &mut Report, name: &str, load: Load, target: Target, runs: &[Run]) {
         let best = |figure: fn(&Run) -> f64| runs.iter().map(figure).fold(f64::MAX, f64::min);
         let most = |figure: fn(&Run) -> f64| runs.iter().map(figure).fold(0.0, f64::max);
-        let brand = self.brand;
+        let implementation = self.implementation;
         if load.size == Size::OneRecord {
-            report.note(brand, name, "us/req", target, best(Run::cpu_us_per_request));
+            report.note(implementation, name, "us/req", target, best(Run::cpu_us_per_request));
             report.note(
-                brand,
+                implementation,
                 &format!("{name} rate"),
                 "req/s",
                 Target::None,
                 most(Run::requests_per_second),
             );
         } else {
-            report.note(brand, name, "s/GiB", target, best(Run::cpu_per_gib));
-            report.note(brand, &format!("{name} rate"), "MiB/s", Target::None, most(Run::mib_per_second));
+            report.note(implementation, name, "s/GiB", target, best(Run::cpu_per_gib));
+            report.note(
+                implementation,
+                &format!("{name} rate"),
+                "MiB/s",
+                Target::None,
+                most(Run::mib_per_second),
+            );
         }
     }
 
@@ -196,7 +202,7 @@ impl Bench<'_> {
             |latencies| latencies.cpu_us,
         )?;
         let best = |figure: fn(&Latencies) -> f64| runs.iter().map(figure).fold(f64::MAX, f64::min);
-        let mut note = |name, target, value| report.note(self.brand, name, "us", target, value);
+        let mut note = |name, target, value| report.note(self.implementation, name, "us", target, value);
         note("1000/s cpu per record", Target::OfKafka(0.3), best(|l| l.cpu_us));
         note("1000/s to ack p50", Target::None, best(|l| l.to_ack.p50));
         note("1000/s to ack p99", Target::OfKafka(0.4), best(|l| l.to_ack.p99));
@@ -211,8 +217,8 @@ impl Bench<'_> {
 
     /// Appends with a sync before every acknowledgement: 16 connections, 8 requests in flight each.
     fn sync(&self, subject: &mut Subject, report: &mut Report) -> Result<()> {
-        let config = match self.brand {
-            Brand::Kafka => ("flush.messages", "1"),
+        let config = match self.implementation {
+            Implementation::Kafka => ("flush.messages", "1"),
             _ => ("acks.durability", "fsync"),
         };
         let runs = settle(
@@ -229,7 +235,7 @@ impl Bench<'_> {
                         requests: usize::MAX,
                         in_flight: 8,
                         until: Some(until),
-                        answers: throughput::answers_of(self.brand),
+                        responses: throughput::answers_of(self.implementation),
                     });
                 }
                 let (appended, wall) = load::run(scripts)?;
@@ -239,7 +245,7 @@ impl Bench<'_> {
             |rate| 1.0 / rate,
         )?;
         let most = runs.into_iter().fold(0.0, f64::max);
-        report.note(self.brand, "appends with sync per ack", "1/s", Target::None, most);
+        report.note(self.implementation, "appends with sync per ack", "1/s", Target::None, most);
         Ok(())
     }
 
@@ -251,10 +257,16 @@ impl Bench<'_> {
         )?;
         let most = runs.iter().map(|run| run.mb_per_second).fold(0.0, f64::max);
         let least = |figure: fn(&foreign::Foreign) -> f64| runs.iter().map(figure).fold(f64::MAX, f64::min);
-        report.note(self.brand, "producer-perf-test cpu per record", "us", Target::None, least(|f| f.cpu_us));
-        report.note(self.brand, "producer-perf-test rate", "MB/s", Target::None, most);
         report.note(
-            self.brand,
+            self.implementation,
+            "producer-perf-test cpu per record",
+            "us",
+            Target::None,
+            least(|f| f.cpu_us),
+        );
+        report.note(self.implementation, "producer-perf-test rate", "MB/s", Target::None, most);
+        report.note(
+            self.implementation,
             "producer-perf-test latency",
             "ms avg",
             Target::None,
@@ -275,7 +287,7 @@ impl Bench<'_> {
                 requests,
                 in_flight: 2,
                 until: None,
-                answers: throughput::answers_of(self.brand),
+                responses: throughput::answers_of(self.implementation),
             })
         };
         load::run((0..4).map(script).collect::<Result<_>>()?)?;
@@ -284,14 +296,14 @@ impl Bench<'_> {
         subject.start()?;
         let first = first_acks(subject, &topic)?;
         report.note(
-            self.brand,
+            self.implementation,
             "kill -9 to first ack",
             "ms",
             Target::Value(1000.0),
             first.duration_since(begun).as_secs_f64() * 1e3,
         );
         let all = begun.elapsed().as_secs_f64() * 1e3;
-        report.note(self.brand, "kill -9 to 100 partitions acked", "ms", Target::Value(1000.0), all);
+        report.note(self.implementation, "kill -9 to 100 partitions acked", "ms", Target::Value(1000.0), all);
         Ok(())
     }
 }
@@ -317,7 +329,7 @@ pub fn settle<T>(
 }
 
 fn delete(subject: &mut Subject, topic: &Topic) -> Result<()> {
-    if subject.brand == Brand::Limit {
+    if subject.implementation == Implementation::Limit {
         return Ok(());
     }
     subject.connect()?.delete_topic(topic)?;
@@ -327,7 +339,7 @@ fn delete(subject: &mut Subject, topic: &Topic) -> Result<()> {
 
 /// Deleted topics lose their files after a second (`file.delete.delay.ms`): that is not the next run's cost.
 pub fn await_removal() {
-    // tidy: thread::sleep, as a broker does not tell when it has removed files.
+    // tidy: thread::sleep, because a broker sends no notification when it has deleted files.
     std::thread::sleep(Duration::from_millis(1500));
 }
 

@@ -1,12 +1,13 @@
-//! Clients beside each other: Ottla's, librdkafka and Java's, each in a process of its own, against one Ottla node.
+//! Compares Ottla's client, librdkafka and the Java client, each in its own process, against one Ottla node.
 //!
-//! - The same loop in each (`client/load.rs`, `clients/librdkafka`, `clients/java`): the same payloads to the same
-//!   partitions, the acknowledgement of every record seen; reading, every value looked at. The same settings, under
-//!   each client's names for them; where a default differs it is set. Apache's performance tools would not do for
-//!   Java's client: they run once, in a JVM that still compiles, see to no partitions, and look at no value.
-//! - A process runs several rounds and tells wall time and CPU time of each (its own, from /proc), so that start-up
-//!   does not count and Java is warm; the processes take turns, and the best round of all counts, for every client.
-//! - Resident memory is the most of the whole process.
+//! Each runs the same loop (`client/load.rs`, `clients/librdkafka`, `clients/java`): it sends the same payloads to the
+//! same partitions, checks every acknowledgement, and reads every consumed value. The configs are the same, under each
+//! client's names, and are set wherever defaults differ. Apache's performance tools are unsuitable for the Java client:
+//! they run once, in a JVM that is still compiling, choose no partitions and read no values.
+//!
+//! A process runs several rounds and reports the wall-clock time and its own CPU time (from /proc) for each, so
+//! start-up is excluded and the JVM is warm. The processes take turns, and each client's best round is used. Resident
+//! memory is the peak of the whole process.
 
 mod load;
 mod table;
@@ -25,12 +26,12 @@ use self::table::Target;
 use self::workload::{LATENCY_WARM_UP, Mode};
 use crate::Options;
 use crate::cells::await_removal;
-use crate::subject::{Brand, Subject};
+use crate::subject::{Implementation, Subject};
 
 const ROUNDS: usize = 4;
 /// `buffer.memory` of every producer.
 const BUFFER_BYTES: usize = 32 << 20;
-/// What Ottla's client may take beside `buffer.memory`.
+/// The memory that Ottla's client may use in addition to `buffer.memory`.
 const MEMORY_BESIDE_MIB: f64 = 16.0;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,7 +122,7 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Result<Table> {
         return Ok(table);
     }
     let programs = Programs::build()?;
-    let mut node = Subject::formatted(Brand::Ottla, home.join("client"), ottla)?;
+    let mut node = Subject::formatted(Implementation::Ottla, home.join("client"), ottla)?;
     node.start_ready()?;
     eprintln!("clients");
     for cell in cells {

@@ -1,7 +1,7 @@
-//! Three nodes with both roles each as one cluster: what replication costs, and how long a failure is felt.
+//! A cluster of three combined nodes: the cost of replication, and the duration of a failover.
 //!
-//! CPU is the sum over all nodes. Time without a leader is the gap between acknowledged records (acks=all) of a
-//! producer that asks for the leader again after every error, with the same timeouts for both brands.
+//! CPU time is the sum over all nodes. The time without a leader is the gap between acknowledged records (acks=all) of
+//! a producer that refreshes its metadata after every error. Both implementations use the same timeouts.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -25,7 +25,7 @@ use crate::limit::replicated;
 use crate::load::Script;
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
-use crate::subject::{self, Brand, Subject, free_ports};
+use crate::subject::{self, Implementation, Subject, free_ports};
 use crate::throughput::{self, CONNECTIONS, Load, Run};
 
 pub const CELLS: [&str; 6] = [
@@ -44,16 +44,22 @@ const QUORUM_TOPIC: &str = "__cluster_metadata";
 /// Topics of a hundred partitions each for the cell with many partitions.
 const MANY_TOPICS: usize = 100;
 
-pub fn run(brand: Brand, home: &Path, ottla: &Path, options: &Options, report: &mut Report) -> Result<()> {
+pub fn run(
+    implementation: Implementation,
+    home: &Path,
+    ottla: &Path,
+    options: &Options,
+    report: &mut Report,
+) -> Result<()> {
     let wanted = |cell: &str| options.wants(cell);
     if !CELLS.iter().any(|cell| wanted(cell)) {
         return Ok(());
     }
-    if brand == Brand::Limit {
-        return throughput(brand, options, report, |load, _| produce_to_limit(load, home, options));
+    if implementation == Implementation::Limit {
+        return throughput(implementation, options, report, |load, _| produce_to_limit(load, home, options));
     }
-    let mut cluster = Cluster::started(brand, home, ottla)?;
-    throughput(brand, options, report, |load, name| cluster.produce(load, name, options))?;
+    let mut cluster = Cluster::started(implementation, home, ottla)?;
+    throughput(implementation, options, report, |load, name| cluster.produce(load, name, options))?;
     if wanted("rf3-latency") {
         cluster.latency(options, report)?;
     }
@@ -61,7 +67,7 @@ pub fn run(brand: Brand, home: &Path, ottla: &Path, options: &Options, report: &
         cluster.failover(report)?;
     }
     // Apache Kafka maps two files of every replica into memory, which the usual limits of a machine do not allow.
-    if wanted("rf3-partitions") && brand == Brand::Ottla {
+    if wanted("rf3-partitions") && implementation == Implementation::Ottla {
         cluster.many_partitions(options, report)?;
     }
     Ok(())
@@ -69,7 +75,7 @@ pub fn run(brand: Brand, home: &Path, ottla: &Path, options: &Options, report: &
 
 /// The cells of full speed; `produce` makes one run, into a topic of the name that it is given.
 fn throughput(
-    brand: Brand,
+    implementation: Implementation,
     options: &Options,
     report: &mut Report,
     mut produce: impl FnMut(Load, &str) -> Result<Run>,
@@ -84,12 +90,19 @@ fn throughput(
             settle(options, |n| produce(load, &format!("{}-{n}", load.name())), |run| run.cpu.as_secs_f64())?;
         let best = runs.iter().map(Run::cpu_per_gib).fold(f64::MAX, f64::min);
         let rate = runs.iter().map(Run::mib_per_second).fold(0.0, f64::max);
-        report.note(brand, &cell, "s/GiB", Target::OfKafka(0.15), best);
-        report.note(brand, &format!("{cell} rate"), "MiB/s", Target::None, rate);
+        report.note(implementation, &cell, "s/GiB", Target::OfKafka(0.15), best);
+        report.note(implementation, &format!("{cell} rate"), "MiB/s", Target::None, rate);
         // Of the limit: what a node of Ottla would come to if replication cost it nothing else.
-        let alone = if brand == Brand::Limit { Brand::Ottla } else { brand };
+        let alone =
+            if implementation == Implementation::Limit { Implementation::Ottla } else { implementation };
         if let Some(single) = report.value(alone, &format!("produce-{}", load.name())) {
-            report.note(brand, &format!("{cell} by one node's"), "ratio", Target::Value(3.5), best / single);
+            report.note(
+                implementation,
+                &format!("{cell} by one node's"),
+                "ratio",
+                Target::Value(3.5),
+                best / single,
+            );
         }
     }
     Ok(())
@@ -121,7 +134,7 @@ fn fill(
                 requests: (load.requests(options) as f64 * share) as usize / connections,
                 in_flight: load.in_flight(),
                 until: None,
-                answers: throughput::answers_of(node.brand),
+                responses: throughput::answers_of(node.implementation),
             });
         }
     }
@@ -147,13 +160,13 @@ fn produce_to_limit(load: Load, home: &Path, options: &Options) -> Result<Run> {
 }
 
 struct Cluster {
-    brand: Brand,
+    implementation: Implementation,
     /// Node 1 first.
     nodes: Vec<Subject>,
 }
 
 impl Cluster {
-    fn started(brand: Brand, home: &Path, ottla: &Path) -> Result<Self> {
+    fn started(implementation: Implementation, home: &Path, ottla: &Path) -> Result<Self> {
         let mut ports = Vec::new();
         for _ in 0..NODES {
             ports.push(free_ports()?);
@@ -166,12 +179,19 @@ impl Cluster {
         let controllers = controllers.join(",");
         let mut nodes = Vec::new();
         for (id, ports) in (1..).zip(ports) {
-            let home = home.join(format!("{}-rf3-{id}", brand.name()));
+            let home = home.join(format!("{}-rf3-{id}", implementation.name()));
             let properties = subject::properties(id, ports, &controllers, &home) + "min.insync.replicas=2\n";
             let format = ["--initial-controllers", &voters.join(",")];
-            nodes.push(Subject::with_properties(brand, home, ottla, ports[0], &properties, &format)?);
+            nodes.push(Subject::with_properties(
+                implementation,
+                home,
+                ottla,
+                ports[0],
+                &properties,
+                &format,
+            )?);
         }
-        let mut cluster = Self { brand, nodes };
+        let mut cluster = Self { implementation, nodes };
         for node in &mut cluster.nodes {
             node.start()?;
         }
@@ -186,8 +206,8 @@ impl Cluster {
         let begun = Instant::now();
         loop {
             let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
-            let answer = self.nodes[node].connect()?.call(&request, 12);
-            if answer.is_ok_and(|response| response.brokers.len() == NODES) {
+            let response = self.nodes[node].connect()?.call(&request, 12);
+            if response.is_ok_and(|response| response.brokers.len() == NODES) {
                 return Ok(());
             }
             ensure!(begun.elapsed() < Duration::from_secs(120), "node {} sees no cluster", node + 1);
@@ -265,7 +285,7 @@ impl Cluster {
             |latencies| latencies.cpu_us,
         )?;
         let best = |figure: fn(&Latencies) -> f64| runs.iter().map(figure).fold(f64::MAX, f64::min);
-        let mut note = |name, target, value| report.note(self.brand, name, "us", target, value);
+        let mut note = |name, target, value| report.note(self.implementation, name, "us", target, value);
         note("rf3 1000/s cpu per record", Target::OfKafka(0.2), best(|l| l.cpu_us));
         note("rf3 1000/s to ack p50", Target::None, best(|l| l.to_ack.p50));
         note("rf3 1000/s to ack p99", Target::OfKafka(0.3), best(|l| l.to_ack.p99));
@@ -295,9 +315,9 @@ impl Cluster {
     }
 
     fn failover(&mut self, report: &mut Report) -> Result<()> {
-        let brand = self.brand;
+        let implementation = self.implementation;
         let mut note = |name, target, value: Duration| {
-            report.note(brand, name, "ms", target, value.as_secs_f64() * 1e3);
+            report.note(implementation, name, "ms", target, value.as_secs_f64() * 1e3);
         };
         // The best of several: the nodes share a disk, which at times keeps a sync waiting for half a second.
         let mut best = |fail: fn(&mut Self, End) -> Result<Duration>, end| -> Result<Duration> {
@@ -344,7 +364,7 @@ impl Cluster {
         let leader = self.nodes[place].address;
         let places: Vec<SocketAddr> = self.nodes.iter().map(|node| node.address).collect();
         let prober_topic = topic.clone();
-        // Appends a record after the other; tells when the first was acknowledged by another leader, and the gap.
+        // Produces one record at a time. Returns when another leader first acknowledged one, and the gap before that.
         let (ready, is_ready) = std::sync::mpsc::channel();
         let over = Arc::new(AtomicBool::new(false));
         let is_over = Arc::clone(&over);
@@ -355,7 +375,7 @@ impl Cluster {
             let mut acked = 0;
             loop {
                 ensure!(last.elapsed() < Duration::from_secs(60), "no leader in 60 s");
-                connection.set_patience(Duration::from_millis(500))?;
+                connection.set_timeout(Duration::from_millis(500))?;
                 if matches!(connection.produce(&prober_topic, 0, &batch), Ok(0)) {
                     if target != leader {
                         ensure!(is_over.load(Ordering::Acquire), "the leader moved before the failure");
@@ -368,7 +388,7 @@ impl Cluster {
                     }
                     continue;
                 }
-                // Whoever knows a leader first; before the failure that may be the same one.
+                // Use the first node that reports a leader. Before the failure, that may be the same leader.
                 'found: loop {
                     ensure!(last.elapsed() < Duration::from_secs(60), "no leader in 60 s");
                     let is_gone = |address: SocketAddr| address == leader && is_over.load(Ordering::Acquire);
@@ -416,7 +436,7 @@ impl Cluster {
                 ensure!(begun.elapsed() < Duration::from_secs(60), "no topic created in 60 s");
                 let name = format!("after-{marker}-{}", created.len());
                 let made = Connection::open(other).and_then(|mut connection| {
-                    connection.set_patience(Duration::from_secs(2))?;
+                    connection.set_timeout(Duration::from_secs(2))?;
                     connection.ask_for_topic(&name, 1, 1, &[])
                 });
                 let known = made.as_ref().is_err_and(|error| error.to_string().contains(": 36 "));
@@ -454,7 +474,7 @@ impl Cluster {
     }
 
     fn many_partitions(&mut self, options: &Options, report: &mut Report) -> Result<()> {
-        let brand = self.brand;
+        let implementation = self.implementation;
         let count = options.amount(MANY_TOPICS);
         let names: Vec<String> = (0..count).map(|n| format!("many-{n}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -465,7 +485,7 @@ impl Cluster {
         self.await_in_sync(&names)?;
         let partitions = count * 100;
         let mut note = |name: &str, unit, target, value: f64| {
-            report.note(brand, &format!("{partitions} partitions: {name}"), unit, target, value);
+            report.note(implementation, &format!("{partitions} partitions: {name}"), unit, target, value);
         };
         note("created and in sync", "s", Target::None, begun.elapsed().as_secs_f64());
         let resident = self.nodes.iter().map(|node| node.memory_mib("VmRSS"));
@@ -508,6 +528,6 @@ fn led_by(id: i32, partitions: &[MetadataResponsePartition]) -> Vec<i32> {
 }
 
 fn pause() {
-    // tidy: thread::sleep, as other processes do not tell when something has changed.
+    // tidy: thread::sleep, because other processes send no notification of a change.
     std::thread::sleep(Duration::from_millis(2));
 }

@@ -28,7 +28,7 @@ pub struct Topic {
 /// A request as it is sent, in pieces that share their batches.
 pub type Frame = Vec<Bytes>;
 
-/// Encodes a request; correlation ids are not looked at, as answers come in order.
+/// Encodes a request. Correlation ids are not checked, because responses arrive in order.
 pub fn frame<R: Request>(request: &R, version: i16) -> Result<Frame> {
     let segments = encode_request(request, version, 1, Some("ottla-bench".into()))?;
     let pieces = segments.into_iter().map(|segment| match segment {
@@ -73,7 +73,7 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
     }
 }
 
-/// A connection that waits for each answer.
+/// A connection that waits for each response.
 pub struct Connection {
     stream: TcpStream,
 }
@@ -83,13 +83,13 @@ impl Connection {
         let stream = TcpStream::connect(address).with_context(|| format!("connect to {address}"))?;
         stream.set_nodelay(true)?;
         let mut connection = Self { stream };
-        connection.set_patience(Duration::from_secs(90))?;
+        connection.set_timeout(Duration::from_secs(90))?;
         Ok(connection)
     }
 
-    /// How long to wait for an answer.
-    pub fn set_patience(&mut self, patience: Duration) -> Result<()> {
-        Ok(self.stream.set_read_timeout(Some(patience))?)
+    /// Sets the timeout for a response.
+    pub fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
+        Ok(self.stream.set_read_timeout(Some(timeout))?)
     }
 
     /// Over a stream that is open.
@@ -107,13 +107,13 @@ impl Connection {
         Ok(response)
     }
 
-    /// One answer without its length.
+    /// Reads one response, without its length prefix.
     pub fn read_frame(&mut self) -> Result<Bytes> {
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).context("read an answer")?;
-        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut answer).context("read an answer")?;
-        Ok(answer.into())
+        self.stream.read_exact(&mut length).context("read a response")?;
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut response).context("read a response")?;
+        Ok(response.into())
     }
 
     /// Creates a topic and waits until all of its partitions are led.
@@ -149,7 +149,7 @@ impl Connection {
             ..CreateTopicsRequest::default()
         };
         let response = self.call(&request, 7)?;
-        let result = response.topics.first().context("an answer for the topic")?;
+        let result = response.topics.first().context("the response lacks the topic")?;
         ensure!(result.error_code == 0, "create {name}: {} {:?}", result.error_code, result.error_message);
         Ok(Topic { name: name.to_owned(), id: result.topic_id, partitions })
     }
@@ -177,7 +177,7 @@ impl Connection {
                 return Ok(());
             }
             ensure!(begun.elapsed() < Duration::from_secs(30), "{} has no leaders", topic.name);
-            // tidy: thread::sleep, as a broker does not tell when it has become leader.
+            // tidy: thread::sleep, because a broker sends no notification when it has become the leader.
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -189,7 +189,7 @@ impl Connection {
             ..DeleteTopicsRequest::default()
         };
         let response = self.call(&request, 6)?;
-        let error = response.responses.first().context("an answer for the topic")?.error_code;
+        let error = response.responses.first().context("the response lacks the topic")?.error_code;
         ensure!(error == 0, "delete {}: {error}", topic.name);
         Ok(())
     }
@@ -198,6 +198,6 @@ impl Connection {
     pub fn produce(&mut self, topic: &Topic, partition: i32, batch: &Bytes) -> Result<i16> {
         let response = self.call(&produce_request(topic, partition, batch), PRODUCE_VERSION)?;
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        Ok(partitions.next().context("an answer for the partition")?.error_code)
+        Ok(partitions.next().context("the response lacks the partition")?.error_code)
     }
 }

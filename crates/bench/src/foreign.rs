@@ -15,7 +15,7 @@ pub struct Foreign {
     pub cpu_us: f64,
 }
 
-/// Records of 100 bytes at full speed, default settings of the Java producer.
+/// Produces records of 100 bytes at full speed, with the Java producer's default configs.
 pub fn run(subject: &mut Subject, name: &str, options: &Options) -> Result<Foreign> {
     let records = options.amount(4_000_000);
     let topic = subject.connect()?.create_topic(name, 1, &[("file.delete.delay.ms", "1000")])?;

@@ -103,9 +103,9 @@ fn wait_until(due: Instant) {
 fn await_acks(mut connection: Connection, records: usize) -> Result<Vec<Instant>> {
     let mut times = Vec::with_capacity(records);
     for _ in 0..records {
-        let answer = connection.read_frame()?;
+        let response = connection.read_frame()?;
         times.push(Instant::now());
-        crate::throughput::check_produced(answer)?;
+        crate::throughput::check_produced(response)?;
     }
     Ok(times)
 }

@@ -1,7 +1,8 @@
-//! The limit program: what nobody can leave out. It receives produce requests, checksums them, writes them to a
-//! file and answers; it sends ranges of that file back with `sendfile`. It understands nothing else of Kafka.
+//! The limit program, which does only the work that every broker must do. It receives produce requests, checksums them,
+//! writes them to a file and responds. It sends ranges of that file back with `sendfile`. It implements nothing else of
+//! Kafka.
 //!
-//! One read takes all frames that are there, one write takes all that belong together, one send takes all answers.
+//! One read takes all available frames, one write stores them, and one send returns all their responses.
 
 pub mod replicated;
 
@@ -76,8 +77,8 @@ impl Files {
         *current = (next, Arc::new(file));
         if next > 2 {
             let old = path(next - 2);
-            // tidy: thread::sleep, as a node keeps a deleted topic's files for the second that the bench tells it.
-            // Memory that is freed long before it is used again costs more in a virtual machine.
+            // tidy: thread::sleep, to match a node, which the benchmark configures to keep a deleted topic's files for
+            // one second. In a virtual machine, memory that was freed long before its reuse costs more.
             std::thread::spawn(move || {
                 std::thread::sleep(Duration::from_secs(1));
                 let _ = std::fs::remove_file(old);
@@ -91,7 +92,7 @@ fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
     stream.set_nodelay(true)?;
     let mut buffer = vec![0; 4 << 20];
     let mut filled = 0;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut checksum = 0;
     loop {
         let received = stream.read(&mut buffer[filled..])?;
@@ -111,13 +112,13 @@ fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
             match i16::from_be_bytes([frame[0], frame[1]]) {
                 PRODUCE => {
                     checksum ^= crc::crc32c(frame);
-                    answers.extend_from_slice(&4u32.to_be_bytes());
-                    answers.extend_from_slice(&frame[4..8]);
+                    responses.extend_from_slice(&4u32.to_be_bytes());
+                    responses.extend_from_slice(&frame[4..8]);
                 }
                 key => {
                     file.write_all(&buffer[written..whole])?;
-                    stream.write_all(&answers)?;
-                    answers.clear();
+                    stream.write_all(&responses)?;
+                    responses.clear();
                     written = whole + 4 + length;
                     match key {
                         FETCH => send_file(&mut stream, file, frame)?,
@@ -132,8 +133,8 @@ fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
             whole += 4 + length;
         }
         file.write_all(&buffer[written.min(whole)..whole])?;
-        stream.write_all(&answers)?;
-        answers.clear();
+        stream.write_all(&responses)?;
+        responses.clear();
         buffer.copy_within(whole..filled, 0);
         filled -= whole;
         std::hint::black_box(checksum);

@@ -21,10 +21,10 @@ pub struct Script {
     pub in_flight: usize,
     /// Nothing is sent after this time.
     pub until: Option<Instant>,
-    pub answers: Answers,
+    pub responses: Answers,
 }
 
-/// How answers are looked at.
+/// How responses are checked.
 #[derive(Clone, Copy)]
 pub enum Answers {
     /// Read whole and given to the function.
@@ -35,8 +35,8 @@ pub enum Answers {
     Any,
 }
 
-/// Runs the scripts at once; returns how many requests were answered, and the time from the first request to the
-/// last answer.
+/// Runs the scripts concurrently. Returns the number of responses, and the time from the first request to the last
+/// response.
 pub fn run(scripts: Vec<Script>) -> Result<(usize, Duration)> {
     let mut connections = Vec::new();
     for script in &scripts {
@@ -71,7 +71,7 @@ fn play(script: &Script, mut stream: TcpStream) -> Result<usize> {
         if answered == sent {
             return Ok(answered);
         }
-        answered += inbox.receive(&mut stream, script.answers)?;
+        answered += inbox.receive(&mut stream, script.responses)?;
     }
 }
 
@@ -94,9 +94,9 @@ struct Inbox {
 }
 
 impl Inbox {
-    /// Waits for at least one whole answer; returns how many there were.
-    fn receive(&mut self, stream: &mut TcpStream, answers: Answers) -> Result<usize> {
-        if let Answers::Large { least_bytes } = answers {
+    /// Waits for at least one complete response, and returns how many arrived.
+    fn receive(&mut self, stream: &mut TcpStream, responses: Answers) -> Result<usize> {
+        if let Answers::Large { least_bytes } = responses {
             return discard(stream, least_bytes, &mut self.buffer).map(|()| 1);
         }
         let mut whole = 0;
@@ -104,10 +104,10 @@ impl Inbox {
             while let Some((length, rest)) = self.buffer[self.start..self.end].split_first_chunk::<4>() {
                 let length = u32::from_be_bytes(*length) as usize;
                 if rest.len() < length {
-                    ensure!(length + 4 <= self.buffer.len(), "an answer of {length} bytes");
+                    ensure!(length + 4 <= self.buffer.len(), "unexpected response of {length} bytes");
                     break;
                 }
-                if let Answers::Checked(check) = answers {
+                if let Answers::Checked(check) = responses {
                     check(Bytes::copy_from_slice(&rest[..length]))?;
                 }
                 self.start += 4 + length;
@@ -119,24 +119,27 @@ impl Inbox {
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;
-            let received = stream.read(&mut self.buffer[self.end..]).context("receive answers")?;
+            let received = stream.read(&mut self.buffer[self.end..]).context("receive responses")?;
             ensure!(received > 0, "the node closed the connection");
             self.end += received;
         }
     }
 }
 
-/// Receives one answer; all but its length is dropped in the kernel.
+/// Receives one response. The kernel discards everything but its length.
 fn discard(stream: &mut TcpStream, least_bytes: usize, buffer: &mut [u8]) -> Result<()> {
     let mut length = [0; 4];
-    stream.read_exact(&mut length).context("receive an answer")?;
+    stream.read_exact(&mut length).context("receive a response")?;
     let length = u32::from_be_bytes(length) as usize;
-    ensure!(length >= least_bytes, "an answer of {length} bytes, {least_bytes} were expected");
+    ensure!(
+        length >= least_bytes,
+        "the response has {length} bytes, but at least {least_bytes} were expected"
+    );
     let mut rest = length;
     while rest > 0 {
         let want = rest.min(buffer.len());
         let (_, received) = rustix::net::recv(stream.as_fd(), &mut buffer[..want], RecvFlags::TRUNC)
-            .context("receive an answer")?;
+            .context("receive a response")?;
         ensure!(received > 0, "the node closed the connection");
         rest -= received;
     }

@@ -1,16 +1,16 @@
-//! `cargo xtask bench`: Apache Kafka 4.4.0, Ottla and the limit program in turn, on the same disk, with the same
-//! settings, under the same load, in one run; and a table of ratios.
+//! `cargo xtask bench`: measures Apache Kafka 4.4.0, Ottla and the limit program in turn, in one run, with the same
+//! disk, configs and load, and prints a table of ratios.
 //!
-//! Method, kept short on purpose:
-//! - The load is made of frames prepared beforehand and sent by plain threads over blocking sockets, several in
-//!   flight; the node's CPU seconds come from /proc, so the load's own cost does not count (it does take the other
-//!   core).
-//! - A cell is repeated until its figure stops falling (a JVM warms up); the best run counts, for every subject.
-//!   The files of one run are gone before the next begins.
-//! - The limit program does what nobody can leave out: receive, checksum, write, answer; `sendfile` back. Three of
-//!   them pass what they get on to each other before they answer.
-//! - Apache's own producer performance tool is the cross-check by a foreign client.
-//! - Clients are measured beside each other too, against Ottla (`client`).
+//! The load consists of prepared frames that plain threads send over blocking sockets, with several in flight. The
+//! node's CPU time comes from /proc, so the cost of the load is excluded, although it occupies the other core.
+//!
+//! A cell is repeated until its figure stops falling, because a JVM warms up, and each subject's best run is used. The
+//! files of one run are deleted before the next starts.
+//!
+//! The limit program does only the unavoidable work: receive, checksum, write, respond, and `sendfile` for fetches.
+//! Three of them forward their input to each other before they respond.
+//!
+//! Apache's producer performance tool is a cross-check with a foreign client. `client` compares clients against Ottla.
 
 mod cells;
 mod client;

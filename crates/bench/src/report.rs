@@ -1,11 +1,11 @@
-//! The table: one line per figure, the subjects beside each other, and the ratios that count.
+//! The table of results: one row per figure, one column per subject, and the relevant ratios.
 
 use std::collections::HashMap;
 
 use anyhow::Result;
 use serde_json::json;
 
-use crate::subject::Brand;
+use crate::subject::Implementation;
 
 /// What is to be reached.
 #[derive(Clone, Copy, Debug)]
@@ -29,25 +29,32 @@ struct Figure {
     name: String,
     unit: &'static str,
     target: Target,
-    values: HashMap<Brand, f64>,
+    values: HashMap<Implementation, f64>,
 }
 
 impl Report {
     /// Notes a figure; lines appear in the order in which they are first noted.
-    pub fn note(&mut self, brand: Brand, name: &str, unit: &'static str, target: Target, value: f64) {
-        eprintln!("  {:5} {name}: {value:.3} {unit}", brand.name());
+    pub fn note(
+        &mut self,
+        implementation: Implementation,
+        name: &str,
+        unit: &'static str,
+        target: Target,
+        value: f64,
+    ) {
+        eprintln!("  {:5} {name}: {value:.3} {unit}", implementation.name());
         let at = self.figures.iter().position(|figure| figure.name == name);
         let at = at.unwrap_or_else(|| {
             self.figures.push(Figure { name: name.to_owned(), unit, target, values: HashMap::new() });
             self.figures.len() - 1
         });
-        self.figures[at].values.insert(brand, value);
+        self.figures[at].values.insert(implementation, value);
     }
 
     /// Notes what did not come to its end; what was measured before stays.
-    pub fn note_failure(&mut self, brand: Brand, outcome: Result<()>) {
+    pub fn note_failure(&mut self, implementation: Implementation, outcome: Result<()>) {
         if let Err(error) = outcome {
-            let failure = format!("{}: {error:#}", brand.name());
+            let failure = format!("{}: {error:#}", implementation.name());
             eprintln!("  {failure}");
             self.failures.push(failure);
         }
@@ -58,8 +65,8 @@ impl Report {
     }
 
     /// What was noted of a subject.
-    pub fn value(&self, brand: Brand, name: &str) -> Option<f64> {
-        self.figures.iter().find(|figure| figure.name == name)?.values.get(&brand).copied()
+    pub fn value(&self, implementation: Implementation, name: &str) -> Option<f64> {
+        self.figures.iter().find(|figure| figure.name == name)?.values.get(&implementation).copied()
     }
 
     /// Fills in what was not measured now from an earlier run's [`Self::to_json`]. Ratios are then between runs.
@@ -68,9 +75,9 @@ impl Report {
         for figure in &mut self.figures {
             let same = |earlier: &&serde_json::Value| earlier["figure"] == figure.name.as_str();
             let Some(earlier) = earlier.as_array().into_iter().flatten().find(same) else { continue };
-            for brand in Brand::ALL {
-                if let Some(value) = earlier[brand.name()].as_f64() {
-                    figure.values.entry(brand).or_insert(value);
+            for implementation in Implementation::ALL {
+                if let Some(value) = earlier[implementation.name()].as_f64() {
+                    figure.values.entry(implementation).or_insert(value);
                 }
             }
         }
@@ -86,8 +93,9 @@ impl Report {
             "figure", "unit", "kafka", "ottla", "limit", "/kafka", "/limit"
         );
         for figure in &self.figures {
-            let cell =
-                |brand| figure.values.get(&brand).map_or_else(|| "-".to_owned(), |value| short(*value));
+            let cell = |implementation| {
+                figure.values.get(&implementation).map_or_else(|| "-".to_owned(), |value| short(*value))
+            };
             let ratio = |to| {
                 let ratio = figure.ratio(to);
                 ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.3}"))
@@ -96,11 +104,11 @@ impl Report {
                 "{:40} {:8} {:>10} {:>10} {:>10} {:>8} {:>8}  {}",
                 figure.name,
                 figure.unit,
-                cell(Brand::Kafka),
-                cell(Brand::Ottla),
-                cell(Brand::Limit),
-                ratio(Brand::Kafka),
-                ratio(Brand::Limit),
+                cell(Implementation::Kafka),
+                cell(Implementation::Ottla),
+                cell(Implementation::Limit),
+                ratio(Implementation::Kafka),
+                ratio(Implementation::Limit),
                 figure.verdict()
             );
         }
@@ -112,15 +120,15 @@ impl Report {
             .figures
             .iter()
             .map(|figure| {
-                let value = |brand| figure.values.get(&brand);
+                let value = |implementation| figure.values.get(&implementation);
                 json!({
                     "figure": figure.name,
                     "unit": figure.unit,
-                    "kafka": value(Brand::Kafka),
-                    "ottla": value(Brand::Ottla),
-                    "limit": value(Brand::Limit),
-                    "ottla_by_kafka": figure.ratio(Brand::Kafka),
-                    "ottla_by_limit": figure.ratio(Brand::Limit),
+                    "kafka": value(Implementation::Kafka),
+                    "ottla": value(Implementation::Ottla),
+                    "limit": value(Implementation::Limit),
+                    "ottla_by_kafka": figure.ratio(Implementation::Kafka),
+                    "ottla_by_limit": figure.ratio(Implementation::Limit),
                 })
             })
             .chain(others)
@@ -130,17 +138,17 @@ impl Report {
 }
 
 impl Figure {
-    fn ratio(&self, to: Brand) -> Option<f64> {
-        let ottla = self.values.get(&Brand::Ottla)?;
+    fn ratio(&self, to: Implementation) -> Option<f64> {
+        let ottla = self.values.get(&Implementation::Ottla)?;
         self.values.get(&to).filter(|value| **value > 0.0).map(|value| ottla / value)
     }
 
     fn verdict(&self) -> String {
         let (value, most, of) = match self.target {
             Target::None => return String::new(),
-            Target::OfKafka(most) => (self.ratio(Brand::Kafka), most, " of kafka"),
-            Target::OfLimit(most) => (self.ratio(Brand::Limit), most, " of the limit"),
-            Target::Value(most) => (self.values.get(&Brand::Ottla).copied(), most, ""),
+            Target::OfKafka(most) => (self.ratio(Implementation::Kafka), most, " of kafka"),
+            Target::OfLimit(most) => (self.ratio(Implementation::Limit), most, " of the limit"),
+            Target::Value(most) => (self.values.get(&Implementation::Ottla).copied(), most, ""),
         };
         let mark = match value {
             None => "?",

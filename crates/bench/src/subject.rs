@@ -14,13 +14,13 @@ use crate::connection::Connection;
 use crate::limit;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Brand {
+pub enum Implementation {
     Kafka,
     Ottla,
     Limit,
 }
 
-impl Brand {
+impl Implementation {
     pub const ALL: [Self; 3] = [Self::Kafka, Self::Ottla, Self::Limit];
 
     pub fn name(self) -> &'static str {
@@ -45,9 +45,9 @@ const JVM: [&str; 9] = [
     "-Djava.awt.headless=true",
 ];
 
-/// A node of one brand. Killed when dropped.
+/// A node of one implementation. It is killed on drop.
 pub struct Subject {
-    pub brand: Brand,
+    pub implementation: Implementation,
     pub address: SocketAddr,
     home: PathBuf,
     binary: PathBuf,
@@ -58,23 +58,23 @@ pub struct Subject {
 
 impl Subject {
     /// Formats a directory; nothing runs yet.
-    pub fn formatted(brand: Brand, home: PathBuf, ottla: &Path) -> Result<Self> {
+    pub fn formatted(implementation: Implementation, home: PathBuf, ottla: &Path) -> Result<Self> {
         let ports = free_ports()?;
-        if brand == Brand::Limit {
+        if implementation == Implementation::Limit {
             return Self::limit(home, ports[0], limit::arguments(ports[0]));
         }
         let properties = properties(1, ports, &ports[1].to_string(), &home)
             + "offsets.topic.replication.factor=1\n\
                transaction.state.log.replication.factor=1\n\
                transaction.state.log.min.isr=1\n";
-        Self::with_properties(brand, home, ottla, ports[0], &properties, &["--standalone"])
+        Self::with_properties(implementation, home, ottla, ports[0], &properties, &["--standalone"])
     }
 
     /// Makes a directory for a limit program, which these arguments have listen on `address`.
     pub fn limit(home: PathBuf, address: SocketAddr, arguments: Vec<String>) -> Result<Self> {
         fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
         Ok(Self {
-            brand: Brand::Limit,
+            implementation: Implementation::Limit,
             address,
             home,
             binary: std::env::current_exe()?,
@@ -83,9 +83,9 @@ impl Subject {
         })
     }
 
-    /// Formats a directory for a node with these settings, which listens on `address`.
+    /// Formats a directory for a node that has these configs and listens on `address`.
     pub fn with_properties(
-        brand: Brand,
+        implementation: Implementation,
         home: PathBuf,
         ottla: &Path,
         address: SocketAddr,
@@ -94,25 +94,31 @@ impl Subject {
     ) -> Result<Self> {
         fs::create_dir_all(home.join("data")).with_context(|| format!("create {}", home.display()))?;
         fs::write(home.join("server.properties"), properties).context("write server.properties")?;
-        let subject =
-            Self { brand, address, home, binary: ottla.to_owned(), arguments: Vec::new(), child: None };
+        let subject = Self {
+            implementation,
+            address,
+            home,
+            binary: ottla.to_owned(),
+            arguments: Vec::new(),
+            child: None,
+        };
         let file = subject.home.join("server.properties").display().to_string();
         let arguments = [&["format", "-t", "AAAAAAAAQACAAAAAAAAAAA", "-c", &file], format].concat();
-        let mut command = match brand {
-            Brand::Limit => bail!("the limit program has no settings"),
-            Brand::Kafka => {
+        let mut command = match implementation {
+            Implementation::Limit => bail!("the limit program has no configs"),
+            Implementation::Kafka => {
                 let mut java = process::bound("java");
                 java.args(["-cp", &artifacts::jars("broker")?, "kafka.tools.StorageTool"]);
                 java
             }
-            Brand::Ottla => process::bound(&subject.binary.display().to_string()),
+            Implementation::Ottla => process::bound(&subject.binary.display().to_string()),
         };
         command.args(arguments);
         let output = process::output(command, Duration::from_secs(60))?;
         ensure!(
             output.status.success(),
             "format for {}: {}{}",
-            brand.name(),
+            implementation.name(),
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr)
         );
@@ -121,24 +127,24 @@ impl Subject {
 
     /// Executes the program; returns at once.
     pub fn start(&mut self) -> Result<()> {
-        ensure!(self.child.is_none(), "{} runs already", self.brand.name());
+        ensure!(self.child.is_none(), "{} runs already", self.implementation.name());
         let log_file = self.home.join("node.log");
         let log = File::options().create(true).append(true).open(log_file).context("open the node's log")?;
         let properties = self.home.join("server.properties");
-        let mut command = match self.brand {
-            Brand::Kafka => {
+        let mut command = match self.implementation {
+            Implementation::Kafka => {
                 let mut java = process::bound("java");
                 java.args(JVM);
                 java.arg(format!("-Dlog4j2.configurationFile={}", ottla_e2e::tools::log4j_file()?.display()));
                 java.args(["-cp", &artifacts::jars("broker")?, "kafka.Kafka"]).arg(properties);
                 java
             }
-            Brand::Ottla => {
+            Implementation::Ottla => {
                 let mut ottla = process::bound(&self.binary.display().to_string());
                 ottla.arg("server").arg(properties);
                 ottla
             }
-            Brand::Limit => {
+            Implementation::Limit => {
                 let mut limit = process::bound(&self.binary.display().to_string());
                 limit.args(&self.arguments);
                 limit
@@ -158,8 +164,12 @@ impl Subject {
                 return Ok(connection);
             }
             self.check_alive()?;
-            ensure!(begun.elapsed() < Duration::from_secs(120), "{} does not listen", self.brand.name());
-            // tidy: thread::sleep, as another process tells nothing when it is up.
+            ensure!(
+                begun.elapsed() < Duration::from_secs(120),
+                "{} does not listen",
+                self.implementation.name()
+            );
+            // tidy: thread::sleep, because another process sends no notification when it is up.
             std::thread::sleep(Duration::from_micros(200));
         }
     }
@@ -173,7 +183,7 @@ impl Subject {
             let log = fs::read_to_string(self.home.join("node.log")).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             let tail = lines[lines.len().saturating_sub(20)..].join("\n");
-            bail!("{} ended with {status}; its log:\n{tail}", self.brand.name());
+            bail!("{} ended with {status}; its log:\n{tail}", self.implementation.name());
         }
         Ok(())
     }
@@ -181,7 +191,7 @@ impl Subject {
     /// Starts and waits until the node takes requests.
     pub fn start_ready(&mut self) -> Result<()> {
         self.start()?;
-        if self.brand == Brand::Limit {
+        if self.implementation == Implementation::Limit {
             self.connect()?;
             return Ok(());
         }
@@ -193,7 +203,11 @@ impl Subject {
                 return Ok(());
             }
             self.check_alive()?;
-            ensure!(begun.elapsed() < Duration::from_secs(120), "{} is not ready", self.brand.name());
+            ensure!(
+                begun.elapsed() < Duration::from_secs(120),
+                "{} is not ready",
+                self.implementation.name()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -204,7 +218,7 @@ impl Subject {
         if process::wait(&mut child, Duration::from_secs(60))?.is_none() {
             child.kill()?;
             child.wait()?;
-            bail!("{} did not stop within 60 s", self.brand.name());
+            bail!("{} did not stop within 60 s", self.implementation.name());
         }
         Ok(())
     }
@@ -248,7 +262,7 @@ impl Drop for Subject {
     }
 }
 
-/// Settings of a node with both roles, which listens for clients on the first port and for controllers on the other.
+/// Returns the configs of a combined node that listens for clients on the first port and for controllers on the second.
 pub fn properties(id: i32, [address, controller]: [SocketAddr; 2], controllers: &str, home: &Path) -> String {
     format!(
         "process.roles=broker,controller\n\

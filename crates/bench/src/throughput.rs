@@ -15,7 +15,7 @@ use crate::connection::{self, FETCH_VERSION, Frame, PRODUCE_VERSION, Topic, fetc
 use crate::limit;
 use crate::load::{self, Answers, Script};
 use crate::payload::{self, Size};
-use crate::subject::{Brand, Subject};
+use crate::subject::{Implementation, Subject};
 
 pub const CONNECTIONS: usize = 4;
 
@@ -91,7 +91,7 @@ impl Run {
     }
 }
 
-/// Plays scripts and takes the CPU time of all these nodes around them.
+/// Runs the scripts and measures the CPU time that these nodes use meanwhile.
 pub fn measured(nodes: &[Subject], scripts: Vec<Script>, bytes_each: usize) -> Result<Run> {
     let cpu = || nodes.iter().map(Subject::cpu).sum::<Result<Duration>>();
     let before = cpu()?;
@@ -111,15 +111,15 @@ pub struct Produced {
 /// Appends to a fresh topic.
 pub fn produce(subject: &mut Subject, load: Load, name: &str, options: &Options) -> Result<(Run, Produced)> {
     let (batch, records) = payload::batch(load.size, load.codec);
-    let topic = match subject.brand {
-        Brand::Limit => {
+    let topic = match subject.implementation {
+        Implementation::Limit => {
             let reset = Script {
                 address: subject.address,
                 frames: vec![limit::reset_frame()],
                 requests: 1,
                 in_flight: 1,
                 until: None,
-                answers: Answers::Any,
+                responses: Answers::Any,
             };
             load::run(vec![reset])?;
             Topic { name: name.to_owned(), id: ottla_model::Uuid::default(), partitions: load.partitions }
@@ -138,7 +138,7 @@ pub fn produce(subject: &mut Subject, load: Load, name: &str, options: &Options)
             requests,
             in_flight: load.in_flight(),
             until: None,
-            answers: answers_of(subject.brand),
+            responses: answers_of(subject.implementation),
         });
     }
     let run = measured(slice::from_ref(subject), scripts, batch.len())?;
@@ -156,17 +156,17 @@ pub fn produce_frames(topic: &Topic, batch: &Bytes, connection: usize) -> Result
     (0..partitions).map(frame).collect()
 }
 
-pub fn answers_of(brand: Brand) -> Answers {
-    match brand {
-        Brand::Limit => Answers::Any,
+pub fn answers_of(implementation: Implementation) -> Answers {
+    match implementation {
+        Implementation::Limit => Answers::Any,
         _ => Answers::Checked(check_produced),
     }
 }
 
-pub fn check_produced(answer: Bytes) -> Result<()> {
-    let (_, response) = decode_response::<ProduceRequest>(answer, PRODUCE_VERSION)?;
+pub fn check_produced(response: Bytes) -> Result<()> {
+    let (_, response) = decode_response::<ProduceRequest>(response, PRODUCE_VERSION)?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let partition = partitions.next().context("an answer for the partition")?;
+    let partition = partitions.next().context("the response lacks the partition")?;
     ensure!(partition.error_code == 0, "produce: {} {:?}", partition.error_code, partition.error_message);
     Ok(())
 }
@@ -179,8 +179,8 @@ pub fn fetch(subject: &mut Subject, load: Load, produced: &Produced, quick: bool
     let mut frames = Vec::new();
     for n in 0..fetches {
         for partition in 0..load.partitions {
-            frames.push(match subject.brand {
-                Brand::Limit => limit::fetch_frame((frames.len() * bytes) as u64, bytes as u32),
+            frames.push(match subject.implementation {
+                Implementation::Limit => limit::fetch_frame((frames.len() * bytes) as u64, bytes as u32),
                 _ => {
                     let offset = (n * batches) as i64 * produced.batch_records;
                     let request = fetch_request(&produced.topic, partition, offset, bytes as i32);
@@ -189,7 +189,7 @@ pub fn fetch(subject: &mut Subject, load: Load, produced: &Produced, quick: bool
             });
         }
     }
-    if subject.brand != Brand::Limit {
+    if subject.implementation != Implementation::Limit {
         check_fetch(subject, produced, load.partitions - 1, bytes)?;
     }
     // Once over each range; small data several times over, so that there is something to measure (2 GiB).
@@ -206,21 +206,21 @@ pub fn fetch(subject: &mut Subject, load: Load, produced: &Produced, quick: bool
             frames: mine,
             in_flight: 2,
             until: None,
-            answers: Answers::Large { least_bytes: bytes },
+            responses: Answers::Large { least_bytes: bytes },
         });
     }
     measured(slice::from_ref(subject), scripts, bytes)
 }
 
-/// One answer is looked into; the others have to be as long.
+/// One response is decoded and checked. The others only have to be equally long.
 fn check_fetch(subject: &mut Subject, produced: &Produced, partition: i32, bytes: usize) -> Result<()> {
     let request = fetch_request(&produced.topic, partition, 0, bytes as i32);
     let response = subject.connect()?.call::<FetchRequest>(&request, FETCH_VERSION)?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let partition = partitions.next().context("an answer for the partition")?;
+    let partition = partitions.next().context("the response lacks the partition")?;
     ensure!(partition.error_code == 0 && response.error_code == 0, "fetch: {}", partition.error_code);
     let records = partition.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
-    ensure!(records.len() == bytes, "fetched {} bytes, {bytes} were asked for", records.len());
+    ensure!(records.len() == bytes, "fetched {} bytes, but requested {bytes}", records.len());
     let mut next = 0;
     for batch in Batches::new(records) {
         let batch = batch?;

@@ -15,7 +15,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::tier::{self, Need};
 
-/// Builds the clients that compile librdkafka, ahead of the tests that use them. Those tests retry and report a failure.
+/// Builds the clients that compile librdkafka, ahead of the tests that use them.
+/// If a build fails, those tests repeat it and report the error.
 pub fn prepare() {
     // Lowers the priority of this thread and its children only, so that running tests come first.
     let _ = rustix::process::setpriority_process(None, 10);
@@ -54,7 +55,7 @@ pub fn ottla_binary() -> Result<PathBuf> {
         )
 }
 
-/// Jars of the judge (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1) as a class path.
+/// Returns a class path with the jars of the reference broker (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1).
 pub fn jars(profile: &str) -> Result<String> {
     let pom = crate_dir().join("apache/pom.xml");
     let dir = made(profile, &[&pom], |dir| {
@@ -67,7 +68,7 @@ pub fn jars(profile: &str) -> Result<String> {
     Ok(format!("{}/*", dir.display()))
 }
 
-/// The classes of `clients/java`, compiled against the judge's jars.
+/// Returns the classes of `clients/java`, compiled against the reference broker's jars.
 pub fn java_classes() -> Result<PathBuf> {
     let sources = sorted(&crate_dir().join("clients/java"), "java")?;
     let path = jars("broker")?;

@@ -97,7 +97,7 @@ pub fn zigzag(value: i64) -> Vec<u8> {
     bytes
 }
 
-/// CRC-32C, bit by bit: slow, short, and nobody else's.
+/// Computes CRC-32C bit by bit. This is slow, but independent of the code under test.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc, byte| {
         (0..8).fold(

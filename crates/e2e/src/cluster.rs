@@ -1,6 +1,6 @@
-//! Several nodes that are one cluster, of any brands and roles, each a host of a [`Network`].
+//! A cluster of nodes of any implementations and roles, each on its own host of a [`Network`].
 //!
-//! Nodes have the ids 1, 2, …, which are their host numbers too; brokers listen on port 9092, controllers on 9093.
+//! Nodes have the ids 1, 2, …, which are also their host numbers. Brokers listen on port 9092, controllers on 9093.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use crate::disk::Disk;
 use crate::load::Load;
 use crate::network::{CLIENTS, Network, run};
-use crate::node::{Brand, Node, Place, READY_LIMIT, Roles};
+use crate::node::{Implementation, Node, Place, READY_LIMIT, Roles};
 use crate::wire::{Connection, Metadata, Quorum, Replicas};
 
 /// How the controllers know each other.
@@ -28,7 +28,7 @@ pub enum Voters {
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Shape {
-    pub members: Vec<(Brand, Roles)>,
+    pub members: Vec<(Implementation, Roles)>,
     pub voters: Voters,
     /// The release whose features it has; 4.3 as soon as a member knows no more.
     pub release: Option<&'static str>,
@@ -38,30 +38,33 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// Combined nodes of these brands with dynamic voters on plain disks.
-    pub fn of(brands: &[Brand]) -> Shape {
+    /// Returns combined nodes of these implementations, with dynamic voters and plain disks.
+    pub fn of(implementations: &[Implementation]) -> Shape {
         Shape {
-            members: brands.iter().map(|brand| (*brand, Roles::Combined)).collect(),
+            members: implementations
+                .iter()
+                .map(|implementation| (*implementation, Roles::Combined))
+                .collect(),
             voters: Voters::Dynamic,
-            release: brands.contains(&Brand::Apache43).then_some("4.3"),
+            release: implementations.contains(&Implementation::Apache43).then_some("4.3"),
             extra: String::new(),
             disk: Disk::Plain,
         }
     }
 
     /// Three brokers, and three controllers that every server.properties lists.
-    pub fn apart(brand: Brand) -> Shape {
-        let mut shape = Shape { voters: Voters::Static, ..Shape::of(&[brand; 6]) };
+    pub fn apart(implementation: Implementation) -> Shape {
+        let mut shape = Shape { voters: Voters::Static, ..Shape::of(&[implementation; 6]) };
         for (index, (_, roles)) in shape.members.iter_mut().enumerate() {
             *roles = if index < 3 { Roles::Broker } else { Roles::Controller };
         }
         shape
     }
 
-    /// Three nodes of a brand, on which no fetch brings all that a replica lacks: a throttle holds a move whatever its
-    /// first fetch brought.
-    pub fn slow_trio(brand: Brand, voters: Voters) -> Shape {
-        Shape { voters, extra: "replica.fetch.max.bytes=16384\n".into(), ..Shape::of(&[brand; 3]) }
+    /// Returns three nodes whose replica fetches are small, so that a throttled reassignment cannot finish with its
+    /// first fetch.
+    pub fn slow_trio(implementation: Implementation, voters: Voters) -> Shape {
+        Shape { voters, extra: "replica.fetch.max.bytes=16384\n".into(), ..Shape::of(&[implementation; 3]) }
     }
 }
 
@@ -86,7 +89,7 @@ controller.quorum.request.timeout.ms=1000
 pub const JOINING: &str = "controller.quorum.auto.join.enable=true\n";
 
 /// How long a cluster may take to do what it does by itself.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The offsets of the first and the last batch of a log that has any.
 pub type Extent = Option<(i64, i64)>;
@@ -97,9 +100,9 @@ pub struct Cluster {
     nodes: Vec<Node>,
     network: Network,
     paused: BTreeSet<i32>,
-    /// What every server.properties has beside what a node's place says.
+    /// The lines of server.properties that all nodes share.
     extra: String,
-    /// What every node is formatted with beside what makes it a voter.
+    /// The format arguments that all nodes share, apart from those that make a node a voter.
     format: Vec<&'static str>,
 }
 
@@ -147,8 +150,8 @@ impl Cluster {
         let release = shape.release.map(|release| ["--release-version", release]);
         let further: Vec<&str> = release.into_iter().flatten().collect();
         let mut nodes = Vec::new();
-        for (place, (brand, roles)) in places.iter().zip(&shape.members) {
-            let node = Node::create(*brand, place.clone(), &extra)?;
+        for (place, (implementation, roles)) in places.iter().zip(&shape.members) {
+            let node = Node::create(*implementation, place.clone(), &extra)?;
             let mut format = further.clone();
             if shape.voters == Voters::Dynamic && roles.controller() {
                 format.extend(["--initial-controllers", initial.as_str()]);
@@ -172,7 +175,7 @@ impl Cluster {
             namespace: Some(self.network.namespace(id as usize)),
             disk: Disk::Plain,
         };
-        let twin = Node::create(node.brand(), place, &self.extra)?;
+        let twin = Node::create(node.implementation(), place, &self.extra)?;
         twin.format(&["--no-initial-controllers"])?;
         Ok(twin)
     }
@@ -203,29 +206,29 @@ impl Cluster {
         self.nodes.iter().filter(|node| role(node.roles())).map(Node::id).collect()
     }
 
-    /// All brokers as clients are told.
+    /// Returns all brokers as a value for `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
         self.brokers().iter().map(|id| self.node(*id).bootstrap()).collect::<Vec<_>>().join(",")
     }
 
-    /// All controllers as tools are told.
+    /// Returns all controllers as a value for `--bootstrap-controller`.
     pub fn bootstrap_controllers(&self) -> String {
         let controllers = self.controllers();
         controllers.iter().map(|id| self.node(*id).controller().to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Starts stopped nodes together, each as the brand it last was, and waits until all are ready.
+    /// Starts stopped nodes together, each with its previous implementation, and waits until all are ready.
     pub fn launch(&mut self, ids: &[i32]) -> Result<()> {
         for id in ids {
-            let brand = self.node(*id).brand();
-            self.node_mut(*id).spawn_as(brand)?;
+            let implementation = self.node(*id).implementation();
+            self.node_mut(*id).spawn_as(implementation)?;
         }
         self.await_ready(ids)
     }
 
-    /// Starts stopped nodes together as this brand and waits until all are ready.
-    pub fn launch_as(&mut self, ids: &[i32], brand: Brand) -> Result<()> {
-        ids.iter().try_for_each(|id| self.node_mut(*id).spawn_as(brand))?;
+    /// Starts stopped nodes together with this implementation, and waits until all are ready.
+    pub fn launch_as(&mut self, ids: &[i32], implementation: Implementation) -> Result<()> {
+        ids.iter().try_for_each(|id| self.node_mut(*id).spawn_as(implementation))?;
         self.await_ready(ids)
     }
 
@@ -246,13 +249,14 @@ impl Cluster {
     /// Starts a dead node with an empty directory and waits until it has a vote again. For the quorum it is another
     /// controller than before, which [`JOINING`] lets in.
     pub fn replace(&mut self, id: i32) -> Result<()> {
-        // If it led the quorum, another does by now: a node without memory that is told it leads must end.
+        // Wait for another quorum leader first: a node with an empty directory must exit if its peers name it as the
+        // leader.
         let before = self.quorum()?.voters.remove(&id);
         let node = self.node(id);
         run(&format!("find {} -mindepth 1 -delete", node.data().display()))?;
         node.format(&[&["--no-initial-controllers"], &self.format[..]].concat())?;
         self.launch(&[id])?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let voter = self.quorum()?.voters.remove(&id);
             if voter.is_some() && voter != before {
@@ -307,12 +311,12 @@ impl Cluster {
             replicas,
             &[],
         )?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for id in self.brokers() {
             let seen = |metadata: Metadata| {
                 metadata.partitions.keys().filter(|(topic, _)| topic == name).count() == partitions as usize
             };
-            while !ask(self.node(id).address(), Connection::metadata).is_ok_and(seen) {
+            while !query(self.node(id).address(), Connection::metadata).is_ok_and(seen) {
                 ensure!(Instant::now() < deadline, "node {id} does not see {name}");
                 pause();
             }
@@ -320,26 +324,26 @@ impl Cluster {
         self.await_in_sync()
     }
 
-    /// The versions of each key that a broker offers, after it has passed a request on: Apache Kafka's brokers learn
-    /// who is the active controller only then.
+    /// Returns the versions of each API that a broker offers after it has forwarded a request. An Apache Kafka broker
+    /// discovers the active controller only then.
     pub fn offered(&self, id: i32) -> Result<BTreeMap<i16, (i16, i16)>> {
-        ask(self.node(id).address(), Connection::quorum)?;
-        ask(self.node(id).address(), Connection::offered)
+        query(self.node(id).address(), Connection::quorum)?;
+        query(self.node(id).address(), Connection::offered)
     }
 
-    /// The cluster as the first broker sees it that can be asked.
+    /// Returns the metadata of the first broker that responds.
     pub fn metadata(&mut self) -> Result<Metadata> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut last = anyhow::anyhow!("no broker runs");
         loop {
             for id in self.awake(Roles::broker) {
-                match ask(self.node(id).address(), Connection::metadata) {
+                match query(self.node(id).address(), Connection::metadata) {
                     Ok(metadata) => return Ok(metadata),
                     Err(error) => last = error,
                 }
             }
             if Instant::now() > deadline {
-                return Err(last.context("no broker answers"));
+                return Err(last.context("no broker responds to Metadata"));
             }
             pause();
         }
@@ -348,8 +352,8 @@ impl Cluster {
     /// Starts a load over a topic of 3 partitions that is there.
     pub fn load(&self, topic: &str) -> Result<Load> {
         let brokers = self.nodes.iter().filter(|node| node.roles().broker());
-        let brands: Vec<Brand> = brokers.map(Node::brand).collect();
-        Load::over(&self.bootstrap(), self.node(1).home(), &brands, topic)
+        let implementations: Vec<Implementation> = brokers.map(Node::implementation).collect();
+        Load::over(&self.bootstrap(), self.node(1).home(), &implementations, topic)
     }
 
     /// A partition as the brokers see it.
@@ -368,7 +372,7 @@ impl Cluster {
 
     /// Waits until the partition's leader is one of those wanted.
     pub fn leader_among(&mut self, topic: &str, partition: i32, wanted: impl Fn(i32) -> bool) -> Result<i32> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let leader = self.partition(topic, partition)?.leader;
             if leader >= 0 && wanted(leader) {
@@ -384,13 +388,13 @@ impl Cluster {
         Ok(self.quorum()?.leader)
     }
 
-    /// The quorum, waited for, as it is seen by who leads it in the highest epoch.
+    /// Waits for a quorum leader, and returns the view of the leader with the highest epoch.
     fn quorum(&mut self) -> Result<Quorum> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let controllers = self.awake(Roles::controller);
             let claims = controllers.iter().filter_map(|id| {
-                let quorum = ask(self.node(*id).controller(), Connection::quorum).ok()?;
+                let quorum = query(self.node(*id).controller(), Connection::quorum).ok()?;
                 (quorum.leader == *id).then_some(quorum)
             });
             if let Some(quorum) = claims.max_by_key(|quorum| quorum.epoch) {
@@ -403,7 +407,7 @@ impl Cluster {
 
     /// Waits until every broker sees every broker, and every partition with a leader and all replicas in sync.
     pub fn await_in_sync(&mut self) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.in_sync() {
                 Err(error) if Instant::now() > deadline => return Err(error),
@@ -416,8 +420,8 @@ impl Cluster {
     fn in_sync(&self) -> Result<()> {
         let brokers = self.brokers();
         for id in &brokers {
-            let metadata = ask(self.node(*id).address(), Connection::metadata)
-                .with_context(|| format!("ask node {id}"))?;
+            let metadata = query(self.node(*id).address(), Connection::metadata)
+                .with_context(|| format!("query node {id}"))?;
             let seen: Vec<i32> = metadata.brokers.keys().copied().collect();
             ensure!(seen == brokers, "node {id} sees the brokers {seen:?}");
             for ((topic, partition), state) in metadata.partitions {
@@ -440,7 +444,7 @@ impl Cluster {
     /// Waits until the logs of every partition of a topic are equal on all its replicas, byte for byte up to the log
     /// end, and returns how many bytes were compared.
     pub fn await_equal_logs(&mut self, topic: &str) -> Result<usize> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.equal_logs(topic) {
                 Ok(bytes) => return Ok(bytes),
@@ -466,10 +470,10 @@ impl Cluster {
         Ok(bytes)
     }
 
-    /// Compares what the metadata logs of several controllers have in common, and waits until that is something: who
-    /// was sent a snapshot has nothing of before it.
+    /// Waits until the metadata logs of the controllers overlap, and compares that part. A controller that received a
+    /// snapshot has no records before it.
     pub fn compare_metadata(&self) -> Result<usize> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let (bytes, extents) = self.compare_logs("__cluster_metadata-0", &self.controllers())?;
             if bytes > 0 || extents.len() == 1 {
@@ -513,8 +517,9 @@ impl Cluster {
     /// Adds the last lines of every node's log to what went wrong.
     pub fn explained<T>(&self, outcome: Result<T>) -> Result<T> {
         outcome.map_err(|error| {
-            let tail =
-                |node: &Node| format!("\n--- node {} ({:?}):\n{}", node.id(), node.brand(), node.log_tail());
+            let tail = |node: &Node| {
+                format!("\n--- node {} ({:?}):\n{}", node.id(), node.implementation(), node.log_tail())
+            };
             let tails: String = self.nodes.iter().map(tail).collect();
             anyhow::anyhow!("{error:#}{tails}")
         })
@@ -532,11 +537,11 @@ fn directory_id(id: i32) -> String {
     format!("e2eDirectory{id}AAAAAAAAA")
 }
 
-fn ask<T>(address: SocketAddr, question: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
+fn query<T>(address: SocketAddr, question: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
     question(&mut Connection::open(address, Duration::from_secs(2))?)
 }
 
-/// Between two looks at other processes: nothing tells us (tidy: thread::sleep).
+/// Sleeps between two polls of other processes, which send no notifications (tidy: thread::sleep).
 pub fn pause() {
     std::thread::sleep(Duration::from_millis(50));
 }

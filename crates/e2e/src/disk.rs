@@ -27,7 +27,7 @@ pub struct Mount {
 }
 
 impl Mount {
-    /// Mounts what `disk` asks for at `dir`; `None` for a plain one.
+    /// Mounts the given kind of disk at `dir`. Returns `None` for a plain one.
     pub fn make(disk: Disk, dir: &Path) -> Result<Option<Mount>> {
         match disk {
             Disk::Plain => Ok(None),
@@ -49,7 +49,7 @@ impl Mount {
         run(&format!("mount -o loop {} {}", self.image.display(), self.dir.display()))
     }
 
-    /// Fills the disk to the last byte with one file beside the logs.
+    /// Fills the disk completely with one file next to the logs.
     pub fn fill(&self) -> Result<()> {
         let mut file = File::create(self.filler()).context("create the filler")?;
         let block = vec![0; 1 << 16];

@@ -10,12 +10,12 @@ use std::{fmt, fs};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
-use crate::node::{Brand, Node};
+use crate::node::{Implementation, Node};
 use crate::wire::{Body, Connection, Cursor, Header, request};
 use crate::{artifacts, process};
 
-/// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a node may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running producer and consumer with their ledger.
 pub struct Load {
@@ -30,12 +30,12 @@ pub struct Load {
 /// What the audit found to be in order.
 #[derive(Debug)]
 pub struct Audit {
-    /// Records acknowledged, found exactly once, at the offset that was told.
+    /// Acknowledged records that were found exactly once, at the acknowledged offset.
     pub acknowledged: usize,
     /// Those among them that a leader only knew to be there already.
     pub repeated: usize,
-    /// Copies besides, of records that librdkafka sent again under another producer id: it takes one when a record has
-    /// overtaken another that a replaced leader had refused or left unanswered. No broker can tell such a copy.
+    /// Additional copies of records that librdkafka resent under a new producer id. It takes a new id when a record
+    /// overtakes one that a replaced leader had rejected or not responded to. No broker can detect such a duplicate.
     pub resent: usize,
     /// Commits acknowledged.
     pub commits: usize,
@@ -58,18 +58,29 @@ impl fmt::Display for Audit {
 }
 
 impl Load {
-    /// Creates the topic (3 partitions) on one node, which may be of any of these brands, and starts the load.
-    pub fn start(node: &Node, brands: &[Brand], topic: &str) -> Result<Load> {
+    /// Creates the topic (3 partitions) on one node, which may run any of these implementations, and starts the load.
+    pub fn start(node: &Node, implementations: &[Implementation], topic: &str) -> Result<Load> {
         Connection::open(node.address(), Duration::from_secs(20))?.create_topic(topic, 3, &[])?;
-        Load::over(&node.bootstrap(), node.home(), brands, topic)
+        Load::over(&node.bootstrap(), node.home(), implementations, topic)
     }
 
-    /// Starts the load over a topic of 3 partitions that is there, on nodes of these brands; the ledger lies in `home`.
+    /// Starts the load on an existing topic of 3 partitions, on nodes of these implementations. The ledger is stored in
+    /// `home`.
     ///
-    /// An Apache Kafka node that comes back after a crash remembers one batch of a producer (KAFKA-12207). An earlier
-    /// one that is sent again it refuses as out of order, which is the end of librdkafka's producer.
-    pub fn over(bootstrap: &str, home: &Path, brands: &[Brand], topic: &str) -> Result<Load> {
-        let in_flight = if brands.iter().all(|brand| *brand == Brand::Ottla) { "5" } else { "1" };
+    /// After a crash, an Apache Kafka node remembers only one batch per producer (KAFKA-12207). It rejects an earlier
+    /// batch that is resent as out of order, which is fatal for librdkafka's producer.
+    pub fn over(
+        bootstrap: &str,
+        home: &Path,
+        implementations: &[Implementation],
+        topic: &str,
+    ) -> Result<Load> {
+        let in_flight =
+            if implementations.iter().all(|implementation| *implementation == Implementation::Ottla) {
+                "5"
+            } else {
+                "1"
+            };
         let group = format!("{topic}-group");
         let ledger = home.join(format!("{topic}.ledger"));
         let errors = home.join(format!("{topic}.errors"));
@@ -99,7 +110,7 @@ impl Load {
                 self.acknowledged()?,
                 fs::read_to_string(&self.errors).unwrap_or_default()
             );
-            // Another process: nothing tells us (tidy: thread::sleep).
+            // Another process sends no notification (tidy: thread::sleep).
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
@@ -148,15 +159,15 @@ impl Load {
             let found = now.get(partition).copied().unwrap_or(-1);
             ensure!(
                 found >= *offset,
-                "the group is at {found} of partition {partition} and was told {offset}; members that began anew: {}",
+                "the group is at offset {found} of partition {partition}, but {offset} was acknowledged; offset resets: {}",
                 self.resets()
             );
         }
         Ok(())
     }
 
-    /// What librdkafka said of positions that a broker's answer made it give up: `auto.offset.reset` took their place.
-    /// No line: a member was told that nothing is committed, or a commit is lost.
+    /// Returns librdkafka's log lines about positions that it replaced by `auto.offset.reset` because of a broker's
+    /// response. If there are none, either OffsetFetch returned no offset to a member or a commit was lost.
     fn resets(&self) -> String {
         let text = fs::read_to_string(&self.errors).unwrap_or_default();
         let lines: Vec<&str> = text.lines().filter(|line| line.contains("offset reset (at ")).collect();
@@ -177,7 +188,7 @@ impl Load {
             }
         }
         let mut sent: HashMap<(i64, i64), i64> = HashMap::new();
-        // Acknowledged as duplicates: their offsets are not told.
+        // Records that were acknowledged as duplicates have no offset in the response.
         let mut repeated: HashMap<i64, i64> = HashMap::new();
         let mut read: HashMap<(i64, i64), i64> = HashMap::new();
         let (mut commits, mut strange, mut count) = (0, 0, 0);
@@ -253,7 +264,7 @@ impl Load {
     /// Producer id and epoch of the batch that has this offset.
     fn producer_of(&self, partition: i64, offset: i64) -> Result<(i64, i16)> {
         for node in self.bootstrap.split(',') {
-            let mut connection = Connection::open(node.parse().context("parse an address")?, PATIENCE)?;
+            let mut connection = Connection::open(node.parse().context("parse an address")?, TIMEOUT)?;
             let (error, batches) = connection.fetch(&self.topic, partition as i32, offset)?;
             if error == 0 {
                 let mut header = Cursor(&batches);
@@ -276,7 +287,7 @@ impl Drop for Load {
 fn group_offsets(bootstrap: &str, group: &str, topic: &str, partitions: i32) -> Result<BTreeMap<i32, i64>> {
     let deadline = Instant::now() + Duration::from_secs(40);
     let nodes: Vec<&str> = bootstrap.split(',').collect();
-    let mut last = anyhow::anyhow!("no node to ask");
+    let mut last = anyhow::anyhow!("no node to query");
     for node in nodes.iter().cycle() {
         match ask_coordinator(node, group, topic, partitions) {
             Ok(Some(offsets)) => return Ok(offsets),
@@ -298,10 +309,10 @@ fn ask_coordinator(
     topic: &str,
     partitions: i32,
 ) -> Result<Option<BTreeMap<i32, i64>>> {
-    let mut connection = Connection::open(node.parse().context("parse an address")?, PATIENCE)?;
+    let mut connection = Connection::open(node.parse().context("parse an address")?, TIMEOUT)?;
     // FindCoordinator makes the node load (or create) the offsets topic.
-    let answer = connection.ask(&request(10, 0, 7, Header::Plain, Body::new().string(group)))?;
-    let mut cursor = Cursor(&answer);
+    let response = connection.query(&request(10, 0, 7, Header::Plain, Body::new().string(group)))?;
+    let mut cursor = Cursor(&response);
     let (error, _id, host, port) = (cursor.i16()?, cursor.i32()?, cursor.string()?, cursor.i32()?);
     if error != 0 {
         return Ok(None);
@@ -311,9 +322,9 @@ fn ask_coordinator(
     for partition in 0..partitions {
         body = body.i32(partition);
     }
-    let answer = Connection::open(coordinator, PATIENCE)?.ask(&request(9, 1, 8, Header::Plain, body))?;
-    let mut cursor = Cursor(&answer);
-    ensure!(cursor.i32()? == 1 && cursor.string()? == topic, "OffsetFetch answers another topic");
+    let response = Connection::open(coordinator, TIMEOUT)?.query(&request(9, 1, 8, Header::Plain, body))?;
+    let mut cursor = Cursor(&response);
+    ensure!(cursor.i32()? == 1 && cursor.string()? == topic, "the OffsetFetch response is for another topic");
     let mut offsets = BTreeMap::new();
     for _ in 0..cursor.i32()? {
         let (partition, offset) = (cursor.i32()?, cursor.i64()?);

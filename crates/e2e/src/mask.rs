@@ -69,7 +69,7 @@ fn squeezed(text: &str) -> String {
     blanks.replace_all(text, " ").lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
-/// In-sync replicas are a set: which order they come in depends on who came first.
+/// Sorts each ISR, whose order depends on which replica joined first.
 fn with_sorted_isr(text: &str) -> String {
     static ISR: OnceLock<Regex> = OnceLock::new();
     let isr = ISR.get_or_init(|| Regex::new(r"Isr: [\d,]+").expect("a valid pattern"));

@@ -34,7 +34,7 @@ pub struct Network {
     number: u32,
     base: u32,
     hosts: usize,
-    /// Who carries the packets of slow links, while there are any, in each host's namespace.
+    /// For each host with a slow link, the courier that delays the packets in its namespace.
     couriers: Mutex<BTreeMap<usize, Courier>>,
 }
 

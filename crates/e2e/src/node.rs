@@ -1,7 +1,7 @@
 //! A node: Apache Kafka 4.4.0, 4.3.1 or Ottla, with the same server.properties, on loopback or in a network namespace.
 //!
-//! Owns the data directory, its disk, the addresses and the process. A stopped or killed node can be started again, by
-//! another brand too: the directory is what is handed over.
+//! Owns the data directory, its disk, the addresses and the process. A stopped or killed node can be started again on
+//! the same directory, also with another implementation.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -20,8 +20,8 @@ use crate::{artifacts, process, tools};
 
 /// Whose program serves the directory.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Brand {
-    /// Apache Kafka 4.4.0, the judge.
+pub enum Implementation {
+    /// Apache Kafka 4.4.0, the reference broker.
     Apache,
     /// Apache Kafka 4.3.1, the release before.
     Apache43,
@@ -29,26 +29,29 @@ pub enum Brand {
     Ottla,
 }
 
-impl Brand {
-    /// Who is tested: Ottla, or with `E2E_CANDIDATE=apache` the judge itself, which shows that a suite is right.
-    pub fn candidate() -> Brand {
+impl Implementation {
+    /// Returns the implementation under test: Ottla, or with `E2E_CANDIDATE=apache` the reference broker, which checks
+    /// the tests themselves.
+    pub fn under_test() -> Implementation {
         match std::env::var("E2E_CANDIDATE").as_deref() {
-            Ok("apache") => Brand::Apache,
-            _ => Brand::Ottla,
+            Ok("apache") => Implementation::Apache,
+            _ => Implementation::Ottla,
         }
     }
 
     /// Returns the implementation under test and, in the full tier, Apache Kafka.
-    pub fn available() -> Vec<Brand> {
-        std::iter::once(Brand::candidate()).chain(tier::is_full().then_some(Brand::Apache)).collect()
+    pub fn available() -> Vec<Implementation> {
+        std::iter::once(Implementation::under_test())
+            .chain(tier::is_full().then_some(Implementation::Apache))
+            .collect()
     }
 
     /// Parses the name that environment variables use.
-    pub fn named(name: &str) -> Option<Brand> {
+    pub fn named(name: &str) -> Option<Implementation> {
         match name {
-            "apache" => Some(Brand::Apache),
-            "apache43" => Some(Brand::Apache43),
-            "ottla" => Some(Brand::Ottla),
+            "apache" => Some(Implementation::Apache),
+            "apache43" => Some(Implementation::Apache43),
+            "ottla" => Some(Implementation::Ottla),
             _ => None,
         }
     }
@@ -57,7 +60,7 @@ impl Brand {
 /// The cluster id of every directory the suites format.
 pub const CLUSTER_ID: &str = "e2eClusterIdAAAAAAAAAA";
 
-/// How long a node may take to answer after its start.
+/// How long a node may take to respond after its start.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
 
 /// What a node does in its cluster.
@@ -92,7 +95,7 @@ pub struct Place {
 
 /// One node with its directory; killed and removed on drop.
 pub struct Node {
-    brand: Brand,
+    implementation: Implementation,
     place: Place,
     // Before `home`, which holds it.
     mount: Option<Mount>,
@@ -104,22 +107,22 @@ pub struct Node {
 
 impl Node {
     /// Formats a fresh directory and starts a node with extra lines of server.properties, in which `{home}` is its
-    /// directory; the last line of a setting counts.
-    pub fn start(brand: Brand, extra: &str) -> Result<Node> {
-        let mut node = Node::formatted(brand, extra, &[])?;
+    /// directory. The last line for a config takes effect.
+    pub fn start(implementation: Implementation, extra: &str) -> Result<Node> {
+        let mut node = Node::formatted(implementation, extra, &[])?;
         node.launch()?;
         Ok(node)
     }
 
     /// Starts a node whose directory is formatted with the features of an older release.
-    pub fn start_as_of(release: &str, brand: Brand) -> Result<Node> {
-        let mut node = Node::formatted(brand, "", &["--release-version", release])?;
+    pub fn start_as_of(release: &str, implementation: Implementation) -> Result<Node> {
+        let mut node = Node::formatted(implementation, "", &["--release-version", release])?;
         node.launch()?;
         Ok(node)
     }
 
     /// Formats a fresh directory without starting anything.
-    pub fn formatted(brand: Brand, extra: &str, format: &[&str]) -> Result<Node> {
+    pub fn formatted(implementation: Implementation, extra: &str, format: &[&str]) -> Result<Node> {
         let [broker, controller] = free_ports()?;
         let place =
             Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk: Disk::Plain };
@@ -132,13 +135,13 @@ impl Node {
              share.coordinator.state.topic.min.isr=1\n\
              {extra}"
         );
-        let node = Node::create(brand, place, &extra)?;
+        let node = Node::create(implementation, place, &extra)?;
         node.format(&[&["--standalone"], format].concat())?;
         Ok(node)
     }
 
     /// Makes a directory with a server.properties, unformatted.
-    pub fn create(brand: Brand, place: Place, extra: &str) -> Result<Node> {
+    pub fn create(implementation: Implementation, place: Place, extra: &str) -> Result<Node> {
         let home = tempfile::Builder::new()
             .prefix(&format!("ottla-e2e-{}-", std::process::id()))
             .tempdir()
@@ -151,12 +154,12 @@ impl Node {
         };
         fs::create_dir_all(&broken).context("create the directory of a disk")?;
         let mount = Mount::make(place.disk, &broken)?;
-        let node = Node { brand, place, mount, home, child: None, log_start: 0 };
+        let node = Node { implementation, place, mount, home, child: None, log_start: 0 };
         node.configure(extra)?;
         Ok(node)
     }
 
-    /// Writes server.properties anew, with extra lines as in [`Node::start`].
+    /// Rewrites server.properties, with extra lines as in [`Node::start`].
     pub fn configure(&self, extra: &str) -> Result<()> {
         let Place { id, roles, broker, controller, .. } = &self.place;
         let (roles, listeners) = match roles {
@@ -190,12 +193,12 @@ impl Node {
     pub fn format(&self, further: &[&str]) -> Result<()> {
         let file = self.properties().display().to_string();
         let arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], further].concat();
-        match self.brand {
-            Brand::Apache | Brand::Apache43 => {
+        match self.implementation {
+            Implementation::Apache | Implementation::Apache43 => {
                 let outcome = tools::runner()?.storage_tool(&arguments)?;
                 ensure!(outcome.status == 0, "kafka-storage failed: {outcome:?}");
             }
-            Brand::Ottla => {
+            Implementation::Ottla => {
                 let binary = artifacts::ottla_binary()?;
                 let mut command = process::bound(&binary.display().to_string());
                 command.args(arguments);
@@ -211,28 +214,34 @@ impl Node {
         Ok(())
     }
 
-    /// Starts the process on the existing directory and waits until it answers.
+    /// Starts the process on the existing directory and waits until it responds.
     pub fn launch(&mut self) -> Result<Duration> {
-        self.launch_as(self.brand)
+        self.launch_as(self.implementation)
     }
 
-    /// Starts the directory with a program of the given brand: a takeover, or the way back.
-    pub fn launch_as(&mut self, brand: Brand) -> Result<Duration> {
+    /// Starts the given implementation on the existing directory, for a takeover or a rollback.
+    pub fn launch_as(&mut self, implementation: Implementation) -> Result<Duration> {
         let begun = Instant::now();
-        self.spawn_as(brand)?;
+        self.spawn_as(implementation)?;
         self.await_ready()?;
         Ok(begun.elapsed())
     }
 
     /// Starts the process and does not wait: the nodes of a cluster need each other to be ready.
-    pub fn spawn_as(&mut self, brand: Brand) -> Result<()> {
-        self.spawn_with(brand, || Ok(format!("-XX:SharedArchiveFile={}", loaded_classes(brand)?.display())))
+    pub fn spawn_as(&mut self, implementation: Implementation) -> Result<()> {
+        self.spawn_with(implementation, || {
+            Ok(format!("-XX:SharedArchiveFile={}", loaded_classes(implementation)?.display()))
+        })
     }
 
-    /// `classes` gives the option that tells a JVM what to do with the classes that it loads.
-    fn spawn_with(&mut self, brand: Brand, classes: impl FnOnce() -> Result<String>) -> Result<()> {
+    /// `classes` returns the JVM option that reads or writes the archive of loaded classes.
+    fn spawn_with(
+        &mut self,
+        implementation: Implementation,
+        classes: impl FnOnce() -> Result<String>,
+    ) -> Result<()> {
         ensure!(self.child.is_none(), "the node runs already");
-        self.brand = brand;
+        self.implementation = implementation;
         let log =
             File::options().create(true).append(true).open(self.log_file()).context("open the node's log")?;
         self.log_start = log.metadata().context("size the node's log")?.len();
@@ -241,12 +250,16 @@ impl Node {
             // Not `ip netns exec`: it would copy the mounts, and an unmounted disk would stay busy.
             words.extend(["nsenter".into(), format!("--net=/run/netns/{namespace}"), "--".into()]);
         }
-        match brand {
-            Brand::Apache | Brand::Apache43 => {
-                if brand != Brand::candidate() {
+        match implementation {
+            Implementation::Apache | Implementation::Apache43 => {
+                if implementation != Implementation::under_test() {
                     tier::require(Need::ApacheKafka)?;
                 }
-                let jars = artifacts::jars(if brand == Brand::Apache { "broker" } else { "tools" })?;
+                let jars = artifacts::jars(if implementation == Implementation::Apache {
+                    "broker"
+                } else {
+                    "tools"
+                })?;
                 let jvm = [
                     "java",
                     "-Xms64m",
@@ -264,7 +277,9 @@ impl Node {
                     "kafka.Kafka".into(),
                 ]);
             }
-            Brand::Ottla => words.extend([artifacts::ottla_binary()?.display().to_string(), "server".into()]),
+            Implementation::Ottla => {
+                words.extend([artifacts::ottla_binary()?.display().to_string(), "server".into()])
+            }
         }
         let mut command = process::bound(&words[0]);
         command.args(&words[1..]).arg(self.properties());
@@ -277,33 +292,34 @@ impl Node {
     fn await_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + READY_LIMIT;
         while !self.ready(deadline)? {
-            // Another process: nothing tells us (tidy: thread::sleep).
+            // Another process sends no notification (tidy: thread::sleep).
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())
     }
 
-    /// Whether the node answers by now; an error if it has ended or the time is up.
+    /// Returns whether the node responds yet. Fails if it has exited or the deadline has passed.
     pub fn ready(&mut self, deadline: Instant) -> Result<bool> {
         if let Some(status) = self.child.as_mut().context("the node has no process")?.try_wait()? {
             self.child = None;
-            bail!("{:?} ended at start with {status}; its log:\n{}", self.brand, self.log_tail());
+            bail!("{:?} ended at start with {status}; its log:\n{}", self.implementation, self.log_tail());
         }
-        if self.answers() {
+        if self.responds() {
             return Ok(true);
         }
         ensure!(
             Instant::now() < deadline,
-            "{:?} does not answer after {} s; its log:\n{}",
-            self.brand,
+            "{:?} does not respond after {} s; its log:\n{}",
+            self.implementation,
             READY_LIMIT.as_secs(),
             self.log_tail()
         );
         Ok(false)
     }
 
-    /// Whether the node answers ApiVersions and a broker lists itself in Metadata (it does once it is unfenced).
-    pub fn answers(&self) -> bool {
+    /// Returns whether the node responds to ApiVersions and, if it is a broker, lists itself in Metadata, which it does
+    /// once it is unfenced.
+    pub fn responds(&self) -> bool {
         let address = if self.place.roles.broker() { self.place.broker } else { self.place.controller };
         let Ok(mut connection) = Connection::open(address, Duration::from_secs(5)) else { return false };
         matches!(connection.call(&api_versions_request()), Ok(Some(_)))
@@ -311,7 +327,7 @@ impl Node {
                 || connection.metadata().is_ok_and(|metadata| metadata.brokers.contains_key(&self.place.id)))
     }
 
-    /// Asks the process to end with SIGTERM and waits; returns how long it took.
+    /// Sends SIGTERM, waits for the exit, and returns how long that took.
     pub fn stop(&mut self) -> Result<Duration> {
         let begun = Instant::now();
         let mut child = self.child.take().context("the node does not run")?;
@@ -319,11 +335,17 @@ impl Node {
         match process::wait(&mut child, Duration::from_secs(30))? {
             // The JVM reports the signal that ended it.
             Some(status) if status.success() || status.code() == Some(143) => Ok(begun.elapsed()),
-            Some(status) => bail!("{:?} stopped with {status}; its log:\n{}", self.brand, self.log_tail()),
+            Some(status) => {
+                bail!("{:?} stopped with {status}; its log:\n{}", self.implementation, self.log_tail())
+            }
             None => {
                 let _ = child.kill();
                 let _ = child.wait();
-                bail!("{:?} did not stop within 30 s of SIGTERM; its log:\n{}", self.brand, self.log_tail())
+                bail!(
+                    "{:?} did not stop within 30 s of SIGTERM; its log:\n{}",
+                    self.implementation,
+                    self.log_tail()
+                )
             }
         }
     }
@@ -341,7 +363,7 @@ impl Node {
         process::signal(self.child.as_ref().context("the node does not run")?.id(), Signal::STOP)
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     pub fn resume(&self) -> Result<()> {
         process::signal(self.child.as_ref().context("the node does not run")?.id(), Signal::CONT)
     }
@@ -368,8 +390,8 @@ impl Node {
         line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).context("read VmRSS")
     }
 
-    pub fn brand(&self) -> Brand {
-        self.brand
+    pub fn implementation(&self) -> Implementation {
+        self.implementation
     }
 
     pub fn id(&self) -> i32 {
@@ -457,7 +479,7 @@ impl Drop for Node {
             let _ = child.kill();
             let _ = child.wait();
         }
-        // Kept for a look when a test fails: E2E_KEEP=1.
+        // E2E_KEEP=1 keeps the directory for debugging.
         if std::env::var_os("E2E_KEEP").is_some() {
             eprintln!("e2e: kept {}", self.home.path().display());
             self.home.disable_cleanup(true);
@@ -467,13 +489,15 @@ impl Drop for Node {
 }
 
 /// The classes that a node of Apache Kafka loads, as an archive for the JVM: with it a start takes half the CPU time.
-fn loaded_classes(brand: Brand) -> Result<PathBuf> {
+fn loaded_classes(implementation: Implementation) -> Result<PathBuf> {
     const ARCHIVE: &str = "node.jsa";
     let pom = artifacts::crate_dir().join("apache/pom.xml");
-    let dir = artifacts::made(&format!("classes-{brand:?}"), &[&pom], |dir| {
+    let dir = artifacts::made(&format!("classes-{implementation:?}"), &[&pom], |dir| {
         // Features that both releases know.
-        let mut node = Node::formatted(brand, "", &["--release-version", "4.3"])?;
-        node.spawn_with(brand, || Ok(format!("-XX:ArchiveClassesAtExit={}", dir.join(ARCHIVE).display())))?;
+        let mut node = Node::formatted(implementation, "", &["--release-version", "4.3"])?;
+        node.spawn_with(implementation, || {
+            Ok(format!("-XX:ArchiveClassesAtExit={}", dir.join(ARCHIVE).display()))
+        })?;
         node.await_ready()?;
         node.stop().map(drop)
     })?;

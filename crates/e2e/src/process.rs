@@ -35,7 +35,7 @@ pub fn spawn(command: Command) -> Result<Child> {
     let what = format!("{command:?}");
     let (reply, child) = channel();
     nursery.lock().expect("nursery lock").send((command, reply)).context("reach the nursery thread")?;
-    child.recv().context("hear from the nursery thread")?.with_context(|| format!("start {what:.300}"))
+    child.recv().context("wait for the nursery thread")?.with_context(|| format!("start {what:.300}"))
 }
 
 /// Runs a command made by [`bound`] to its end and returns what it printed; kills it after `limit`.
@@ -72,7 +72,7 @@ pub fn wait(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
         if Instant::now() >= deadline {
             return Ok(None);
         }
-        // Another process: nothing tells us (tidy: thread::sleep).
+        // Another process sends no notification (tidy: thread::sleep).
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::Cluster;
-use crate::node::{Brand, Node};
+use crate::node::{Implementation, Node};
 use crate::tools::{self, Jars, Outcome};
 use crate::{artifacts, mask, recording, scripts, wire};
 use step::Step;
@@ -45,7 +45,7 @@ pub struct Side<'a> {
     /// Texts that only this side prints, and the placeholders that mask them.
     masks: Vec<(String, String)>,
     cluster: Option<&'a mut Cluster>,
-    brand: Brand,
+    implementation: Implementation,
 }
 
 impl<'a> From<&'a Node> for Side<'a> {
@@ -57,8 +57,16 @@ impl<'a> From<&'a Node> for Side<'a> {
             ("{home}", node.home().display().to_string()),
         ]);
         let (data, home) = (node.data(), node.home().to_owned());
-        let brand = node.brand();
-        Side { bootstrap: node.bootstrap(), words, data, home, masks: node.masks(), cluster: None, brand }
+        let implementation = node.implementation();
+        Side {
+            bootstrap: node.bootstrap(),
+            words,
+            data,
+            home,
+            masks: node.masks(),
+            cluster: None,
+            implementation,
+        }
     }
 }
 
@@ -79,8 +87,16 @@ impl<'a> From<&'a mut Cluster> for Side<'a> {
             masks.push((home, format!("{{home{id}}}")));
             masks.push((cluster.node(id).address().ip().to_string(), format!("{{host{id}}}")));
         }
-        let brand = cluster.node(1).brand();
-        Side { bootstrap: cluster.bootstrap(), words, data, home, masks, cluster: Some(cluster), brand }
+        let implementation = cluster.node(1).implementation();
+        Side {
+            bootstrap: cluster.bootstrap(),
+            words,
+            data,
+            home,
+            masks,
+            cluster: Some(cluster),
+            implementation,
+        }
     }
 }
 
@@ -121,9 +137,9 @@ impl Scenario {
     }
 
     /// Returns the recorded output. The full tier records it first, on a fresh node from `start`.
-    pub fn recorded(&self, start: impl FnOnce(Brand) -> Result<Node>) -> Result<Expected> {
+    pub fn recorded(&self, start: impl FnOnce(Implementation) -> Result<Node>) -> Result<Expected> {
         let text = recording::apache_output(&self.name, || {
-            Ok(transcript::write(&self.steps, &self.live(&start(Brand::Apache)?)?.0))
+            Ok(transcript::write(&self.steps, &self.live(&start(Implementation::Apache)?)?.0))
         })?;
         self.expect(&text)
     }
@@ -146,7 +162,7 @@ impl Scenario {
     /// Runs the scenario with `tools` and fails with every difference from `expected`.
     pub fn check<'a>(&self, tools: Tools, side: impl Into<Side<'a>>, expected: &Expected) -> Result<()> {
         let mut side = side.into();
-        let label = format!("{tools:?} tools on {:?}", side.brand);
+        let label = format!("{tools:?} tools on {:?}", side.implementation);
         let actual = self.run(&mut side, tools).with_context(|| label.clone())?;
         self.save(&label.to_lowercase().replace(' ', "-"), &actual)?;
         let mut differences = Vec::new();
@@ -156,7 +172,7 @@ impl Scenario {
                     output.stderr = scripts::messages(&output.stderr, &output.stdout);
                 }
             }
-            if step.offered && side.brand == Brand::Ottla {
+            if step.offered && side.implementation == Implementation::Ottla {
                 expected.stdout = without_apis(&expected.stdout, &step.input);
                 actual.stdout = without_apis(&actual.stdout, "");
             }
@@ -178,8 +194,13 @@ impl Scenario {
 
     fn run(&self, side: &mut Side<'_>, tools: Tools) -> Result<Vec<StepOutput>> {
         let run = |step: &Step| {
-            run_step(step, side, tools, self.repeat_timeout)
-                .with_context(|| format!("{}.txt:{}", self.name, step.line))
+            let mut output = run_step(step, side, tools, self.repeat_timeout)
+                .with_context(|| format!("{}.txt:{}", self.name, step.line))?;
+            // Only Ottla's scripts are checked against these scenarios, and the rest of stderr varies between runs.
+            if self.name.starts_with("scripts-") {
+                output.stderr = scripts::messages(&output.stderr, &output.stdout);
+            }
+            Ok(output)
         };
         self.steps.iter().map(run).collect()
     }
@@ -258,14 +279,17 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     };
     // An Apache Kafka broker may apply a change only after its controller has acknowledged it.
     let changes_metadata = step.words.iter().any(|word| CHANGES.contains(&word.as_str()));
-    if side.brand != Brand::Ottla && outcome.status == 0 && changes_metadata {
+    if side.implementation != Implementation::Ottla && outcome.status == 0 && changes_metadata {
         wire::await_applied(&side.bootstrap)?;
     }
     Ok(masked(step, outcome, side))
 }
 
 fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
-    let mut texts = [outcome.stdout, outcome.stderr].map(|text| {
+    // The table of options after a usage error is long and does not depend on the node.
+    let is_table = |line: &str| line.starts_with("Option ") && line.trim_end().ends_with("Description");
+    let stderr = outcome.stderr.split_inclusive('\n').take_while(|line| !is_table(line)).collect();
+    let mut texts = [outcome.stdout, stderr].map(|text| {
         let text = mask::normalised(&text, &side.masks);
         let text = if step.numbers { mask::without_numbers(&text) } else { text };
         let mut lines: Vec<&str> = text.lines().filter(|line| !noise(line)).collect();

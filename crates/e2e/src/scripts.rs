@@ -26,8 +26,8 @@ const SCRIPTS: &[&str] = &[
     "kafka-reassign-partitions",
 ];
 
-/// Whether `ottla` is to be called; a scenario's other calls are Apache's on both sides. So is whoever reads what all
-/// groups have written: which partition comes first is the consumer's choice.
+/// Returns whether `ottla` handles this call; Apache's tools handle the others. They also read all of
+/// `__consumer_offsets`, because the order of partitions depends on the consumer.
 pub fn knows(script: &str, arguments: &[String]) -> bool {
     let has = |word: &str| arguments.iter().any(|argument| argument == word);
     SCRIPTS.contains(&script) && (!has("__consumer_offsets") || has("--partition"))
@@ -65,9 +65,8 @@ pub fn run(script: &str, arguments: &[String], stdin: &[u8], limit: Duration) ->
     })
 }
 
-/// What scripts may rely on in stderr: messages, each once, without the names and traces of Java's exceptions, what
-/// stdout says too, what is only logged and not by the runner's JVM, Apache's advertisement of a setting, and the
-/// table of options below the message about wrong use.
+/// Reduces stderr to what a script may rely on: each message once. Removes the names and traces of Java exceptions,
+/// lines that stdout has too, log lines that the runner's JVM does not print, and Apache's hint about KIP-848.
 pub fn messages(stderr: &str, stdout: &str) -> String {
     static EXCEPTION: OnceLock<Regex> = OnceLock::new();
     let exception = EXCEPTION.get_or_init(|| {
@@ -76,9 +75,6 @@ pub fn messages(stderr: &str, stdout: &str) -> String {
     });
     let mut kept: Vec<String> = Vec::new();
     for line in stderr.lines() {
-        if line.starts_with("Option ") && line.trim_end().ends_with("Description") {
-            break;
-        }
         let line = exception.replace(line, "").trim().to_owned();
         let noise = ["Caused by: ", "WARN New offset ", "ERROR Error when sending "];
         let said = stdout.contains(&line) || kept.iter().any(|kept| kept.contains(&line));

@@ -102,22 +102,22 @@ impl Runner {
             "-Duser.country=US",
             "-Duser.timezone=UTC",
         ]);
-        // The answers go to stdout: whatever the JVM itself has to say must not.
+        // Stdout carries the responses, so the JVM's own output must not go there.
         java.args(["-XX:+DisplayVMOutputToStderr", "-Dlog4j2.disable.jmx=true"]);
         java.args(["-cp", &classes, "Runner", &tools, &broker, &classes]);
         java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         let mut child = process::spawn(java)?;
         let input = child.stdin.take().context("take the runner's stdin")?;
-        let mut answers = child.stdout.take().context("take the runner's stdout")?;
+        let mut responses = child.stdout.take().context("take the runner's stdout")?;
         let waiting: Arc<Mutex<HashMap<u32, Sender<Outcome>>>> = Arc::default();
         let waiters = Arc::clone(&waiting);
         std::thread::spawn(move || {
-            while let Ok((id, outcome)) = read_answer(&mut answers) {
+            while let Ok((id, outcome)) = read_response(&mut responses) {
                 if let Some(waiter) = waiters.lock().expect("runner lock").remove(&id) {
                     let _ = waiter.send(outcome);
                 }
             }
-            // Whoever still waits learns of the end by its closed channel.
+            // Closing the channels fails all pending calls.
             waiters.lock().expect("runner lock").clear();
         });
         Ok(Runner { input: Mutex::new((input, 0)), waiting, child })
@@ -136,7 +136,7 @@ impl Runner {
         self.call(jars, class, arguments, stdin, limit)
     }
 
-    /// Runs kafka-storage of the judge's own version.
+    /// Runs kafka-storage of Apache Kafka 4.4.0.
     pub fn storage_tool(&self, arguments: &[&str]) -> Result<Outcome> {
         let arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
         self.call(Jars::Broker, "kafka.tools.StorageTool", &arguments, b"", Duration::from_secs(30))
@@ -151,12 +151,12 @@ impl Runner {
         stdin: &[u8],
         limit: Duration,
     ) -> Result<Outcome> {
-        let (answer, outcome) = channel();
+        let (response, outcome) = channel();
         {
             let mut input = self.input.lock().expect("runner lock");
             input.1 += 1;
             let id = input.1;
-            self.waiting.lock().expect("runner lock").insert(id, answer);
+            self.waiting.lock().expect("runner lock").insert(id, response);
             let mut frame = Vec::new();
             frame.extend(id.to_be_bytes());
             frame.push(jars as u8);
@@ -190,18 +190,18 @@ impl Runner {
     }
 }
 
-fn read_answer(answers: &mut impl Read) -> Result<(u32, Outcome)> {
+fn read_response(responses: &mut impl Read) -> Result<(u32, Outcome)> {
     let mut number = [0; 4];
-    let mut next = |answers: &mut dyn Read| -> Result<u32> {
-        answers.read_exact(&mut number)?;
+    let mut next = |responses: &mut dyn Read| -> Result<u32> {
+        responses.read_exact(&mut number)?;
         Ok(u32::from_be_bytes(number))
     };
-    let id = next(answers)?;
-    let status = next(answers)? as i32;
+    let id = next(responses)?;
+    let status = next(responses)? as i32;
     let mut texts = [String::new(), String::new()];
     for text in &mut texts {
-        let mut bytes = vec![0; next(answers)? as usize];
-        answers.read_exact(&mut bytes)?;
+        let mut bytes = vec![0; next(responses)? as usize];
+        responses.read_exact(&mut bytes)?;
         *text = String::from_utf8_lossy(&bytes).into_owned();
     }
     let [stdout, stderr] = texts;

@@ -101,16 +101,16 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects; reads give up after `patience`.
-    pub fn open(address: SocketAddr, patience: Duration) -> Result<Connection> {
+    /// Connects. Reads fail after `timeout`.
+    pub fn open(address: SocketAddr, timeout: Duration) -> Result<Connection> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(20)).context("connect")?;
-        stream.set_read_timeout(Some(patience)).context("set a read timeout")?;
+        stream.set_read_timeout(Some(timeout)).context("set a read timeout")?;
         stream.set_write_timeout(Some(Duration::from_secs(10))).context("set a write timeout")?;
         stream.set_nodelay(true).context("set nodelay")?;
         Ok(Connection { stream })
     }
 
-    /// Sends bytes as they are; a closed connection is no error, the read tells.
+    /// Sends bytes unchanged. A closed connection is not an error here; the next read reports it.
     pub fn send(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
     }
@@ -145,24 +145,24 @@ impl Connection {
         match self.read() {
             Reply::Frame(frame) => Ok(Some(frame)),
             Reply::Closed => Ok(None),
-            Reply::Silence => bail!("no answer in time"),
+            Reply::Silence => bail!("timed out waiting for a response"),
         }
     }
 
-    /// Like [`Connection::call`], for a request that must be answered; checks and strips the correlation id.
-    pub fn ask(&mut self, payload: &[u8]) -> Result<Vec<u8>> {
+    /// Like [`Connection::call`], but requires a response, and checks and strips its correlation id.
+    pub fn query(&mut self, payload: &[u8]) -> Result<Vec<u8>> {
         let frame = self.call(payload)?.context("the node closed the connection")?;
         ensure!(
             frame.len() >= 4 && payload.get(4..8) == frame.get(..4),
-            "the answer has another correlation id"
+            "the response has the wrong correlation id"
         );
         Ok(frame[4..].to_vec())
     }
 
     /// The versions of each key that ApiVersions offers.
     pub fn offered(&mut self) -> Result<BTreeMap<i16, (i16, i16)>> {
-        let answer = self.ask(&api_versions_request())?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&api_versions_request())?;
+        let mut cursor = Cursor(&response);
         let error = cursor.i16()?;
         ensure!(error == 0, "ApiVersions: error {error}");
         (0..cursor.i32()?).map(|_| Ok((cursor.i16()?, (cursor.i16()?, cursor.i16()?)))).collect()
@@ -170,8 +170,8 @@ impl Connection {
 
     /// What Metadata (version 1, all topics) says.
     pub fn metadata(&mut self) -> Result<Metadata> {
-        let answer = self.ask(&request(3, 1, 2, Header::Plain, Body::new().i32(-1)))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(3, 1, 2, Header::Plain, Body::new().i32(-1)))?;
+        let mut cursor = Cursor(&response);
         let mut metadata = Metadata::default();
         for _ in 0..cursor.i32()? {
             let (id, host, port) = (cursor.i32()?, cursor.string()?, cursor.i32()?);
@@ -194,8 +194,8 @@ impl Connection {
     /// Which offset of the metadata log the broker has applied, by ApiVersions (version 3).
     fn applied(&mut self) -> Result<i64> {
         let body = Body::new().compact("e2e").compact("1").varint(0);
-        let answer = self.ask(&request(18, 3, 9, Header::Flexible, body))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(18, 3, 9, Header::Flexible, body))?;
+        let mut cursor = Cursor(&response);
         let (_error, apis) = (cursor.i16()?, cursor.varint()?);
         cursor.take(7 * apis.saturating_sub(1))?;
         let _throttle = cursor.i32()?;
@@ -206,14 +206,14 @@ impl Connection {
                 return Ok(i64::from_be_bytes(field.try_into()?));
             }
         }
-        bail!("ApiVersions tells no offset of the metadata log")
+        bail!("the ApiVersions response has no offset of the metadata log")
     }
 
-    /// The metadata quorum by DescribeQuorum (version 2), which only the leader answers.
+    /// Queries the metadata quorum with DescribeQuorum version 2, which only the leader serves.
     pub fn quorum(&mut self) -> Result<Quorum> {
         let body = Body::new().varint(2).compact("__cluster_metadata").varint(2).i32(0).raw(&[0; 3]);
-        let answer = self.ask(&request(55, 2, 5, Header::Flexible, body))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(55, 2, 5, Header::Flexible, body))?;
+        let mut cursor = Cursor(&response);
         let (_tags, error, _message) = (cursor.i8()?, cursor.i16()?, cursor.short()?);
         ensure!(error == 0, "DescribeQuorum: error {error}");
         let (_topics, _name, _partitions, _partition) =
@@ -230,7 +230,7 @@ impl Connection {
         Ok(Quorum { leader, epoch, high_watermark, voters })
     }
 
-    /// Creates a topic on one node and waits until every partition has a leader that answers.
+    /// Creates a topic on one node and waits until every partition has a leader that responds.
     pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
         self.request_topic(name, partitions, 1, configs)?;
         (0..partitions).try_for_each(|partition| self.await_leader(name, partition))
@@ -249,7 +249,7 @@ impl Connection {
         for (key, value) in configs {
             body = body.string(key).string(value);
         }
-        let body = self.ask(&request(19, 2, 3, Header::Plain, body.i32(10_000).i8(0)))?;
+        let body = self.query(&request(19, 2, 3, Header::Plain, body.i32(10_000).i8(0)))?;
         let mut cursor = Cursor(&body);
         let (_throttle, _count, topic, error) =
             (cursor.i32()?, cursor.i32()?, cursor.string()?, cursor.i16()?);
@@ -261,8 +261,8 @@ impl Connection {
     pub fn reassign(&mut self, topic: &str, partition: i32, replicas: &[i32]) -> Result<()> {
         let body = Body::new().i32(10_000).varint(2).compact(topic).varint(2).i32(partition);
         let body = replicas.iter().fold(body.varint(replicas.len() as u32 + 1), |body, id| body.i32(*id));
-        let answer = self.ask(&request(45, 0, 6, Header::Flexible, body.raw(&[0; 3])))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(45, 0, 6, Header::Flexible, body.raw(&[0; 3])))?;
+        let mut cursor = Cursor(&response);
         let (_tags, _throttle, error) = (cursor.i8()?, cursor.i32()?, cursor.i16()?);
         ensure!(error == 0, "reassign {topic}-{partition}: error {error}");
         Ok(())
@@ -270,13 +270,16 @@ impl Connection {
 
     /// The error of each of the broker's log directories by DescribeLogDirs (version 1, of no topic).
     pub fn log_dir_errors(&mut self) -> Result<BTreeMap<String, i16>> {
-        let answer = self.ask(&request(35, 1, 8, Header::Plain, Body::new().i32(0)))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(35, 1, 8, Header::Plain, Body::new().i32(0)))?;
+        let mut cursor = Cursor(&response);
         let _throttle = cursor.i32()?;
         let mut errors = BTreeMap::new();
         for _ in 0..cursor.i32()? {
             let (error, dir, topics) = (cursor.i16()?, cursor.string()?, cursor.i32()?);
-            ensure!(topics == 0, "DescribeLogDirs: {topics} topics in {dir}, and was asked for none");
+            ensure!(
+                topics == 0,
+                "DescribeLogDirs returned {topics} topics in {dir}, but none were requested"
+            );
             errors.insert(dir, error);
         }
         Ok(errors)
@@ -287,8 +290,8 @@ impl Connection {
     pub fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(i16, Vec<u8>)> {
         let body = Body::new().i32(-1).i32(100).i32(1).i32(1 << 20).i8(0);
         let body = body.i32(1).string(topic).i32(1).i32(partition).i64(offset).i32(1 << 20);
-        let answer = self.ask(&request(1, 4, 7, Header::Plain, body))?;
-        let mut cursor = Cursor(&answer);
+        let response = self.query(&request(1, 4, 7, Header::Plain, body))?;
+        let mut cursor = Cursor(&response);
         let (_throttle, _topics, _name) = (cursor.i32()?, cursor.i32()?, cursor.string()?);
         let (_partitions, _partition, error) = (cursor.i32()?, cursor.i32()?, cursor.i16()?);
         let (_high_watermark, _last_stable, aborted) = (cursor.i64()?, cursor.i64()?, cursor.i32()?);
@@ -297,18 +300,18 @@ impl Connection {
         Ok((error, batches))
     }
 
-    /// Asks for the end offset until the partition's leader knows that it is one.
+    /// Requests the end offset until the broker has become the partition's leader.
     fn await_leader(&mut self, topic: &str, partition: i32) -> Result<()> {
         let body = Body::new().i32(-1).i32(1).string(topic).i32(1).i32(partition).i64(-1);
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
-            let answer = self.ask(&request(2, 1, 4, Header::Plain, body.clone()))?;
-            let mut cursor = Cursor(&answer);
+            let response = self.query(&request(2, 1, 4, Header::Plain, body.clone()))?;
+            let mut cursor = Cursor(&response);
             let (_topics, _name, _partitions, _partition) =
                 (cursor.i32()?, cursor.string()?, cursor.i32()?, cursor.i32()?);
             match cursor.i16()? {
                 0 => return Ok(()),
-                // Metadata spreads when it spreads: nothing tells us (tidy: thread::sleep).
+                // Metadata propagation sends no notification (tidy: thread::sleep).
                 3 | 5 | 6 if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
                 error => bail!("{topic}-{partition} has no leader: error {error}"),
             }
@@ -316,21 +319,21 @@ impl Connection {
     }
 }
 
-/// Waits until all brokers that answer know what is committed by now. Apache's apply a change after their controller
-/// has answered, and after they have made the logs of the one before.
+/// Waits until all reachable brokers have applied the metadata that is committed now. An Apache Kafka broker applies a
+/// change after the controller has responded, and only after it has created the logs of the previous change.
 pub fn await_applied(bootstrap: &str) -> Result<()> {
     let open = |address: &str| Connection::open(address.parse().ok()?, Duration::from_secs(20)).ok();
     let mut brokers: Vec<_> = bootstrap.split(',').filter_map(open).collect();
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut committed = None;
     while committed.is_none() {
-        ensure!(Instant::now() < deadline, "no broker tells what the quorum has committed");
+        ensure!(Instant::now() < deadline, "no broker reports the high watermark of the metadata log");
         committed = brokers.iter_mut().find_map(|broker| Some(broker.quorum().ok()?.high_watermark));
     }
     for broker in &mut brokers {
         while Some(broker.applied()? + 1) < committed {
             ensure!(Instant::now() < deadline, "a broker does not apply the metadata up to {committed:?}");
-            // Metadata spreads when it spreads: nothing tells us (tidy: thread::sleep).
+            // Metadata propagation sends no notification (tidy: thread::sleep).
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -345,7 +348,7 @@ pub fn await_coordinators(address: SocketAddr) -> Result<()> {
     let mut await_code = |key: i16, body: Body, expected: i16| {
         let payload = request(key, 0, 1, Header::Plain, body);
         loop {
-            let code = Cursor(&connection.ask(&payload)?).i16()?;
+            let code = Cursor(&connection.query(&payload)?).i16()?;
             if code == expected {
                 return Ok(());
             }

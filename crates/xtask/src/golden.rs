@@ -1,10 +1,10 @@
-//! `cargo xtask golden`: has Apache Kafka write golden files again, and compares them with those in `testdata/golden`.
+//! `cargo xtask golden`: captures golden files from Apache Kafka again, and compares them with `testdata/golden`.
 //!
-//! Owns how they were captured, for the directories whose making is short: what the format tool leaves, and the topics
-//! that a producer fills. The others came about in the same way with longer stories, which the README there tells.
+//! Covers the directories that are quick to capture: the output of the format tool, and the topics that a producer
+//! fills. The README in `testdata/golden` describes how the others were captured.
 //!
-//! Segments, indexes and producer snapshots of the topics must be the same to the byte. What holds random ids and the
-//! time of day is compared as `ottla dump` prints it, without them.
+//! The segments, indexes and producer snapshots of the topics must be identical. Files with random ids and timestamps
+//! are compared by the output of `ottla dump`, with those values masked.
 
 use std::fs;
 use std::net::TcpListener;

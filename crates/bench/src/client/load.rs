@@ -15,7 +15,7 @@ use super::workload::{Latencies, Mode, Round, Workload, print_peak};
 
 pub const COMMAND: &str = "client-load";
 
-/// Records between two looks at the acknowledgements.
+/// The number of records between two polls for acknowledgements.
 const LOOK_EVERY: usize = 1024;
 
 pub fn run(arguments: impl Iterator<Item = String>) -> Result<()> {

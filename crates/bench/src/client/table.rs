@@ -1,4 +1,4 @@
-//! The clients' table: one line per figure, the clients beside each other, and the ratios that count.
+//! The table of clients: one row per figure, one column per client, and the relevant ratios.
 
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
-//! What a load of a client is told and what it says: the same for Ottla's client and, in a package of its own, for
-//! librdkafka, which includes this file. `clients/java/ClientLoad.java` is its twin.
+//! The arguments and the output of a client load. Ottla's client and the separate librdkafka package, which includes
+//! this file, share it. `clients/java/ClientLoad.java` is the Java equivalent.
 //!
-//! Needs nothing but the standard library. Prints a line per round, `round SECONDS CPU_SECONDS` or
-//! `latency P50 P99 MAX` in microseconds, and at the end `peak KIB`, the most memory that was resident.
+//! Uses only the standard library. Prints one line per round, `round SECONDS CPU_SECONDS` or `latency P50 P99 MAX` in
+//! microseconds, and finally `peak KIB`, the peak resident memory.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ pub struct Workload {
     pub records: usize,
     pub record_bytes: usize,
     pub rounds: usize,
-    /// The client's settings, under its own names.
+    /// The client's configs, under its own names.
     pub settings: Vec<(String, String)>,
 }
 
@@ -86,7 +86,7 @@ impl Workload {
     }
 }
 
-/// A round under way.
+/// A round in progress.
 pub struct Round {
     begun: Instant,
     cpu: f64,

@@ -1,8 +1,8 @@
-//! The limit of three replicas: a program that receives produce requests, checksums them, appends each to the file of
-//! its partition, passes them on to two others that do the same, and answers when both have.
+//! The limit for three replicas. This program receives produce requests, checksums them, appends each to its
+//! partition's file, forwards them to two peers that do the same, and responds when both have.
 //!
-//! It keeps no offsets, indexes or order, looks at no record, and its followers need not ask. With a thread for each
-//! connection it is no strict floor: large batches may cost a node less.
+//! It keeps no offsets, indexes or order and parses no record, and its followers do not fetch. It uses a thread per
+//! connection, so it is not a strict lower bound: large batches may cost a node less.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -22,7 +22,7 @@ pub const COMMAND: &str = "limit-replica";
 
 /// What a leader says first to its follower: a frame of no bytes.
 const LEADER: [u8; 4] = [0; 4];
-/// The answer to a request is such a frame, too.
+/// A response is a frame of the same kind.
 const ANSWER_BYTES: usize = 4;
 /// Where in a produce request of the bench, behind its length, the partition stands.
 const PARTITION_AT: usize = 47;
@@ -70,7 +70,7 @@ impl Node {
                 (self.followers.iter().map(|address| lead(address)).collect::<Result<_>>()?, LEADER.len())
             }
         };
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         loop {
             let received = stream.read(&mut buffer[filled..])?;
             ensure!(received > 0, "closed");
@@ -89,9 +89,9 @@ impl Node {
                     _ => follower.write_all(&buffer[..whole])?,
                 }
             }
-            answers.resize(frames * ANSWER_BYTES, 0);
-            followers.iter_mut().try_for_each(|follower| follower.read_exact(&mut answers))?;
-            stream.write_all(&answers)?;
+            responses.resize(frames * ANSWER_BYTES, 0);
+            followers.iter_mut().try_for_each(|follower| follower.read_exact(&mut responses))?;
+            stream.write_all(&responses)?;
             buffer.copy_within(whole..filled, 0);
             filled -= whole;
         }

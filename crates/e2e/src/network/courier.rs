@@ -33,17 +33,17 @@ impl Courier {
     pub(super) fn start(namespace: &str, delay: Range<Duration>) -> Result<Courier> {
         let space = File::open(format!("/run/netns/{namespace}")).context("open a namespace")?;
         let ends = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&ends);
+        let stop = Arc::clone(&ends);
         let (opened, outcome) = channel();
         let thread = std::thread::spawn(move || match open(&space) {
             Ok(queue) => {
                 let _ = opened.send(Ok(()));
-                carry(queue, &delay, &told);
+                carry(queue, &delay, &stop);
             }
             Err(error) => drop(opened.send(Err(error))),
         });
         let courier = Courier { ends, thread: Some(thread) };
-        let outcome = outcome.recv().context("hear from the courier")?;
+        let outcome = outcome.recv().context("wait for the courier")?;
         outcome.context("open a queue of packets: is nfnetlink_queue in this kernel?")?;
         Ok(courier)
     }
@@ -63,7 +63,7 @@ fn open(space: &File) -> std::io::Result<Queue> {
     move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))?;
     let mut queue = Queue::open()?;
     queue.bind(QUEUE)?;
-    // What is in a packet is nobody's business here.
+    // The content of packets is not needed.
     queue.set_copy_range(QUEUE, 0)?;
     queue.set_recv_gso(QUEUE, true)?;
     queue.set_queue_max_len(QUEUE, 1 << 16)?;

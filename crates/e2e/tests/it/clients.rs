@@ -1,4 +1,4 @@
-//! Foreign clients tell the story of `clients/README.md`: produce, consume, rebalance with two members, commit,
+//! Foreign clients run the sequence of `clients/README.md`: produce, consume, rebalance with two members, commit,
 //! resume.
 
 use std::path::PathBuf;
@@ -24,11 +24,11 @@ pub const TESTS: &[Named] = &[
     ("kcat", kcat),
 ];
 
-/// How long one story may take.
+/// How long one client may take.
 const LIMIT: Duration = Duration::from_secs(90);
 
 fn java() -> Result<()> {
-    story("java", |arguments| {
+    check_client("java", |arguments| {
         let outcome = tools::runner()?.call(Jars::Broker, "JavaClient", &arguments, b"", LIMIT)?;
         ensure!(
             outcome.status == 0,
@@ -44,27 +44,27 @@ fn java() -> Result<()> {
 fn python(program: &str) -> Result<()> {
     let script = artifacts::crate_dir().join(format!("clients/python/{program}.py"));
     let python = artifacts::python()?.display().to_string();
-    story(program, |arguments| run(&python, [vec![script.display().to_string()], arguments].concat()))
+    check_client(program, |arguments| run(&python, [vec![script.display().to_string()], arguments].concat()))
 }
 
 fn franz_go() -> Result<()> {
     let client = artifacts::go_client()?.display().to_string();
-    story("franz-go", |arguments| run(&client, arguments))
+    check_client("franz-go", |arguments| run(&client, arguments))
 }
 
 fn node(project: PathBuf, program: &str) -> Result<()> {
     let script = project.join(format!("{program}.js"));
-    story(program, |arguments| run("node", [vec![script.display().to_string()], arguments].concat()))
+    check_client(program, |arguments| run("node", [vec![script.display().to_string()], arguments].concat()))
 }
 
 fn librdkafka_rust() -> Result<()> {
     let client = artifacts::rust_client()?.display().to_string();
-    story("rust", |arguments| run(&client, arguments))
+    check_client("rust", |arguments| run(&client, arguments))
 }
 
-/// kcat has no story of its own: it lists, produces with a key, consumes and asks for an offset.
+/// kcat cannot run that sequence. It lists metadata, produces with a key, consumes and queries an offset.
 fn kcat() -> Result<()> {
-    let node = world::candidate()?;
+    let node = world::under_test()?;
     let topic = fresh_topic(&node, "kcat", 1)?;
     let file = node.home().join("kcat.txt");
     std::fs::write(&file, "k1:one\nk2:two\n").context("write kcat's input")?;
@@ -78,17 +78,17 @@ fn kcat() -> Result<()> {
     let listed: Value =
         serde_json::from_str(&at(&["-L", "-J", "-t", &topic])?).context("parse kcat's listing")?;
     ensure!(listed["topics"][0]["partitions"][0]["leader"] == 1, "kcat lists {listed}");
-    let asked = at(&["-Q", "-t", &format!("{topic}:0:-1")])?;
-    ensure!(asked.contains("offset 2"), "kcat was told {asked:?}");
+    let queried = at(&["-Q", "-t", &format!("{topic}:0:-1")])?;
+    ensure!(queried.contains("offset 2"), "kcat's offset query printed {queried:?}");
     Ok(())
 }
 
-fn story(name: &str, tell: impl Fn(Vec<String>) -> Result<String>) -> Result<()> {
-    let node = world::candidate()?;
+fn check_client(name: &str, client: impl Fn(Vec<String>) -> Result<String>) -> Result<()> {
+    let node = world::under_test()?;
     let topic = fresh_topic(&node, name, 4)?;
     let begun = Instant::now();
-    let told = tell(vec![node.bootstrap(), topic.clone(), format!("{topic}-group")])?;
-    let last = told.lines().last().context("the client printed nothing")?;
+    let printed = client(vec![node.bootstrap(), topic.clone(), format!("{topic}-group")])?;
+    let last = printed.lines().last().context("the client printed nothing")?;
     let result: Value = serde_json::from_str(last).with_context(|| format!("parse {last:?}"))?;
     eprintln!("e2e: {} in {:.1} s", result["client"], begun.elapsed().as_secs_f64());
     let expected =

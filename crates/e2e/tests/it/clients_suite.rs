@@ -1,15 +1,15 @@
-//! The client of this repository against Apache Kafka and against Ottla, the same tests for both: whatever it does
-//! works with either, beside kafka-clients and librdkafka in one group, and while brokers die and networks fail.
+//! The same tests of `ottla-client` against Apache Kafka and against Ottla: on its own, in one group with kafka-clients
+//! and librdkafka, and while brokers die and networks fail.
 //!
-//! `E2E_KILLS` says how many brokers are killed under load (3 otherwise), `E2E_CUT_SECONDS` how long connections are
-//! delayed and cut (20 otherwise).
+//! `E2E_KILLS` sets how many brokers are killed under load (default 3), and `E2E_CUT_SECONDS` how long connections are
+//! delayed and cut (default 20).
 
 pub mod disturbed;
 mod examples;
 mod mixed_group;
-mod near_by;
+mod non_kafka_peers;
 mod rebalances;
-mod strangers;
+mod same_rack;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -20,43 +20,43 @@ use ottla_client::blocking::{Admin, Consumer, Producer};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
 use ottla_client::{ClientConfig, Header, Record};
 use ottla_e2e::cluster::pause;
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::tools::Jars;
 use ottla_e2e::{artifacts, process, tools, world};
 
 use crate::Named;
 
 pub const TESTS: &[Named] = &[
-    ("settings_are_those_of_kafka_clients", || as_kept("ClientConfigs", "apache-client-configs-4.4.0.tsv")),
+    ("configs_are_those_of_kafka_clients", || as_kept("ClientConfigs", "apache-client-configs-4.4.0.tsv")),
     ("assignments_are_those_of_kafka_clients", || as_kept("Assignments", "apache-assignments-4.4.0.txt")),
-    ("codecs_and_acks_apache", || codecs_and_acks(&*world::judge()?)),
-    ("codecs_and_acks_ottla", || codecs_and_acks(&*world::candidate()?)),
-    ("partitioners_apache", || partitioners(&*world::judge()?)),
-    ("partitioners_ottla", || partitioners(&*world::candidate()?)),
-    ("mixed_groups_apache", || mixed_group::assignors(&*world::judge()?)),
-    ("mixed_groups_ottla", || mixed_group::assignors(&*world::candidate()?)),
-    ("static_membership_apache", || mixed_group::static_membership(&*world::judge()?)),
-    ("static_membership_ottla", || mixed_group::static_membership(&*world::candidate()?)),
-    ("handover_apache", || rebalances::handover(&*world::judge()?)),
-    ("handover_ottla", || rebalances::handover(&*world::candidate()?)),
-    ("absence_apache", || rebalances::absence(&*world::judge()?)),
-    ("absence_ottla", || rebalances::absence(&*world::candidate()?)),
+    ("codecs_and_acks_apache", || codecs_and_acks(&*world::reference()?)),
+    ("codecs_and_acks_ottla", || codecs_and_acks(&*world::under_test()?)),
+    ("partitioners_apache", || partitioners(&*world::reference()?)),
+    ("partitioners_ottla", || partitioners(&*world::under_test()?)),
+    ("mixed_groups_apache", || mixed_group::assignors(&*world::reference()?)),
+    ("mixed_groups_ottla", || mixed_group::assignors(&*world::under_test()?)),
+    ("static_membership_apache", || mixed_group::static_membership(&*world::reference()?)),
+    ("static_membership_ottla", || mixed_group::static_membership(&*world::under_test()?)),
+    ("handover_apache", || rebalances::handover(&*world::reference()?)),
+    ("handover_ottla", || rebalances::handover(&*world::under_test()?)),
+    ("absence_apache", || rebalances::absence(&*world::reference()?)),
+    ("absence_ottla", || rebalances::absence(&*world::under_test()?)),
     ("aborted_transactions", aborted_transactions),
-    ("reset_policies_apache", || reset_policies(&*world::judge()?)),
-    ("reset_policies_ottla", || reset_policies(&*world::candidate()?)),
-    ("refusals_apache", || refusals(Brand::Apache)),
-    ("refusals_ottla", || refusals(Brand::candidate())),
-    ("examples_apache", || examples::examples(&*world::judge()?)),
-    ("examples_ottla", || examples::examples(&*world::candidate()?)),
-    ("calls_apache", || examples::calls(&*world::judge()?)),
-    ("calls_ottla", || examples::calls(&*world::candidate()?)),
-    ("near_by_apache", || near_by::follower(Brand::Apache)),
-    ("near_by_ottla", || near_by::follower(Brand::candidate())),
-    ("strangers_are_named", strangers::named),
-    ("kills_apache", || disturbed::kills(Brand::Apache)),
-    ("kills_ottla", || disturbed::kills(Brand::candidate())),
-    ("cuts_apache", || disturbed::cuts(Brand::Apache)),
-    ("cuts_ottla", || disturbed::cuts(Brand::candidate())),
+    ("reset_policies_apache", || reset_policies(&*world::reference()?)),
+    ("reset_policies_ottla", || reset_policies(&*world::under_test()?)),
+    ("rejections_apache", || rejections(Implementation::Apache)),
+    ("rejections_ottla", || rejections(Implementation::under_test())),
+    ("examples_apache", || examples::examples(&*world::reference()?)),
+    ("examples_ottla", || examples::examples(&*world::under_test()?)),
+    ("calls_apache", || examples::calls(&*world::reference()?)),
+    ("calls_ottla", || examples::calls(&*world::under_test()?)),
+    ("same_rack_apache", || same_rack::follower(Implementation::Apache)),
+    ("same_rack_ottla", || same_rack::follower(Implementation::under_test())),
+    ("non_kafka_peers_are_identified", non_kafka_peers::are_identified),
+    ("kills_apache", || disturbed::kills(Implementation::Apache)),
+    ("kills_ottla", || disturbed::kills(Implementation::under_test())),
+    ("cuts_apache", || disturbed::cuts(Implementation::Apache)),
+    ("cuts_ottla", || disturbed::cuts(Implementation::under_test())),
 ];
 
 /// How long a foreign client may take for its part.
@@ -83,7 +83,7 @@ fn topic(node: &Node, name: &str, partitions: i32) -> Result<()> {
     let admin = Admin::new(&ClientConfig::new(&node.bootstrap()))?;
     let topic = NewTopic { name: name.into(), partitions: Some(partitions), ..NewTopic::default() };
     admin.create_topic(&topic).with_context(|| format!("create {name}"))?;
-    // When leaders answer they take records too: without acknowledgements nobody would say that they do not yet.
+    // A leader that serves ListOffsets also accepts records. With acks=0, sending too early would lose them silently.
     for found in admin.list_offsets(&of(name, partitions), OffsetSpec::Latest).into_values() {
         found.with_context(|| format!("find the leaders of {name}"))?;
     }
@@ -157,15 +157,15 @@ fn codecs_and_acks(node: &Node) -> Result<()> {
             );
             let values: BTreeSet<_> = read.values().collect();
             ensure!(values.len() == COUNT, "{codec}, acks={acks}: {} different records", values.len());
-            let told = java(&["read", &node.bootstrap(), &name, &COUNT.to_string()])?;
-            let told: BTreeSet<&str> = told.lines().collect();
+            let printed = java(&["read", &node.bootstrap(), &name, &COUNT.to_string()])?;
+            let printed: BTreeSet<&str> = printed.lines().collect();
             let ours: BTreeSet<String> = read
                 .iter()
                 .map(|((partition, offset), line)| format!("{partition} {offset} {line}"))
                 .collect();
             ensure!(
-                told == ours.iter().map(String::as_str).collect(),
-                "{codec}: Java read {told:?}, we {ours:?}"
+                printed == ours.iter().map(String::as_str).collect(),
+                "{codec}: kafka-clients read {printed:?}, ottla-client read {ours:?}"
             );
         }
     }
@@ -202,7 +202,7 @@ fn partitioners(node: &Node) -> Result<()> {
 /// Transactions that kafka-clients made are read as they should be, from Apache Kafka and, as Ottla cannot take them
 /// yet, from its directory that Ottla took over.
 fn aborted_transactions() -> Result<()> {
-    let mut node = Node::start(Brand::Apache, "")?;
+    let mut node = Node::start(Implementation::Apache, "")?;
     topic(&node, "suite-tx", 1)?;
     java(&["transactions", &node.bootstrap(), "suite-tx"])?;
     let admin = Admin::new(&ClientConfig::new(&node.bootstrap()))?;
@@ -220,10 +220,10 @@ fn aborted_transactions() -> Result<()> {
     let listed: Vec<_> =
         listed.iter().map(|listed| (&*listed.transactional_id, listed.producer_id.0)).collect();
     ensure!(listed == [("suite-tx", transaction.producer_id)], "{listed:?}, but {transaction:?}");
-    for brand in [Brand::Apache, Brand::candidate()] {
-        if node.brand() != brand {
+    for implementation in [Implementation::Apache, Implementation::under_test()] {
+        if node.implementation() != implementation {
             node.stop()?;
-            node.launch_as(brand)?;
+            node.launch_as(implementation)?;
         }
         for (isolation, expected) in [("read_committed", 20), ("read_uncommitted", 30)] {
             let config = ClientConfig::new(&node.bootstrap())
@@ -239,9 +239,9 @@ fn aborted_transactions() -> Result<()> {
                     values.push(String::from_utf8_lossy(record.value().unwrap_or_default()).into_owned());
                 }
             }
-            ensure!(values.len() == expected, "{brand:?}, {isolation}: {values:?}");
+            ensure!(values.len() == expected, "{implementation:?}, {isolation}: {values:?}");
             let gone = values.iter().filter(|value| value.starts_with("gone")).count();
-            ensure!(gone == expected - 20, "{brand:?}, {isolation}: {gone} of aborted transactions");
+            ensure!(gone == expected - 20, "{implementation:?}, {isolation}: {gone} of aborted transactions");
         }
     }
     Ok(())
@@ -266,7 +266,7 @@ fn reset_policies(node: &Node) -> Result<()> {
             if let Some(offset) = begin {
                 consumer.seek(&partition, offset)?;
             }
-            // Only a fetch tells that an offset is out of range; at the end there is no record, but a position.
+            // Only a fetch reveals that an offset is out of range. At the log end there is a position but no record.
             let deadline = Instant::now() + LIMIT;
             while first.is_none_or(|first| Some(first) == begin) {
                 ensure!(Instant::now() < deadline, "{policy} from {begin:?} begins nowhere");
@@ -283,16 +283,19 @@ fn reset_policies(node: &Node) -> Result<()> {
     consumer.assign([partition.clone()])?;
     consumer.seek(&partition, Offset(99))?;
     let error = (0..50).find_map(|_| consumer.poll(Duration::from_millis(200)).err());
-    let error = error.context("out of range and no policy, and nobody says so")?;
+    let error = error.context("an offset out of range without a reset policy returned no error")?;
     ensure!(error.code() == Some(ErrorCode::OffsetOutOfRange), "{error}");
     consumer.seek(&partition, Offset(1))?;
-    ensure!(consumer.poll(Duration::from_secs(5))?.len() == 2, "the consumer does not go on after the error");
+    ensure!(
+        consumer.poll(Duration::from_secs(5))?.len() == 2,
+        "the consumer does not continue after the error"
+    );
     Ok(())
 }
 
-/// What brokers refuse is told with their code and with what it is about; what they take is not touched by it.
-fn refusals(brand: Brand) -> Result<()> {
-    let node = Node::start(brand, "auto.create.topics.enable=false")?;
+/// A broker's rejection is reported with its error code and its subject, and does not affect accepted records.
+fn rejections(implementation: Implementation) -> Result<()> {
+    let node = Node::start(implementation, "auto.create.topics.enable=false")?;
     let config = ClientConfig::new(&node.bootstrap())
         .with("max.block.ms", 3000)?
         .with("default.api.timeout.ms", 3000)?
@@ -305,23 +308,23 @@ fn refusals(brand: Brand) -> Result<()> {
     };
     Admin::new(&config)?.create_topic(&small)?;
     let producer = Producer::new(&config)?;
-    // Under way together, of which one cannot be taken.
+    // Three records in flight together, one of which is too large.
     let sent = [10, 2000, 20].map(|bytes| producer.send(Record::to("suite-small").value(&vec![b'v'; bytes])));
     let [first, large, last] = sent.map(|sent| sent.and_then(ottla_client::Receipt::wait));
     ensure!(
         (first?.offset, last?.offset) == (Offset(0), Offset(1)),
         "the others are not where they should be"
     );
-    refused(large, ErrorCode::MessageTooLarge, "")?;
+    rejected(large, ErrorCode::MessageTooLarge, "")?;
     for (topic, code) in [
         ("suite-missing", ErrorCode::UnknownTopicOrPartition),
         ("suite missing!", ErrorCode::InvalidTopicException),
     ] {
-        refused(producer.send(Record::to(topic).value("v")), code, topic)?;
+        rejected(producer.send(Record::to(topic).value("v")), code, topic)?;
         let mut consumer = Consumer::new(&config)?;
         let partition = TopicPartition::new(topic, 0);
         consumer.assign([partition.clone()])?;
-        refused(consumer.position(&partition), code, topic)?;
+        rejected(consumer.position(&partition), code, topic)?;
     }
     for (name, value, code) in [
         ("session.timeout.ms", "5000", ErrorCode::InvalidSessionTimeout),
@@ -340,14 +343,14 @@ fn refusals(brand: Brand) -> Result<()> {
         };
         match code {
             ErrorCode::None => ensure!(!first?.is_empty(), "{name}={value}"),
-            code => refused(first, code, "")?,
+            code => rejected(first, code, "")?,
         }
     }
     Ok(())
 }
 
 /// That it failed with this code, as itself or as the reason of the time that passed.
-fn refused<T>(outcome: ottla_client::Result<T>, code: ErrorCode, about: &str) -> Result<()> {
+fn rejected<T>(outcome: ottla_client::Result<T>, code: ErrorCode, about: &str) -> Result<()> {
     let error = outcome.err().with_context(|| format!("{code} is no error"))?.to_string();
     ensure!(error.contains(code.name()) && error.contains(about), "{error:?} instead of {code} of {about:?}");
     Ok(())

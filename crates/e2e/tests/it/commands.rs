@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
-use ottla_e2e::node::{Brand, Node, Roles};
+use ottla_e2e::node::{Implementation, Node, Roles};
 use ottla_e2e::{artifacts, process, wire, world};
 use regex::Regex;
 use serde_json::Value;
@@ -50,13 +50,12 @@ struct Step {
 }
 
 fn on_both(name: &str) -> Result<()> {
-    let (judge, candidate) = (world::judge()?, world::candidate()?);
     let path = artifacts::crate_dir().join(format!("testdata/commands/{name}.txt"));
     let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
     let steps = parse(&text)?;
     ensure!(!steps.is_empty(), "{name}.txt has no commands");
-    for node in [&*candidate, &*judge] {
-        follow(&steps, node).with_context(|| format!("{name}.txt on {:?}", node.brand()))?;
+    for node in world::available()? {
+        follow(&steps, &node).with_context(|| format!("{name}.txt on {:?}", node.implementation()))?;
     }
     Ok(())
 }
@@ -86,7 +85,7 @@ fn follow(steps: &[Step], node: &Node) -> Result<()> {
     let web = web_server()?;
     for step in steps {
         let (status, stdout, stderr) =
-            shell(home.path(), node.brand(), &node.bootstrap(), &web, &step.script)?;
+            shell(home.path(), node.implementation(), &node.bootstrap(), &web, &step.script)?;
         let context = || format!("line {}: {}\n{stdout}{stderr}", step.line, step.script);
         ensure!(status == step.status, "exit code {status} instead of {}\n{}", step.status, context());
         let lines = step.stdout.iter().map(|line| pattern(line) + "\n").collect::<String>();
@@ -111,7 +110,7 @@ fn pattern(line: &str) -> String {
 /// apply them before they respond, and for Apache Kafka's this function waits.
 fn shell(
     home: &Path,
-    brand: Brand,
+    implementation: Implementation,
     bootstrap: &str,
     web: &str,
     script: &str,
@@ -127,7 +126,7 @@ fn shell(
     // Progress is not drawn on a terminal of unknown type.
     command.env("OTTLA_BOOTSTRAP", bootstrap).env("WEB", web).env("TERM", "xterm");
     let output = process::output(command, LIMIT)?;
-    if brand != Brand::Ottla {
+    if implementation != Implementation::Ottla {
         wire::await_applied(bootstrap)?;
     }
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
@@ -159,11 +158,12 @@ fn json_fields() -> Result<()> {
             (command, fields.split_whitespace().map(|name| name.trim_matches('`')).collect())
         })
         .collect();
-    for node in [world::candidate()?, world::judge()?] {
+    for node in world::available()? {
         let home = tempfile::tempdir().context("create a directory")?;
         let run = |script: &str| -> Result<String> {
-            let (status, stdout, stderr) = shell(home.path(), node.brand(), &node.bootstrap(), "", script)?;
-            ensure!(status == 0, "{script} on {:?}: {stderr}", node.brand());
+            let (status, stdout, stderr) =
+                shell(home.path(), node.implementation(), &node.bootstrap(), "", script)?;
+            ensure!(status == 0, "{script} on {:?}: {stderr}", node.implementation());
             Ok(stdout)
         };
         run("ottla topics create cmd-j -p 1")?;
@@ -234,11 +234,12 @@ fn check_fields(promised: &BTreeMap<&str, Vec<&str>>, command: &str, object: &Va
 
 /// When the broker dies under a producer, the undelivered records are counted and the exit code is 3.
 fn nothing_is_lost_silently() -> Result<()> {
-    for brand in [Brand::candidate(), Brand::Apache] {
-        let mut node = Node::start(brand, "")?;
+    for implementation in Implementation::available() {
+        let mut node = Node::start(implementation, "")?;
         let home = tempfile::tempdir().context("create a directory")?;
         for script in ["ottla topics create cmd-k -p 1", "echo 0 | ottla produce cmd-k"] {
-            let (status, _, stderr) = shell(home.path(), node.brand(), &node.bootstrap(), "", script)?;
+            let (status, _, stderr) =
+                shell(home.path(), node.implementation(), &node.bootstrap(), "", script)?;
             ensure!(status == 0, "{script}: {stderr}");
         }
         let mut command = process::bound(&artifacts::ottla_binary()?.display().to_string());
@@ -254,7 +255,7 @@ fn nothing_is_lost_silently() -> Result<()> {
         input.write_all(b"1\n2\n3\n4\n5\n").and_then(|()| input.flush()).context("write lines")?;
         let until = "until ottla offsets cmd-k | grep -q '6        6$'; do sleep 0.1; done";
         ensure!(
-            shell(home.path(), node.brand(), &node.bootstrap(), "", until)?.0 == 0,
+            shell(home.path(), node.implementation(), &node.bootstrap(), "", until)?.0 == 0,
             "the first records do not arrive"
         );
         node.kill()?;
@@ -263,7 +264,11 @@ fn nothing_is_lost_silently() -> Result<()> {
         let begun = Instant::now();
         let output = child.wait_with_output().context("wait for ottla produce")?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(3), "{:?} instead of 3 with {brand:?}: {stderr}", output.status);
+        ensure!(
+            output.status.code() == Some(3),
+            "{:?} instead of 3 with {implementation:?}: {stderr}",
+            output.status
+        );
         ensure!(stderr.contains("error: 5 records delivered, 3 failed"), "{stderr}");
         ensure!(begun.elapsed() < Duration::from_secs(20), "it took {:?}", begun.elapsed());
     }
@@ -272,11 +277,11 @@ fn nothing_is_lost_silently() -> Result<()> {
 
 /// Reassigns partitions among three brokers with a throttle, which is removed afterwards. One broker ends up empty.
 fn partitions_move() -> Result<()> {
-    for brand in [Brand::candidate(), Brand::Apache] {
-        let cluster = Cluster::start(&Shape::of(&[brand; 3]))?;
+    for implementation in Implementation::available() {
+        let cluster = Cluster::start(&Shape::of(&[implementation; 3]))?;
         let [first, second, third] = cluster.brokers()[..] else { bail!("not three brokers") };
         let lines = Lines::against(&cluster)?;
-        let run = |script: &str| lines.run(script).with_context(|| format!("on {brand:?}"));
+        let run = |script: &str| lines.run(script).with_context(|| format!("on {implementation:?}"));
         run(&format!("ottla topics create cmd-m --assignment {first}:{second},{second}:{first}"))?;
         run("seq 1000 | ottla produce cmd-m")?;
         run(&format!(
@@ -303,18 +308,19 @@ fn partitions_move() -> Result<()> {
 /// Runs lines against a cluster in a directory of their own; each has to succeed.
 struct Lines {
     home: TempDir,
-    brand: Brand,
+    implementation: Implementation,
     bootstrap: String,
 }
 
 impl Lines {
     fn against(cluster: &Cluster) -> Result<Self> {
         let home = tempfile::tempdir().context("create a directory")?;
-        Ok(Self { home, brand: cluster.node(1).brand(), bootstrap: cluster.bootstrap() })
+        Ok(Self { home, implementation: cluster.node(1).implementation(), bootstrap: cluster.bootstrap() })
     }
 
     fn run(&self, script: &str) -> Result<String> {
-        let (status, stdout, stderr) = shell(self.home.path(), self.brand, &self.bootstrap, "", script)?;
+        let (status, stdout, stderr) =
+            shell(self.home.path(), self.implementation, &self.bootstrap, "", script)?;
         ensure!(status == 0, "{script}: {stdout}{stderr}");
         Ok(stdout)
     }
@@ -333,8 +339,8 @@ impl Lines {
 
 /// Cancels a throttled reassignment, then removes a controller from the voters and adds it again.
 fn moves_and_voters() -> Result<()> {
-    for brand in [Brand::candidate(), Brand::Apache] {
-        let mut cluster = Cluster::start(&Shape::slow_trio(brand, Voters::Dynamic))?;
+    for implementation in Implementation::available() {
+        let mut cluster = Cluster::start(&Shape::slow_trio(implementation, Voters::Dynamic))?;
         let lines = Lines::against(&cluster)?;
         lines.run("ottla topics create cmd-c --assignment 1:2,2:1")?;
         lines.run("seq 100000 | ottla produce cmd-c")?;
@@ -362,8 +368,8 @@ fn moves_and_voters() -> Result<()> {
 
 /// Upgrades a cluster from the metadata version of 4.3 to that of 4.4.
 fn levels_rise() -> Result<()> {
-    for brand in [Brand::candidate(), Brand::Apache] {
-        let cluster = Cluster::start(&Shape { release: Some("4.3"), ..Shape::of(&[brand; 3]) })?;
+    for implementation in Implementation::available() {
+        let cluster = Cluster::start(&Shape { release: Some("4.3"), ..Shape::of(&[implementation; 3]) })?;
         let lines = Lines::against(&cluster)?;
         let level = "ottla features describe | grep ^metadata.version | tr -s ' ' | cut -d ' ' -f 4";
         let before = lines.run(level)?;
@@ -380,8 +386,8 @@ fn levels_rise() -> Result<()> {
 
 /// A partition whose last in-sync replica is dead gets another leader only by an explicit unclean election.
 fn unclean_leaders() -> Result<()> {
-    for brand in [Brand::candidate(), Brand::Apache] {
-        let mut shape = Shape::of(&[brand; 3]);
+    for implementation in Implementation::available() {
+        let mut shape = Shape::of(&[implementation; 3]);
         // The controller and a broker; two brokers that go.
         shape.members[1].1 = Roles::Broker;
         shape.members[2].1 = Roles::Broker;

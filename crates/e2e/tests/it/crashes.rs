@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use ottla_e2e::load::Load;
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 
 use crate::Named;
 
@@ -14,10 +14,10 @@ const CYCLES: usize = 20;
 
 fn twenty_kills() -> Result<()> {
     let mut node = Node::start(
-        Brand::candidate(),
+        Implementation::under_test(),
         "offsets.topic.num.partitions=5\nbroker.session.timeout.ms=3000\nbroker.heartbeat.interval.ms=500",
     )?;
-    let mut load = Load::start(&node, &[node.brand()], "crash")?;
+    let mut load = Load::start(&node, &[node.implementation()], "crash")?;
     load.await_progress(100)?;
     let (mut restarts, begun) = (Vec::new(), Instant::now());
     for cycle in 0..CYCLES {

@@ -1,5 +1,5 @@
-//! Failures that are not over within seconds: a log directory that is gone while its broker goes on, and partitions all
-//! of whose in-sync replicas are.
+//! Lasting failures: a log directory that fails while its broker keeps running, and partitions that lose their whole
+//! ISR.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 use ottla_client::blocking::{Admin, Producer};
 use ottla_client::model::{NodeId, TopicPartition};
 use ottla_client::{ClientConfig, Record};
-use ottla_e2e::cluster::{Cluster, PATIENCE, Shape, pause};
+use ottla_e2e::cluster::{Cluster, Shape, TIMEOUT, pause};
 use ottla_e2e::disk::Disk;
 use ottla_e2e::load::Load;
-use ottla_e2e::node::{Brand, Roles};
+use ottla_e2e::node::{Implementation, Roles};
 use ottla_e2e::tools;
 use ottla_e2e::tools::Jars;
 use ottla_e2e::wire::{Connection, Replicas};
@@ -36,11 +36,11 @@ const OFFSETS: &str = "__consumer_offsets";
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
-/// A broker follows with a replica that moves between its two log directories. Then one of them fails: what it led
-/// there others lead, what it has in the other one it goes on to lead and to follow; with a repaired disk it is back
-/// everywhere.
+/// A follower's replica moves between the broker's two log directories, and then one directory fails. Other brokers
+/// take over the partitions that it led there, while it keeps leading and following in the other directory. After the
+/// disk is repaired, it rejoins every ISR.
 fn log_directory() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(); 3]);
+    let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.disk = Disk::Second(96);
     let mut cluster = Cluster::start(&shape)?;
     let outcome = lose_directory(&mut cluster);
@@ -82,7 +82,7 @@ fn lose_directory(cluster: &mut Cluster) -> Result<()> {
 /// A broker starts while one of its two log directories cannot be read: it leads and follows what it has in the other
 /// one, the rest others lead; with a repaired disk it is back everywhere.
 fn dead_directory() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(); 3]);
+    let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.disk = Disk::Second(96);
     let mut cluster = Cluster::start(&shape)?;
     let outcome = start_without_directory(&mut cluster);
@@ -194,7 +194,7 @@ fn move_follower(cluster: &mut Cluster, id: i32) -> Result<()> {
     for _ in ["there", "back"] {
         let wish = BTreeMap::from([(TopicPartition::new(TOPIC, partition), to.display().to_string())]);
         admin.alter_replica_log_dirs(NodeId(id), &wish)?.into_values().collect::<Result<(), _>>()?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while from.join(&name).exists() || !to.join(&name).is_dir() {
             ensure!(Instant::now() < deadline, "{name} does not move to {}", to.display());
             pause();
@@ -233,7 +233,7 @@ fn second_directory(cluster: &Cluster, id: i32) -> Result<BTreeSet<(String, i32)
 }
 
 fn await_all(cluster: &mut Cluster, wanted: impl Fn(&(String, i32), &Replicas) -> bool) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let partitions = cluster.metadata()?.partitions;
         let strange = partitions.iter().find(|(name, state)| !wanted(name, state));
@@ -246,7 +246,7 @@ fn await_all(cluster: &mut Cluster, wanted: impl Fn(&(String, i32), &Replicas) -
 /// The kernel closes the connections of a broker that is killed: its partitions have other leaders when a third of its
 /// session is over.
 fn killed_leader() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(); 3]);
+    let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.extra = "broker.session.timeout.ms=15000\nbroker.heartbeat.interval.ms=2000\n".into();
     let mut cluster = Cluster::start(&shape)?;
     let outcome = kill_leader(&mut cluster);
@@ -292,8 +292,8 @@ fn time_without_leader(cluster: &mut Cluster) -> Result<f64> {
 
 /// A node that is stopped hands over what it leads, be it the quorum: a producer to all its partitions hardly waits.
 fn stopped_leader() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(); 3]);
-    // Who only notices that it is gone needs a third of it.
+    let mut shape = Shape::of(&[Implementation::under_test(); 3]);
+    // Detecting that the process is gone must take only a third of this.
     shape.extra = "broker.session.timeout.ms=15000\n".into();
     let mut cluster = Cluster::start(&shape)?;
     let outcome = restart_each(&mut cluster);
@@ -340,8 +340,8 @@ fn restart_each(cluster: &mut Cluster) -> Result<()> {
 
 /// A controller and three brokers, of which two go, the one that is in sync last.
 fn unclean_election() -> Result<()> {
-    let shape = |brand| {
-        let mut shape = Shape::of(&[brand; 4]);
+    let shape = |implementation| {
+        let mut shape = Shape::of(&[implementation; 4]);
         for (_, roles) in &mut shape.members[..3] {
             *roles = Roles::Broker;
         }

@@ -11,11 +11,11 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::cluster::{Cluster, JOINING, PATIENCE, Shape, pause};
+use ottla_e2e::cluster::{Cluster, JOINING, Shape, TIMEOUT, pause};
 use ottla_e2e::disk::Disk;
 use ottla_e2e::load::Load;
 use ottla_e2e::network::{CLIENTS, Network};
-use ottla_e2e::node::Brand;
+use ottla_e2e::node::Implementation;
 use ottla_e2e::process;
 use ottla_e2e::wire::Connection;
 
@@ -23,11 +23,21 @@ use crate::Named;
 
 pub const TESTS: &[Named] = &[
     ("nemesis", || {
-        nemesis(combined(&named_brands()?.unwrap_or(vec![Brand::candidate(); 3])), DECK, DECK.len())
+        nemesis(
+            combined(&named_implementations()?.unwrap_or(vec![Implementation::under_test(); 3])),
+            DECK,
+            DECK.len(),
+        )
     }),
     ("deposed_leader", deposed_leader),
-    ("mixed_brands", || nemesis(combined(&[Brand::candidate(), Brand::Apache, Brand::Apache43]), DECK, 5)),
-    ("controllers_apart", || nemesis(Shape::apart(Brand::candidate()), APART, APART.len())),
+    ("mixed_implementations", || {
+        nemesis(
+            combined(&[Implementation::under_test(), Implementation::Apache, Implementation::Apache43]),
+            DECK,
+            5,
+        )
+    }),
+    ("controllers_apart", || nemesis(Shape::apart(Implementation::under_test()), APART, APART.len())),
     ("slow_links", slow_links),
 ];
 
@@ -39,7 +49,7 @@ const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 
 /// Longer than the session of a broker and than the fetch timeout of a quorum.
 const OVER_THE_SESSION: Duration = Duration::from_millis(4500);
-/// Longer than clients wait for an answer.
+/// Longer than the clients' request timeout.
 const OVER_THE_REQUEST: Duration = Duration::from_millis(5500);
 
 /// What goes wrong; a node is chosen by what it is at that moment.
@@ -58,9 +68,9 @@ enum Fault {
     Deafen(Who),
     /// It hears and is not heard.
     Mute(Who),
-    /// Leader and one follower do not hear each other; both hear everybody else.
+    /// Leader and one follower cannot reach each other; both reach all other nodes.
     CutPair,
-    /// The leader does not hear one follower.
+    /// Traffic from one follower to the leader is dropped.
     CutOneWay,
     /// Cut off from clients only.
     CutClients,
@@ -68,7 +78,7 @@ enum Fault {
     Slow(Who),
     /// What the leader sends to one follower arrives when that does not wait for it any more.
     SlowPair,
-    /// What clients send to the leader arrives, and is done, after they gave it up and asked again.
+    /// Requests reach the leader, and are executed, after the clients have timed out and retried them.
     SlowClients,
     FillDisk(Who),
     /// What was not synced is gone.
@@ -128,8 +138,8 @@ const DECK: &[Fault] = &[
 const APART: &[Fault] = &[Fault::Kill(Who::Controller), Fault::Restart(Who::Controller)];
 
 /// Combined nodes with disks that can be broken and replaced.
-fn combined(brands: &[Brand]) -> Shape {
-    Shape { disk: Disk::Loop(192), extra: JOINING.into(), ..Shape::of(brands) }
+fn combined(implementations: &[Implementation]) -> Shape {
+    Shape { disk: Disk::Loop(192), extra: JOINING.into(), ..Shape::of(implementations) }
 }
 
 fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
@@ -150,7 +160,7 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
     let mut load = cluster.load(TOPIC)?;
     load.await_progress(500)?;
     cluster.await_in_sync()?;
-    let (begun, mut deck, mut story) = (Instant::now(), Vec::new(), String::new());
+    let (begun, mut deck, mut history) = (Instant::now(), Vec::new(), String::new());
     for round in 1..=count {
         if deck.is_empty() {
             deck = full.clone();
@@ -165,7 +175,7 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
             let whole = healed.elapsed();
             load.await_progress(100)?;
             load.check_group(&committed)?;
-            let _ = write!(story, "{fault:?} ");
+            let _ = write!(history, "{fault:?} ");
             eprintln!(
                 "e2e: {round} {fault:?}: {:.1} s, in sync {:.1} s after it was healed",
                 started.elapsed().as_secs_f64(),
@@ -175,11 +185,12 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
         };
         let outcome = step();
         let outcome =
-            outcome.with_context(|| format!("fault {round}, {fault:?}, E2E_SEED={seed}, after: {story}"));
+            outcome.with_context(|| format!("fault {round}, {fault:?}, E2E_SEED={seed}, after: {history}"));
         cluster.explained(outcome)?;
     }
-    let audit = load.finish().with_context(|| format!("E2E_SEED={seed}, after: {story}"))?;
-    let all_ottla = cluster.others(0).iter().all(|id| cluster.node(*id).brand() == Brand::Ottla);
+    let audit = load.finish().with_context(|| format!("E2E_SEED={seed}, after: {history}"))?;
+    let all_ottla =
+        cluster.others(0).iter().all(|id| cluster.node(*id).implementation() == Implementation::Ottla);
     ensure!(audit.strange == 0 || !all_ottla, "{} unknown server errors", audit.strange);
     cluster.await_in_sync()?;
     let bytes = cluster.await_equal_logs(TOPIC)? + cluster.await_equal_logs(OFFSETS)?;
@@ -192,10 +203,13 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
     Ok(())
 }
 
-fn named_brands() -> Result<Option<Vec<Brand>>> {
+fn named_implementations() -> Result<Option<Vec<Implementation>>> {
     let Ok(names) = std::env::var("E2E_NODES") else { return Ok(None) };
-    let brand = |name| Brand::named(name).with_context(|| format!("{name} is no brand"));
-    names.split(',').map(brand).collect::<Result<_>>().map(Some)
+    let implementation = |name| {
+        Implementation::named(name)
+            .with_context(|| format!("unknown implementation {name}; use ottla, apache or apache43"))
+    };
+    names.split(',').map(implementation).collect::<Result<_>>().map(Some)
 }
 
 /// Injects a fault, holds it, and heals it.
@@ -216,7 +230,7 @@ fn strike(cluster: &mut Cluster, fault: Fault, chance: &mut Chance, load: &mut L
         Fault::Kill(who) => {
             let id = find(who)?;
             cluster.kill(&[id])?;
-            // Most partitions go on without it.
+            // Most partitions remain available without it.
             load.await_progress(100)?;
             cluster.launch(&[id])
         }
@@ -289,7 +303,7 @@ fn strike(cluster: &mut Cluster, fault: Fault, chance: &mut Chance, load: &mut L
             Connection::open(cluster.node(id).address(), Duration::from_secs(20))?.metadata()?;
             ensure!(
                 asked.elapsed() > 4 * least,
-                "node {id} answers in {:?}: it is not slow",
+                "node {id} responds in {:?}, so the delay has no effect",
                 asked.elapsed()
             );
             hold(OVER_THE_SESSION + moment);
@@ -363,48 +377,48 @@ fn strike(cluster: &mut Cluster, fault: Fault, chance: &mut Chance, load: &mut L
     }
 }
 
-/// A leader that the other nodes do not hear any more, and consumers do: of an offset behind its log's end, which its
-/// successor may have written, it does not say that there is none. A consumer would begin anew and commit that: its
-/// group went back. (Apache Kafka's leader says so.) It is the active controller, which goes on for a time to take its
-/// own heartbeats.
+/// A leader is cut off from the other nodes but not from consumers. It must not return OFFSET_OUT_OF_RANGE for an
+/// offset past its log end, which its successor may have written: a consumer would reset its position and commit it,
+/// moving the group backwards. (Apache Kafka's leader does return that error.) The leader is also the active
+/// controller, which keeps accepting its own heartbeats for a while.
 fn deposed_leader() -> Result<()> {
-    let mut cluster = Cluster::start(&Shape::of(&[Brand::candidate(); 3]))?;
+    let mut cluster = Cluster::start(&Shape::of(&[Implementation::under_test(); 3]))?;
     cluster.create_topic(TOPIC, 3, 3)?;
     let leader = cluster.active_controller()?;
     let ours = cluster.metadata()?.partitions.into_iter().find(|(_, state)| state.leader == leader);
     let ((_, partition), _) = ours.context("each node leads a partition")?;
     let (address, others) = (cluster.node(leader).address(), cluster.others(leader));
-    let ask =
+    let query =
         || anyhow::Ok(Connection::open(address, Duration::from_secs(5))?.fetch(TOPIC, partition, 1000)?.0);
-    let deadline = Instant::now() + PATIENCE;
-    while ask()? != OFFSET_OUT_OF_RANGE {
+    let deadline = Instant::now() + TIMEOUT;
+    while query()? != OFFSET_OUT_OF_RANGE {
         ensure!(Instant::now() < deadline, "node {leader} does not lead {TOPIC}-{partition}");
         pause();
     }
     cluster.cut(&[leader], &others)?;
     cluster.cut(&others, &[leader])?;
     let elsewhere = cluster.node(others[0]).address();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let metadata = Connection::open(elsewhere, Duration::from_secs(5))?.metadata()?;
         if metadata.partitions[&(TOPIC.into(), partition)].leader != leader {
             break;
         }
-        ensure!(Instant::now() < deadline, "nobody takes over from node {leader}");
+        ensure!(Instant::now() < deadline, "no other node takes over from node {leader}");
         pause();
     }
-    let error = ask()?;
-    let right = match Brand::candidate() {
-        Brand::Ottla => NOT_LEADER_OR_FOLLOWER,
-        Brand::Apache | Brand::Apache43 => OFFSET_OUT_OF_RANGE,
+    let error = query()?;
+    let right = match Implementation::under_test() {
+        Implementation::Ottla => NOT_LEADER_OR_FOLLOWER,
+        Implementation::Apache | Implementation::Apache43 => OFFSET_OUT_OF_RANGE,
     };
-    ensure!(error == right, "a deposed leader answers error {error}");
+    ensure!(error == right, "the deposed leader returns error {error}");
     cluster.network().heal()?;
     cluster.await_in_sync()
 }
 
-/// Of the means, not of a node: a link can be slowed again although a process was started while it was slow, as tests
-/// beside this one do; and a network may end with packets under way, as it does after a failure.
+/// Tests the harness. A link can be slowed again even if a process was started while it was slow, as concurrent tests
+/// do. A network can be dropped with packets in flight, as happens after a failure.
 fn slow_links() -> Result<()> {
     let network = Network::make(1)?;
     let slow = || network.slow(&[(CLIENTS, 1)], OVER_THE_SESSION..OVER_THE_REQUEST);
@@ -434,7 +448,7 @@ fn await_state(
     partition: i32,
     wanted: impl Fn(&ottla_e2e::wire::Replicas) -> bool,
 ) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let state = cluster.partition(TOPIC, partition)?;
         if wanted(&state) {

@@ -1,5 +1,5 @@
-//! Classic groups, request by request: the same story is told to both nodes over raw connections, in every version of
-//! every group API. The answers must be equal once ids are masked, and so must be the records left on disk.
+//! Classic groups, request by request. The same sequence is sent to Ottla and Apache Kafka over raw connections, in
+//! every version of every group API. With ids masked, the responses must be equal, and so must the records on disk.
 
 use std::collections::HashMap;
 use std::io::{Read, Write as _};
@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::{mask, recording};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
@@ -38,27 +38,30 @@ pub const TESTS: &[Named] =
     &[("every_version_responds_like_apache_kafka", every_version_responds_like_apache_kafka)];
 
 /// Longer than any rebalance of this test may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn every_version_responds_like_apache_kafka() -> Result<()> {
-    let output = |brand| {
+    let output = |implementation| {
         // A fresh node, because the requests list all groups.
-        let node = Node::start(brand, "")?;
-        Ok([told_to(&node)?, written_by(&node).context("read __consumer_offsets")?].concat())
+        let node = Node::start(implementation, "")?;
+        Ok([responses_of(&node)?, written_by(&node).context("read __consumer_offsets")?].concat())
     };
-    recording::compare("group-requests", &output(Brand::candidate())?, || output(Brand::Apache))
+    recording::compare("group-requests", &output(Implementation::under_test())?, || {
+        output(Implementation::Apache)
+    })
 }
 
-fn told_to(node: &Node) -> Result<Vec<String>> {
-    let mut story = Story { node, lines: Vec::new() };
-    if let Err(error) = story.tell() {
-        let last = story.lines.iter().rev().take(3).cloned().collect::<Vec<_>>();
+fn responses_of(node: &Node) -> Result<Vec<String>> {
+    let mut transcript = Transcript { node, lines: Vec::new() };
+    if let Err(error) = transcript.send_all() {
+        let last = transcript.lines.iter().rev().take(3).cloned().collect::<Vec<_>>();
         return Err(error.context(format!("after {last:#?}")));
     }
-    Ok(story.lines)
+    Ok(transcript.lines)
 }
 
-/// The records that the story left in the offsets topic, partition by partition; within a batch their order is free.
+/// Returns the records that the requests left in `__consumer_offsets`, by partition. Each batch is sorted, because the
+/// order within it is unspecified.
 fn written_by(node: &Node) -> Result<Vec<String>> {
     let mask_ids = |line: &str| mask::normalised(line, &node.masks());
     let mut lines = Vec::new();
@@ -104,7 +107,7 @@ struct Client {
 impl Client {
     fn connect(node: &Node) -> Result<Self> {
         let stream = TcpStream::connect(node.address()).context("connect")?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream, correlation: 0 })
     }
@@ -129,11 +132,11 @@ impl Client {
 
     fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).context("read the answer's length")?;
+        self.stream.read_exact(&mut length).context("read the length of the response")?;
         let mut payload = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut payload).context("read the answer")?;
+        self.stream.read_exact(&mut payload).context("read the response")?;
         let mut decoder = Decoder::new(payload.into());
-        ensure!(decoder.i32()? == self.correlation, "the answer is to another request");
+        ensure!(decoder.i32()? == self.correlation, "the response has the wrong correlation id");
         if R::FLEXIBLE.contains(version) {
             ensure!(decoder.i8()? == 0, "tags in the header");
         }
@@ -143,7 +146,7 @@ impl Client {
     }
 }
 
-struct Story<'a> {
+struct Transcript<'a> {
     node: &'a Node,
     lines: Vec<String>,
 }
@@ -155,13 +158,13 @@ struct Member {
     generation: i32,
 }
 
-impl Story<'_> {
+impl Transcript<'_> {
     fn client(&self) -> Result<Client> {
         Client::connect(self.node)
     }
 
-    /// Asks, and notes the answer under `what`.
-    fn ask<R: Request>(
+    /// Sends a request and records its response under the label `what`.
+    fn call<R: Request>(
         &mut self,
         client: &mut Client,
         what: &str,
@@ -169,17 +172,17 @@ impl Story<'_> {
         request: &R,
     ) -> Result<R::Response> {
         client.send(version, request).with_context(|| format!("{what}: send"))?;
-        self.hear::<R>(client, what, version)
+        self.receive::<R>(client, what, version)
     }
 
-    fn hear<R: Request>(&mut self, client: &mut Client, what: &str, version: i16) -> Result<R::Response> {
+    fn receive<R: Request>(&mut self, client: &mut Client, what: &str, version: i16) -> Result<R::Response> {
         let response = client.receive::<R>(version).with_context(|| format!("{what} v{version}"))?;
         let mask_ids = |line: &str| mask::normalised(line, &self.node.masks());
         self.lines.push(format!("{what} v{version}: {}", text(&response.tree(version), &mask_ids)));
         Ok(response)
     }
 
-    fn tell(&mut self) -> Result<()> {
+    fn send_all(&mut self) -> Result<()> {
         let mut client = self.client()?;
         let topics = [("story-t", 3), ("story-u", 1)].map(|(name, num_partitions)| CreatableTopic {
             name: name.into(),
@@ -196,7 +199,7 @@ impl Story<'_> {
         }
         self.two_members()?;
         self.static_members()?;
-        self.refusals(&mut client)?;
+        self.rejections(&mut client)?;
         self.offsets(&mut client)?;
         self.administration(&mut client)
     }
@@ -223,12 +226,12 @@ impl Story<'_> {
         }
         for version in 0..=3 {
             let request = FindCoordinatorRequest { key: "story".into(), ..Default::default() };
-            self.ask(client, "find", version, &request)?;
+            self.call(client, "find", version, &request)?;
         }
         for version in 4..=6 {
             let coordinator_keys = vec!["story".into(), "".into(), "another".into()];
             let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
-            self.ask(client, "find", version, &request)?;
+            self.call(client, "find", version, &request)?;
         }
         for (version, key_type) in [(1, 9), (3, 2), (4, 9), (5, 2)] {
             let request = FindCoordinatorRequest {
@@ -236,7 +239,7 @@ impl Story<'_> {
                 key_type,
                 coordinator_keys: if version < 4 { Vec::new() } else { vec!["story".into()] },
             };
-            self.ask(client, &format!("find of type {key_type}"), version, &request)?;
+            self.call(client, &format!("find of type {key_type}"), version, &request)?;
         }
         Ok(())
     }
@@ -263,12 +266,12 @@ impl Story<'_> {
         version: i16,
         request: &JoinGroupRequest,
     ) -> Result<JoinGroupResponse> {
-        let response = self.ask(client, "join", version, request)?;
+        let response = self.call(client, "join", version, request)?;
         if response.error_code != 79 {
             return Ok(response);
         }
         let request = JoinGroupRequest { member_id: response.member_id, ..request.clone() };
-        self.ask(client, "join again", version, &request)
+        self.call(client, "join again", version, &request)
     }
 
     fn sync_request(
@@ -307,13 +310,13 @@ impl Story<'_> {
             member_id: member.clone(),
             ..Default::default()
         };
-        self.ask(client, "heartbeat", version, &request).map(drop)
+        self.call(client, "heartbeat", version, &request).map(drop)
     }
 
     fn describe(&mut self, client: &mut Client, group: &str, version: i16) -> Result<()> {
         let request =
             DescribeGroupsRequest { groups: vec![group.into()], include_authorized_operations: version >= 3 };
-        self.ask(client, "describe", version, &request).map(drop)
+        self.call(client, "describe", version, &request).map(drop)
     }
 
     fn commit_request(
@@ -366,26 +369,26 @@ impl Story<'_> {
         self.describe(&mut client, group, version.min(6))?;
         let sync_version = version.min(5);
         let sync = Self::sync_request(group, &member, generation, sync_version, &[(&member, "mine")]);
-        self.ask(&mut client, "sync", sync_version, &sync)?;
+        self.call(&mut client, "sync", sync_version, &sync)?;
         self.heartbeat(&mut client, group, &member, generation, other)?;
         self.heartbeat(&mut client, group, &member, generation + 1, other)?;
         self.describe(&mut client, group, version.min(6))?;
         let commit_version = version.max(2);
         let commit =
             Self::commit_request(group, &member, generation, &[("story-t", 0), ("story-t", 9), ("no", 0)]);
-        self.ask(&mut client, "commit", commit_version, &commit)?;
+        self.call(&mut client, "commit", commit_version, &commit)?;
         self.fetch(&mut client, group, version.max(1), Some(&[("story-t", &[0, 1]), ("no", &[0])]))?;
         if version >= 2 {
             self.fetch(&mut client, group, version, None)?;
         }
         let leave_version = version.min(5);
         let leave = Self::leave_request(group, &[(&member, None)], leave_version);
-        self.ask(&mut client, "leave", leave_version, &leave)?;
-        self.ask(&mut client, "leave again", leave_version, &leave)?;
+        self.call(&mut client, "leave", leave_version, &leave)?;
+        self.call(&mut client, "leave again", leave_version, &leave)?;
         self.describe(&mut client, group, version.min(6))?;
         let delete = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        self.ask(&mut client, "delete", version.min(3), &delete)?;
-        self.ask(&mut client, "delete again", version.min(3), &delete)?;
+        self.call(&mut client, "delete", version.min(3), &delete)?;
+        self.call(&mut client, "delete again", version.min(3), &delete)?;
         self.describe(&mut client, group, version.min(6))
     }
 
@@ -419,7 +422,7 @@ impl Story<'_> {
                 vec![OffsetFetchRequestGroup { group_id: group.into(), topics, ..Default::default() }];
             OffsetFetchRequest { groups, require_stable: true, ..Default::default() }
         };
-        self.ask(client, "fetch", version, &request).map(drop)
+        self.call(client, "fetch", version, &request).map(drop)
     }
 
     fn member(&mut self, group: &str) -> Result<Member> {
@@ -432,41 +435,41 @@ impl Story<'_> {
         let group = "story-two";
         let mut first = self.member(group)?;
         let sync = Self::sync_request(group, &first.id, first.generation, 5, &[(&first.id, "all")]);
-        self.ask(&mut first.client, "sync", 5, &sync)?;
+        self.call(&mut first.client, "sync", 5, &sync)?;
         // The second waits in its JoinGroup until the first has rejoined.
         let mut client = self.client()?;
-        let sent_away = self.ask(&mut client, "join", 9, &Self::join_request(group, &Str::EMPTY))?;
+        let sent_away = self.call(&mut client, "join", 9, &Self::join_request(group, &Str::EMPTY))?;
         let mut second = Member { client, id: sent_away.member_id, generation: 0 };
         second.client.send(9, &Self::join_request(group, &second.id))?;
         self.until_rebalancing(&mut first, group)?;
         let commit = Self::commit_request(group, &first.id, first.generation, &[("story-t", 1)]);
-        self.ask(&mut first.client, "commit while members rejoin", 9, &commit)?;
+        self.call(&mut first.client, "commit while members rejoin", 9, &commit)?;
         let sync = Self::sync_request(group, &first.id, first.generation, 5, &[]);
-        self.ask(&mut first.client, "sync while members rejoin", 5, &sync)?;
+        self.call(&mut first.client, "sync while members rejoin", 5, &sync)?;
         self.describe(&mut first.client, group, 6)?;
-        let rejoined = self.ask(&mut first.client, "rejoin", 9, &Self::join_request(group, &first.id))?;
-        let joined = self.hear::<JoinGroupRequest>(&mut second.client, "join", 9)?;
+        let rejoined = self.call(&mut first.client, "rejoin", 9, &Self::join_request(group, &first.id))?;
+        let joined = self.receive::<JoinGroupRequest>(&mut second.client, "join", 9)?;
         (first.generation, second.generation) = (rejoined.generation_id, joined.generation_id);
         self.heartbeat(&mut second.client, group, &second.id, second.generation, 4)?;
         let commit = Self::commit_request(group, &second.id, second.generation, &[("story-t", 1)]);
-        self.ask(&mut second.client, "commit before the assignment", 9, &commit)?;
+        self.call(&mut second.client, "commit before the assignment", 9, &commit)?;
         let sync = Self::sync_request(group, &second.id, second.generation, 5, &[]);
         second.client.send(5, &sync)?;
         let assignments = [(&first.id, "one"), (&second.id, "two")];
         let sync = Self::sync_request(group, &first.id, first.generation, 5, &assignments);
-        self.ask(&mut first.client, "sync of the leader", 5, &sync)?;
-        self.hear::<SyncGroupRequest>(&mut second.client, "sync of the follower", 5)?;
-        self.ask(&mut second.client, "follower asks again", 9, &Self::join_request(group, &second.id))?;
+        self.call(&mut first.client, "sync of the leader", 5, &sync)?;
+        self.receive::<SyncGroupRequest>(&mut second.client, "sync of the follower", 5)?;
+        self.call(&mut second.client, "follower retries", 9, &Self::join_request(group, &second.id))?;
         self.describe(&mut first.client, group, 6)?;
         // The leader goes.
         let leave = Self::leave_request(group, &[(&first.id, None)], 5);
-        self.ask(&mut first.client, "leave", 5, &leave)?;
+        self.call(&mut first.client, "leave", 5, &leave)?;
         self.heartbeat(&mut second.client, group, &second.id, second.generation, 4)?;
-        self.ask(&mut second.client, "rejoin", 9, &Self::join_request(group, &second.id))?;
+        self.call(&mut second.client, "rejoin", 9, &Self::join_request(group, &second.id))?;
         let delete = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        self.ask(&mut second.client, "delete with members", 3, &delete)?;
+        self.call(&mut second.client, "delete with members", 3, &delete)?;
         let leave = Self::leave_request(group, &[(&second.id, None), ("x", None), ("", Some("i"))], 5);
-        self.ask(&mut second.client, "leave", 5, &leave).map(drop)
+        self.call(&mut second.client, "leave", 5, &leave).map(drop)
     }
 
     /// Waits, without notes, until a heartbeat says that the group rebalances.
@@ -496,7 +499,7 @@ impl Story<'_> {
             group_instance_id: Some("i".into()),
             ..Self::join_request(group, &Str::EMPTY)
         };
-        let first = self.ask(&mut client, "static join", 9, &request)?;
+        let first = self.call(&mut client, "static join", 9, &request)?;
         let sync = SyncGroupRequest {
             group_instance_id: Some("i".into()),
             ..Self::sync_request(
@@ -507,9 +510,9 @@ impl Story<'_> {
                 &[(&first.member_id, "all")],
             )
         };
-        self.ask(&mut client, "static sync", 5, &sync)?;
-        let second = self.ask(&mut client, "static replacement", 9, &request)?;
-        let third = self.ask(&mut client, "static replacement", 8, &request)?;
+        self.call(&mut client, "static sync", 5, &sync)?;
+        let second = self.call(&mut client, "static replacement", 9, &request)?;
+        let third = self.call(&mut client, "static replacement", 8, &request)?;
         for member in [&first.member_id, &second.member_id, &third.member_id] {
             let heartbeat = HeartbeatRequest {
                 group_id: group.into(),
@@ -517,35 +520,35 @@ impl Story<'_> {
                 member_id: member.clone(),
                 group_instance_id: Some("i".into()),
             };
-            self.ask(&mut client, "static heartbeat", 4, &heartbeat)?;
+            self.call(&mut client, "static heartbeat", 4, &heartbeat)?;
             let commit = OffsetCommitRequest {
                 group_instance_id: Some("i".into()),
                 ..Self::commit_request(group, member, third.generation_id, &[("story-t", 0)])
             };
-            self.ask(&mut client, "static commit", 9, &commit)?;
+            self.call(&mut client, "static commit", 9, &commit)?;
         }
         let sync = SyncGroupRequest {
             group_instance_id: Some("i".into()),
             ..Self::sync_request(group, &third.member_id, third.generation_id, 5, &[])
         };
-        self.ask(&mut client, "static sync", 5, &sync)?;
+        self.call(&mut client, "static sync", 5, &sync)?;
         self.describe(&mut client, group, 5)?;
         let stranger = JoinGroupRequest {
             group_instance_id: Some("i".into()),
             ..Self::join_request(group, &"x".into())
         };
-        self.ask(&mut client, "join as another", 9, &stranger)?;
+        self.call(&mut client, "join as another", 9, &stranger)?;
         let stranger = JoinGroupRequest {
             group_instance_id: Some("j".into()),
             ..Self::join_request(group, &"x".into())
         };
-        self.ask(&mut client, "join as another", 9, &stranger)?;
+        self.call(&mut client, "join as another", 9, &stranger)?;
         let leave = Self::leave_request(group, &[("x", Some("i")), ("", Some("j")), ("", Some("i"))], 5);
-        self.ask(&mut client, "leave", 5, &leave)?;
+        self.call(&mut client, "leave", 5, &leave)?;
         self.describe(&mut client, group, 6)
     }
 
-    fn refusals(&mut self, client: &mut Client) -> Result<()> {
+    fn rejections(&mut self, client: &mut Client) -> Result<()> {
         let good = Self::join_request("story-refused", &Str::EMPTY);
         let requests = [
             ("no group id", JoinGroupRequest { group_id: Str::EMPTY, ..good.clone() }),
@@ -557,7 +560,7 @@ impl Story<'_> {
         ];
         for (what, request) in requests {
             for version in [2, 6, 9] {
-                self.ask(client, &format!("join with {what}"), version, &request)?;
+                self.call(client, &format!("join with {what}"), version, &request)?;
             }
         }
         let mut member = self.member("story-other-protocol")?;
@@ -568,7 +571,7 @@ impl Story<'_> {
                 protocols: vec![JoinGroupRequestProtocol { name: name.into(), metadata: bytes("") }],
                 ..Self::join_request("story-other-protocol", &Str::EMPTY)
             };
-            self.ask(client, &format!("join with another {what}"), 9, &request)?;
+            self.call(client, &format!("join with another {what}"), 9, &request)?;
         }
         let (id, generation) = (member.id.clone(), member.generation);
         let sync = Self::sync_request("story-other-protocol", &id, generation, 5, &[]);
@@ -577,34 +580,34 @@ impl Story<'_> {
             protocol_name: protocol_name.map(Str::from),
             ..sync.clone()
         };
-        self.ask(client, "sync with another type", 5, &another(Some("connect"), Some("range")))?;
-        self.ask(client, "sync with another protocol", 5, &another(Some("consumer"), Some("roundrobin")))?;
-        self.ask(client, "sync without type", 5, &another(None, Some("range")))?;
-        self.ask(
+        self.call(client, "sync with another type", 5, &another(Some("connect"), Some("range")))?;
+        self.call(client, "sync with another protocol", 5, &another(Some("consumer"), Some("roundrobin")))?;
+        self.call(client, "sync without type", 5, &another(None, Some("range")))?;
+        self.call(
             client,
             "sync of another generation",
             5,
             &SyncGroupRequest { generation_id: 9, ..sync.clone() },
         )?;
-        self.ask(
+        self.call(
             client,
-            "sync of a stranger",
+            "sync of an unknown member",
             5,
             &SyncGroupRequest { member_id: "x".into(), ..sync.clone() },
         )?;
-        self.ask(client, "sync without group", 3, &SyncGroupRequest::default())?;
-        self.ask(client, "sync of an unknown group", 3, &Self::sync_request("no", &id, 1, 3, &[]))?;
-        self.ask(client, "heartbeat without group", 4, &HeartbeatRequest::default())?;
+        self.call(client, "sync without group", 3, &SyncGroupRequest::default())?;
+        self.call(client, "sync of an unknown group", 3, &Self::sync_request("no", &id, 1, 3, &[]))?;
+        self.call(client, "heartbeat without group", 4, &HeartbeatRequest::default())?;
         self.heartbeat(client, "no", &id, 1, 4)?;
         self.heartbeat(client, "story-other-protocol", &"x".into(), generation, 4)?;
         for version in 0..=5 {
-            self.ask(
+            self.call(
                 client,
                 "leave without group",
                 version,
                 &Self::leave_request("", &[("x", None)], version),
             )?;
-            self.ask(
+            self.call(
                 client,
                 "leave an unknown group",
                 version,
@@ -612,27 +615,27 @@ impl Story<'_> {
             )?;
         }
         let leave = Self::leave_request("story-other-protocol", &[(&id, None)], 5);
-        self.ask(&mut member.client, "leave", 5, &leave).map(drop)
+        self.call(&mut member.client, "leave", 5, &leave).map(drop)
     }
 
     fn offsets(&mut self, client: &mut Client) -> Result<()> {
         let id = Str::EMPTY;
         for version in 2..=9 {
             let simple = Self::commit_request("story-simple", &id, -1, &[("story-t", 0), ("story-u", 0)]);
-            self.ask(client, "simple commit", version, &simple)?;
+            self.call(client, "simple commit", version, &simple)?;
             let unknown = Self::commit_request("story-unknown", &"m".into(), 3, &[("story-t", 0)]);
-            self.ask(client, "commit of an unknown group", version, &unknown)?;
+            self.call(client, "commit of an unknown group", version, &unknown)?;
             let stranger = Self::commit_request("story-simple", &"m".into(), 3, &[("story-t", 0)]);
-            self.ask(client, "commit of a stranger", version, &stranger)?;
+            self.call(client, "commit of an unknown member", version, &stranger)?;
             let nothing = Self::commit_request("story-simple", &id, -1, &[("no", 0)]);
-            self.ask(client, "commit for nothing", version, &nothing)?;
+            self.call(client, "commit for nothing", version, &nothing)?;
         }
         let mut long = Self::commit_request("story-simple", &id, -1, &[("story-t", 1), ("story-t", 2)]);
         long.topics[0].partitions[0].committed_metadata = Some("x".repeat(4097).into());
         long.topics[1].partitions[0].committed_metadata = None;
         long.topics[1].partitions[0].committed_offset = -5;
-        self.ask(client, "commit with long metadata", 9, &long)?;
-        self.ask(client, "commit without group", 9, &Self::commit_request("", &id, -1, &[("story-t", 0)]))?;
+        self.call(client, "commit with long metadata", 9, &long)?;
+        self.call(client, "commit without group", 9, &Self::commit_request("", &id, -1, &[("story-t", 0)]))?;
         for version in 1..=9 {
             self.fetch(client, "story-simple", version, Some(&[("story-t", &[0, 1, 2, 9]), ("no", &[0])]))?;
             self.fetch(client, "story-none", version, Some(&[("story-t", &[0])]))?;
@@ -651,7 +654,7 @@ impl Story<'_> {
         by_id.topics[0].topic_id = t;
         by_id.topics[1].topic_id = t;
         by_id.topics[2].topic_id = no;
-        self.ask(client, "commit by id", 10, &by_id)?;
+        self.call(client, "commit by id", 10, &by_id)?;
         let topics = [t, no].map(|topic_id| OffsetFetchRequestTopics {
             topic_id,
             partition_indexes: vec![0, 1],
@@ -661,14 +664,14 @@ impl Story<'_> {
             let group =
                 OffsetFetchRequestGroup { group_id: "story-ids".into(), topics, ..Default::default() };
             let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-            self.ask(client, "fetch by id", 10, &request)?;
+            self.call(client, "fetch by id", 10, &request)?;
         }
         Ok(())
     }
 
     fn administration(&mut self, client: &mut Client) -> Result<()> {
         for version in 0..=5 {
-            self.ask(client, "list", version, &ListGroupsRequest::default())?;
+            self.call(client, "list", version, &ListGroupsRequest::default())?;
         }
         for (states, types) in [
             (&["stable"][..], &[][..]),
@@ -679,12 +682,12 @@ impl Story<'_> {
         ] {
             let texts = |texts: &[&str]| texts.iter().copied().map(Str::from).collect();
             let request = ListGroupsRequest { states_filter: texts(states), types_filter: texts(types) };
-            self.ask(client, &format!("list {states:?} {types:?}"), 5, &request)?;
+            self.call(client, &format!("list {states:?} {types:?}"), 5, &request)?;
         }
         for version in 0..=6 {
             let groups = vec!["story-simple".into(), "story-none".into(), Str::EMPTY];
             let request = DescribeGroupsRequest { groups, include_authorized_operations: version >= 3 };
-            self.ask(client, "describe", version, &request)?;
+            self.call(client, "describe", version, &request)?;
         }
         for (group, topic, partition) in [
             ("story-simple", "story-t", 0),
@@ -699,27 +702,27 @@ impl Story<'_> {
                     .into(),
             };
             let request = OffsetDeleteRequest { group_id: group.into(), topics: vec![topic] };
-            self.ask(client, &format!("delete offsets of {group:?}"), 0, &request)?;
+            self.call(client, &format!("delete offsets of {group:?}"), 0, &request)?;
         }
         let mut member = self.member("story-member")?;
         let sync = Self::sync_request("story-member", &member.id, member.generation, 5, &[]);
-        self.ask(&mut member.client, "sync", 5, &sync)?;
+        self.call(&mut member.client, "sync", 5, &sync)?;
         let topics = ["story-t", "story-u"].map(|name| OffsetDeleteRequestTopic {
             name: name.into(),
             partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
         });
         let request = OffsetDeleteRequest { group_id: "story-member".into(), topics: topics.into() };
-        self.ask(client, "delete offsets of a subscribed group", 0, &request)?;
+        self.call(client, "delete offsets of a subscribed group", 0, &request)?;
         for version in 0..=3 {
             let groups_names =
                 vec!["story-member".into(), "story-none".into(), Str::EMPTY, "story-none".into()];
-            self.ask(client, "delete", version, &DeleteGroupsRequest { groups_names })?;
+            self.call(client, "delete", version, &DeleteGroupsRequest { groups_names })?;
         }
         let groups_names = ["story-simple", "story-ids", "story-two", "story-static"].map(Str::from).into();
-        self.ask(client, "delete", 3, &DeleteGroupsRequest { groups_names })?;
+        self.call(client, "delete", 3, &DeleteGroupsRequest { groups_names })?;
         let leave = Self::leave_request("story-member", &[(&member.id, None)], 5);
-        self.ask(&mut member.client, "leave", 5, &leave)?;
-        self.ask(client, "list", 5, &ListGroupsRequest::default()).map(drop)
+        self.call(&mut member.client, "leave", 5, &leave)?;
+        self.call(client, "list", 5, &ListGroupsRequest::default()).map(drop)
     }
 }
 
@@ -740,7 +743,8 @@ fn subscription(topics: &[&str]) -> bytes::Bytes {
     encoder.finish_bytes().expect("a few bytes can be encoded")
 }
 
-/// The answer as masked text; the order of arrays is free, as Kafka's is that of hash maps.
+/// Formats a response as masked text. Arrays are sorted, because Apache Kafka returns them in the order of its hash
+/// maps.
 fn text(tree: &Tree, mask: &dyn Fn(&str) -> String) -> String {
     match tree {
         Tree::Array(items) => {

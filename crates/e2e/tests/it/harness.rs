@@ -21,7 +21,7 @@ pub const TESTS: &[Named] = &[
 fn check(modifier: &str, command: &str, input: &str, output: &str) -> Result<()> {
     let scenario = Scenario::parse("harness", &format!("@ {modifier}\n{command}\n{input}"), Duration::ZERO)?;
     let expected = scenario.expect(&format!("@ {modifier}\n$ {command}\n{input}{output}"))?;
-    scenario.check(Tools::Apache, &*world::candidate()?, &expected)
+    scenario.check(Tools::Apache, &*world::under_test()?, &expected)
 }
 
 fn fails_with(outcome: Result<()>, text: &str) -> Result<()> {

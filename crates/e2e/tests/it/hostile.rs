@@ -1,5 +1,5 @@
-//! What no client would say, on live sockets: the node answers or closes as Apache Kafka does, and others notice
-//! nothing.
+//! Malformed input on live sockets. The node must respond or disconnect as Apache Kafka does, without affecting other
+//! clients.
 
 mod batches;
 mod crowd;
@@ -8,7 +8,7 @@ mod frames;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::recording;
 use ottla_e2e::wire::{self, Connection, Reply};
 
@@ -41,10 +41,10 @@ enum Compare {
 }
 
 /// How long silence must last to count as such: longer than the machine stalls.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 
 fn outcome(node: &Node, case: &Case) -> Result<String> {
-    let mut connection = Connection::open(node.address(), PATIENCE)?;
+    let mut connection = Connection::open(node.address(), TIMEOUT)?;
     connection.send(&case.bytes);
     Ok(match connection.read() {
         Reply::Frame(_) if case.compare == Compare::Kind => "a response".into(),
@@ -63,16 +63,16 @@ fn outcome(node: &Node, case: &Case) -> Result<String> {
 }
 
 /// Starts a node with loaded group coordinators. Responses depend on a node's state, so tests do not share one.
-fn fresh_node(brand: Brand) -> Result<Node> {
-    let node = Node::start(brand, "")?;
+fn fresh_node(implementation: Implementation) -> Result<Node> {
+    let node = Node::start(implementation, "")?;
     wire::await_coordinators(node.address())?;
     Ok(node)
 }
 
 /// Sends every case, several at a time, and fails with all differences from the recording `name`.
 fn compare(name: &str, cases: &[Case]) -> Result<()> {
-    let outcomes = |brand| -> Result<Vec<String>> {
-        let node = fresh_node(brand)?;
+    let outcomes = |implementation| -> Result<Vec<String>> {
+        let node = fresh_node(implementation)?;
         let mut lines = Vec::new();
         for chunk in cases.chunks(8) {
             let outcomes: Vec<Result<String>> = std::thread::scope(|scope| {
@@ -83,8 +83,8 @@ fn compare(name: &str, cases: &[Case]) -> Result<()> {
                 lines.push(format!("{}: {}", case.name, outcome?));
             }
         }
-        ensure!(node.answers(), "the node no longer responds; its log:\n{}", node.log_tail());
+        ensure!(node.responds(), "the node no longer responds; its log:\n{}", node.log_tail());
         Ok(lines)
     };
-    recording::compare(name, &outcomes(Brand::candidate())?, || outcomes(Brand::Apache))
+    recording::compare(name, &outcomes(Implementation::under_test())?, || outcomes(Implementation::Apache))
 }

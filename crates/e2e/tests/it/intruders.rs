@@ -1,5 +1,5 @@
-//! What other nodes may say and must not be believed: each is refused with one clear line, the cluster goes on, and
-//! nothing is lost.
+//! Invalid requests and data from other nodes. Each must be rejected with one clear log line, while the cluster keeps
+//! running and loses nothing.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use ottla_e2e::artifacts;
-use ottla_e2e::cluster::{Cluster, PATIENCE, Shape, pause};
+use ottla_e2e::cluster::{Cluster, Shape, TIMEOUT, pause};
 use ottla_e2e::load::Load;
-use ottla_e2e::node::{Brand, CLUSTER_ID};
+use ottla_e2e::node::{CLUSTER_ID, Implementation};
 use ottla_e2e::wire::{Body, Connection, Cursor, Header, request};
 
 use crate::Named;
@@ -21,7 +21,7 @@ const TOPIC: &str = "intruders";
 const STALE_BROKER_EPOCH: i16 = 77;
 
 fn three_nodes() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(); 3]);
+    let mut shape = Shape::of(&[Implementation::under_test(); 3]);
     shape.extra = "metadata.log.max.record.bytes.between.snapshots=4096\n".into();
     let mut cluster = Cluster::start(&shape)?;
     let outcome = refuse_all(&mut cluster);
@@ -57,7 +57,7 @@ fn stale_broker_epoch(cluster: &mut Cluster, _: &mut Load) -> Result<()> {
     let active = cluster.active_controller()?;
     let mut connection = Connection::open(cluster.node(active).controller(), Duration::from_secs(5))?;
     let stale = Body::new().i32(2).i64(0);
-    // One topic, or directory, of id 0 with nothing in it: a request about nothing is answered without a look.
+    // One empty topic or directory with id 0, because a request without entries succeeds without being validated.
     let one = [&[2][..], &[0; 16], &[1, 0, 0]].concat();
     for (what, key, version, body) in [
         ("BrokerHeartbeat", 63, 0, stale.clone().i64(0).raw(&[1, 0, 0])),
@@ -65,15 +65,15 @@ fn stale_broker_epoch(cluster: &mut Cluster, _: &mut Load) -> Result<()> {
         ("AssignReplicasToDirs", 73, 0, stale.clone().raw(&one)),
         ("AllocateProducerIds", 67, 0, stale.raw(&[0])),
     ] {
-        let answer = connection.ask(&request(key, version, 9, Header::Flexible, body))?;
-        let mut cursor = Cursor(&answer);
+        let response = connection.query(&request(key, version, 9, Header::Flexible, body))?;
+        let mut cursor = Cursor(&response);
         let (_tags, _throttle, error) = (cursor.i8()?, cursor.i32()?, cursor.i16()?);
-        ensure!(error == STALE_BROKER_EPOCH, "{what} answers error {error}");
+        ensure!(error == STALE_BROKER_EPOCH, "{what} returns error {error}");
     }
     Ok(())
 }
 
-/// The settings name another node than the directory.
+/// The config names a different node id than the directory.
 fn wrong_node_id(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.kill(&[3])?;
     let file = cluster.node(3).properties();
@@ -85,7 +85,8 @@ fn wrong_node_id(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.launch(&[3])
 }
 
-/// The directory belongs to another cluster: the quorum and the controller refuse it, whether it then ends or waits.
+/// The directory belongs to another cluster. The quorum and the controller must reject the node, which may exit or
+/// wait.
 fn another_cluster(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.kill(&[3])?;
     let file = cluster.node(3).data().join("meta.properties");
@@ -95,8 +96,8 @@ fn another_cluster(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     fs::write(&file, other).context("write meta.properties")?;
     // It is out as soon as its session is over, and does not come in again.
     await_brokers(cluster, &[1, 2])?;
-    let brand = cluster.node(3).brand();
-    cluster.node_mut(3).spawn_as(brand)?;
+    let implementation = cluster.node(3).implementation();
+    cluster.node_mut(3).spawn_as(implementation)?;
     await_logged(cluster, 3, &["INCONSISTENT_CLUSTER_ID", "cluster id", "clusterId"])?;
     ensure!(!cluster.metadata()?.brokers.contains_key(&3), "a node of another cluster was let in");
     load.await_progress(50)?;
@@ -111,10 +112,11 @@ fn another_cluster(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
 fn duplicate_node(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     let before = cluster.metadata()?.brokers;
     let mut second = cluster.twin(3)?;
-    second.spawn_as(cluster.node(3).brand())?;
-    let deadline = Instant::now() + PATIENCE;
+    second.spawn_as(cluster.node(3).implementation())?;
+    let deadline = Instant::now() + TIMEOUT;
     // Apache Kafka does not warn of it.
-    while second.brand() == Brand::Ottla && !second.logged().contains("another process has this broker's id")
+    while second.implementation() == Implementation::Ottla
+        && !second.logged().contains("another process has this broker's id")
     {
         ensure!(Instant::now() < deadline, "the second node 3 says nothing:\n{}", second.log_tail());
         pause();
@@ -131,7 +133,7 @@ fn another_directory(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.kill(&[3])?;
     await_brokers(cluster, &[1, 2])?;
     let mut other = cluster.twin(3)?;
-    other.spawn_as(cluster.node(3).brand())?;
+    other.spawn_as(cluster.node(3).implementation())?;
     await_brokers(cluster, &[1, 2, 3])?;
     load.await_progress(50)?;
     let active = cluster.active_controller()?;
@@ -142,12 +144,13 @@ fn another_directory(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     let mut leader = None;
     while leader.is_none() && Instant::now() < deadline {
         pause();
-        let ask = |address| Connection::open(address, Duration::from_secs(1))?.quorum();
-        leader = rest.iter().find_map(|address| Some(ask(*address).ok()?.leader));
+        let query = |address| Connection::open(address, Duration::from_secs(1))?.quorum();
+        leader = rest.iter().find_map(|address| Some(query(*address).ok()?.leader));
     }
     cluster.resume(active)?;
     ensure!(leader.is_none(), "{leader:?} leads the quorum by the vote of a directory that is no voter's");
-    let says_so = other.brand() != Brand::Ottla || other.logged().contains("this controller has no vote");
+    let says_so = other.implementation() != Implementation::Ottla
+        || other.logged().contains("this controller has no vote");
     ensure!(says_so, "the node without a vote does not say so:\n{}", other.log_tail());
     await_brokers(cluster, &[1, 2, 3])?;
     drop(other);
@@ -157,8 +160,8 @@ fn another_directory(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.launch(&[3])
 }
 
-/// A byte of the leader's file is flipped where a follower has yet to fetch it: the follower takes nothing from there
-/// on, and goes on when the byte is right again.
+/// A byte of the leader's log is flipped before a follower has fetched it. The follower must accept nothing from there
+/// on, and resume once the byte is restored.
 fn corrupt_fetch(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     // Of a partition that another node leads.
     cluster.kill(&[3])?;
@@ -186,7 +189,8 @@ fn corrupt_fetch(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     file.write_all_at(&byte, position).context("put the byte back")
 }
 
-/// The newest snapshot ends in the middle: a node may refuse to start or do without, and must not be wrong.
+/// The newest snapshot is truncated. The node may fail to start or ignore the snapshot, but must not serve wrong
+/// metadata.
 fn truncated_snapshot(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     cluster.kill(&[3])?;
     let dir = cluster.node(3).data().join("__cluster_metadata-0");
@@ -196,7 +200,7 @@ fn truncated_snapshot(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     fs::write(&snapshot, &bytes[..bytes.len() / 2]).context("cut a snapshot")?;
     let outcome = cluster.launch(&[3]);
     if let Err(error) = outcome {
-        ensure!(!cluster.node_mut(3).runs(), "neither refused nor started: {error:#}");
+        ensure!(!cluster.node_mut(3).runs(), "the node neither failed nor started: {error:#}");
         let said = cluster.node(3).log_tail();
         ensure!(said.contains("checkpoint") || said.contains("snapshot"), "no word of the snapshot:\n{said}");
         fs::write(&snapshot, &bytes).context("put the snapshot back")?;
@@ -206,21 +210,21 @@ fn truncated_snapshot(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
 }
 
 fn ensure_ends(cluster: &mut Cluster, id: i32, words: &[&str]) -> Result<()> {
-    let brand = cluster.node(id).brand();
-    cluster.node_mut(id).spawn_as(brand)?;
-    let deadline = Instant::now() + PATIENCE;
+    let implementation = cluster.node(id).implementation();
+    cluster.node_mut(id).spawn_as(implementation)?;
+    let deadline = Instant::now() + TIMEOUT;
     while cluster.node_mut(id).runs() {
-        ensure!(Instant::now() < deadline, "node {id} goes on");
+        ensure!(Instant::now() < deadline, "node {id} keeps running");
         pause();
     }
     let said = cluster.node(id).log_tail();
-    ensure!(words.iter().any(|word| said.contains(word)), "the reason is not told:\n{said}");
+    ensure!(words.iter().any(|word| said.contains(word)), "the log does not give the reason:\n{said}");
     Ok(())
 }
 
 /// Waits until what the node has logged since its start contains one of these words.
 fn await_logged(cluster: &mut Cluster, id: i32, words: &[&str]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let said = cluster.node(id).logged();
         if words.iter().any(|word| said.contains(word)) {
@@ -234,7 +238,7 @@ fn await_logged(cluster: &mut Cluster, id: i32, words: &[&str]) -> Result<()> {
 }
 
 fn await_brokers(cluster: &mut Cluster, ids: &[i32]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let brokers: Vec<i32> = cluster.metadata()?.brokers.into_keys().collect();
         if brokers == ids {

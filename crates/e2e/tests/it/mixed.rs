@@ -1,5 +1,5 @@
-//! Clusters of Apache Kafka 4.4.0, 4.3.1 and the candidate: every brand leads and follows, in both roles; a cluster of
-//! Apache Kafka is migrated node by node under load, and back.
+//! Clusters that mix Apache Kafka 4.4.0, 4.3.1 and Ottla. Every implementation leads and follows, in both roles, and an
+//! Apache Kafka cluster is migrated node by node under load and rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use ottla_client::ClientConfig;
 use ottla_client::blocking::{Admin, Consumer};
-use ottla_e2e::cluster::{Cluster, JOINING, PATIENCE, Shape, Voters, pause};
+use ottla_e2e::cluster::{Cluster, JOINING, Shape, TIMEOUT, Voters, pause};
 use ottla_e2e::load::Load;
-use ottla_e2e::node::{Brand, Roles};
+use ottla_e2e::node::{Implementation, Roles};
 use ottla_e2e::tools::Jars;
 use ottla_e2e::wire::Connection;
 use ottla_e2e::{artifacts, process, tools};
@@ -21,12 +21,18 @@ use crate::Named;
 use crate::clients_suite::disturbed::{begin_in_java, end_in_java};
 
 pub const TESTS: &[Named] = &[
-    ("every_brand_leads_and_follows", every_brand_leads_and_follows),
-    ("rolling_migration", || rolling_migration(Shape::of(&[Brand::Apache; 3]))),
-    ("rolling_migration_of_the_release_before", || rolling_migration(Shape::apart(Brand::Apache43))),
-    ("controller_of_apache", || apart(Brand::Apache, [Brand::candidate(); 3], Voters::Static)),
+    ("every_implementation_leads_and_follows", every_implementation_leads_and_follows),
+    ("rolling_migration", || rolling_migration(Shape::of(&[Implementation::Apache; 3]))),
+    ("rolling_migration_of_the_release_before", || rolling_migration(Shape::apart(Implementation::Apache43))),
+    ("controller_of_apache", || {
+        apart(Implementation::Apache, [Implementation::under_test(); 3], Voters::Static)
+    }),
     ("brokers_of_apache", || {
-        apart(Brand::candidate(), [Brand::Apache, Brand::Apache43, Brand::candidate()], Voters::Dynamic)
+        apart(
+            Implementation::under_test(),
+            [Implementation::Apache, Implementation::Apache43, Implementation::under_test()],
+            Voters::Dynamic,
+        )
     }),
     ("transactions_end_where_others_lead", transactions_end_where_others_lead),
 ];
@@ -41,10 +47,11 @@ const LIVELY: &str = "leader.imbalance.check.interval.seconds=2
 metadata.log.max.record.bytes.between.snapshots=4096
 ";
 
-/// A mixed quorum elects each brand, and each brand leads a partition that the others follow. Under each a node joins
-/// that has nothing.
-fn every_brand_leads_and_follows() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::candidate(), Brand::Apache, Brand::Apache43]);
+/// A mixed quorum elects each implementation, and each leads a partition that the others follow. Under each leader, a
+/// node with an empty directory joins.
+fn every_implementation_leads_and_follows() -> Result<()> {
+    let mut shape =
+        Shape::of(&[Implementation::under_test(), Implementation::Apache, Implementation::Apache43]);
     shape.extra = format!("{LIVELY}{JOINING}");
     let mut cluster = Cluster::start(&shape)?;
     let outcome = rotate(&mut cluster);
@@ -91,12 +98,12 @@ fn join_with_nothing(cluster: &mut Cluster, active: i32, id: i32) -> Result<()> 
     cluster.await_in_sync()
 }
 
-/// What brokers pass on they offer as far as the active controller serves it: in the end both newest brands say the
-/// same.
+/// Brokers offer forwarded APIs only as far as the active controller serves them, so Ottla and Apache Kafka 4.4.0
+/// eventually offer the same versions.
 fn compare_offers(cluster: &Cluster, active: i32) -> Result<()> {
     // All that are passed on but those of security.
     let passed_on = [19, 20, 33, 37, 43, 44, 45, 46, 49, 55, 57, 64, 80, 81, 94];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let offered = |id| {
             let offered = cluster.offered(id)?;
@@ -122,9 +129,9 @@ fn rolling_migration(mut shape: Shape) -> Result<()> {
     cluster.explained(outcome)
 }
 
-fn migrate(cluster: &mut Cluster, from: Brand) -> Result<()> {
+fn migrate(cluster: &mut Cluster, from: Implementation) -> Result<()> {
     let mut load = loaded(cluster)?;
-    for (way, brand) in [("there", Brand::candidate()), ("back", from)] {
+    for (way, implementation) in [("there", Implementation::under_test()), ("back", from)] {
         let mut found = BTreeMap::new();
         for id in 1..=3 {
             let committed = load.committed()?;
@@ -136,27 +143,27 @@ fn migrate(cluster: &mut Cluster, from: Brand) -> Result<()> {
                 found
                     .insert(*id, artifacts::sorted(&log, "checkpoint")?.pop().unwrap_or(log.join(BOOTSTRAP)));
             }
-            cluster.launch_as(&moved, brand)?;
-            cluster.await_in_sync().with_context(|| format!("after {moved:?} became {brand:?}"))?;
+            cluster.launch_as(&moved, implementation)?;
+            cluster.await_in_sync().with_context(|| format!("after {moved:?} became {implementation:?}"))?;
             load.await_progress(200)?;
             load.check_group(&committed)?;
         }
-        // All are of this brand: it leads everything, and writes a snapshot of its own.
+        // All nodes now run this implementation, so it leads everything and writes its own snapshot.
         cluster.create_topic(&format!("made-{way}"), 6, 3)?;
         await_spread(cluster)?;
         for id in cluster.controllers() {
             let written = newer_snapshot(&metadata_log(cluster, id), &found[&id])
                 .and_then(|snapshot| read_metadata(cluster, id, &snapshot));
-            written.with_context(|| format!("what {brand:?} wrote on node {id}"))?;
+            written.with_context(|| format!("what {implementation:?} wrote on node {id}"))?;
         }
     }
     finish(cluster, load)
 }
 
-/// A controller of one brand, brokers of others, one of which is killed and comes back.
-fn apart(controller: Brand, brokers: [Brand; 3], voters: Voters) -> Result<()> {
+/// A controller of one implementation with brokers of others, one of which is killed and restarted.
+fn apart(controller: Implementation, brokers: [Implementation; 3], voters: Voters) -> Result<()> {
     let mut shape = Shape::of(&brokers);
-    shape.members = brokers.iter().map(|brand| (*brand, Roles::Broker)).collect();
+    shape.members = brokers.iter().map(|implementation| (*implementation, Roles::Broker)).collect();
     shape.members.push((controller, Roles::Controller));
     shape.voters = voters;
     // When the machine stalls, Apache's controller fences all, and librdkafka's clients find none of them again.
@@ -196,7 +203,7 @@ fn finish(cluster: &mut Cluster, load: Load) -> Result<()> {
 
 /// Waits until each broker leads one partition of the topic.
 fn await_spread(cluster: &mut Cluster) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let metadata = cluster.metadata()?;
         let leaders: BTreeSet<i32> =
@@ -214,21 +221,21 @@ fn read_metadata(cluster: &Cluster, id: i32, snapshot: &Path) -> Result<()> {
     let dir = metadata_log(cluster, id);
     let log = artifacts::sorted(&dir, "log")?.pop().context("find a segment of the metadata log")?;
     for file in [log.as_path(), snapshot] {
-        let told =
+        let printed =
             tool("kafka-dump-log", &["--cluster-metadata-decoder", "--files", &file.display().to_string()])?;
-        ensure!(told.contains("payload: {\"type\":"), "no record in {}:\n{told}", file.display());
+        ensure!(printed.contains("payload: {\"type\":"), "no record in {}:\n{printed}", file.display());
         for word in ["Could not", "Error", "error", "isvalid: false"] {
-            ensure!(!told.contains(word), "{word:?} in {}:\n{told}", file.display());
+            ensure!(!printed.contains(word), "{word:?} in {}:\n{printed}", file.display());
         }
     }
-    // The shell wants the directory's lock, so it gets a copy. It does not end on snapshots, whoever wrote them.
+    // The shell needs the directory's lock, so it gets a copy. It never exits on a snapshot, from any implementation.
     let copy = cluster.node(id).home().join("copy");
     std::fs::create_dir_all(&copy).context("create a directory for a segment")?;
     let file = copy.join(log.file_name().context("a segment has a name")?);
     std::fs::copy(&log, &file).context("copy a segment")?;
     let arguments = ["--snapshot", &file.display().to_string(), "ls", "/image/topics/byName"];
     let deadline = Instant::now() + Duration::from_secs(20);
-    // It reads while it answers.
+    // The shell runs commands while it is still loading the log.
     while !tool("kafka-metadata-shell", &arguments)?.contains(TOPIC) {
         ensure!(Instant::now() < deadline, "the shell finds no {TOPIC} in {}", file.display());
     }
@@ -247,7 +254,7 @@ pub fn verify_replicas(cluster: &Cluster, topic: &str) -> Result<()> {
     java.args(["--time", "-2", "--report-interval-ms", "500"]);
     java.stdout(file.try_clone().context("share a file")?).stderr(file);
     let mut child = process::spawn(java)?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let outcome = loop {
         let text = std::fs::read_to_string(&said).context("read what the tool says")?;
         if text.contains("unmatched checksum") {
@@ -272,7 +279,7 @@ fn metadata_log(cluster: &Cluster, id: i32) -> PathBuf {
 
 /// Waits for a snapshot in a metadata log's directory that is newer than one that was there.
 fn newer_snapshot(dir: &Path, known: &Path) -> Result<PathBuf> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         // Their names begin with the offset.
         if let Some(path) = artifacts::sorted(dir, "checkpoint")?.pop().filter(|path| path > known) {
@@ -293,7 +300,7 @@ fn tool(script: &str, arguments: &[&str]) -> Result<String> {
 /// A transaction that begins while Apache Kafka leads ends where Ottla does: its coordinator, which stays, has the end
 /// written into the records and into what was committed for a group.
 fn transactions_end_where_others_lead() -> Result<()> {
-    let mut shape = Shape::of(&[Brand::Apache; 3]);
+    let mut shape = Shape::of(&[Implementation::Apache; 3]);
     shape.extra = "transaction.state.log.num.partitions=1\noffsets.topic.num.partitions=1\n".into();
     let mut cluster = Cluster::start(&shape)?;
     let outcome = end_transaction(&mut cluster);
@@ -307,11 +314,11 @@ fn end_transaction(cluster: &mut Cluster) -> Result<()> {
     let coordinator = cluster.leader("__transaction_state", 0)?;
     let moved = cluster.others(coordinator)[0];
     cluster.node_mut(moved).stop()?;
-    cluster.launch_as(&[moved], Brand::candidate())?;
+    cluster.launch_as(&[moved], Implementation::under_test())?;
     cluster.await_in_sync()?;
     for topic in [TOPIC, OFFSETS] {
         let address = cluster.node(coordinator).address();
-        Connection::open(address, PATIENCE)?.reassign(topic, 0, &[moved])?;
+        Connection::open(address, TIMEOUT)?.reassign(topic, 0, &[moved])?;
         cluster.leader_among(topic, 0, |leader| leader == moved)?;
     }
     end_in_java(producer)?;
@@ -321,7 +328,7 @@ fn end_transaction(cluster: &mut Cluster) -> Result<()> {
     let partition = TopicPartition::new(TOPIC, 0);
     let mut consumer = Consumer::new(&config)?;
     consumer.assign([partition.clone()])?;
-    let (mut read, deadline) = (0, Instant::now() + PATIENCE);
+    let (mut read, deadline) = (0, Instant::now() + TIMEOUT);
     while read < 10 {
         ensure!(Instant::now() < deadline, "{read} of 10 committed records are seen");
         read += consumer.poll(Duration::from_millis(200))?.into_iter().count();

@@ -6,28 +6,31 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::node::Brand;
-use ottla_e2e::tools::{class_of, log4j_file};
+use ottla_e2e::node::Implementation;
+use ottla_e2e::tools::log4j_file;
 use ottla_e2e::{artifacts, process};
 
 use crate::Named;
 
 pub const TESTS: &[Named] = &[
-    ("cluster", || follow(Brand::candidate(), &["cluster", "controllers", "brokers"])),
-    ("migration", || follow(Brand::Apache, &["cluster", "migration"])),
-    ("tools", || follow(Brand::candidate(), &["tools"])),
+    ("cluster", || follow(Implementation::under_test(), &["cluster", "controllers", "brokers"])),
+    ("migration", || follow(Implementation::Apache, &["cluster", "migration"])),
+    ("tools", || follow(Implementation::under_test(), &["tools"])),
 ];
 
-/// Runs the pages one after the other; `begun` is who serves the cluster until it is migrated.
-fn follow(begun: Brand, pages: &[&str]) -> Result<()> {
+/// Runs the pages in order. `begun` is the implementation that serves the cluster until it is migrated.
+fn follow(begun: Implementation, pages: &[&str]) -> Result<()> {
     let home = tempfile::tempdir().context("create a directory for a cluster")?;
     programs(home.path()).context("make the programs that the pages name")?;
     let mut script = String::from("set -eu\nexport PATH=$PWD/bin:$PATH\n");
     for page in pages {
         let path = artifacts::crate_dir().join(format!("../../docs/operations/{page}.md"));
         let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
-        let server =
-            if *page != "migration" && begun != Brand::Ottla { "kafka-server-start" } else { "ottla server" };
+        let server = if *page != "migration" && begun != Implementation::Ottla {
+            "kafka-server-start"
+        } else {
+            "ottla server"
+        };
         let commands = commands(&text).replace("ottla server", server);
         ensure!(!commands.is_empty(), "{page}.md has no commands");
         script.push_str(&format!("echo '== {page}.md'\n{commands}"));
@@ -56,7 +59,7 @@ fn commands(page: &str) -> String {
     blocks.filter_map(|block| Some(block.split_once("\n```")?.0.to_owned() + "\n")).collect()
 }
 
-/// `ottla`, `kafka-server-start` and Apache's tools as programs that end with the shell which called them.
+/// Creates `ottla` and `kafka-server-start` as programs that exit with the shell that called them.
 fn programs(home: &Path) -> Result<()> {
     let bin = home.join("bin");
     fs::create_dir(&bin).context("create a directory for programs")?;
@@ -65,15 +68,10 @@ fn programs(home: &Path) -> Result<()> {
         log4j_file()?.display()
     );
     let broker = artifacts::jars("broker")?;
-    let mut programs = vec![
+    let programs = [
         ("ottla", artifacts::ottla_binary()?.display().to_string()),
         ("kafka-server-start", format!("{java} -cp '{broker}:{}' kafka.Kafka", artifacts::jars("logging")?)),
     ];
-    let tools = artifacts::jars("tools")?;
-    for name in ["kafka-metadata-quorum", "kafka-topics", "kafka-reassign-partitions"] {
-        let class = class_of(name).with_context(|| format!("{name} is no known tool"))?;
-        programs.push((name, format!("{java} -cp '{tools}' {class}")));
-    }
     for (name, program) in programs {
         let file = bin.join(name);
         fs::write(&file, format!("#!/bin/sh\nexec setpriv --pdeathsig KILL -- {program} \"$@\"\n"))

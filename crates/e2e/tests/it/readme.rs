@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const RECORD: &str = "prague: dobrý den\n";
 
 fn examples() -> Result<()> {
-    let node = world::candidate()?;
+    let node = world::under_test()?;
     let readme =
         fs::read_to_string(artifacts::crate_dir().join("../../README.md")).context("read README.md")?;
     let example = |language: &str| -> Result<String> {
@@ -43,8 +43,8 @@ fn examples() -> Result<()> {
         "Example.java",
         format!("{imports} class Example {{ public static void main(String[] a) {{\n{body}}} }}"),
     )?;
-    let told = run("java", &["-cp", &artifacts::jars("broker")?, &java.display().to_string()])?;
-    ensure!(told == RECORD, "the Java example prints {told:?}");
+    let printed = run("java", &["-cp", &artifacts::jars("broker")?, &java.display().to_string()])?;
+    ensure!(printed == RECORD, "the Java example prints {printed:?}");
 
     let body = example("Go")?;
     let imports = "import (\"context\"; \"fmt\"; \"github.com/twmb/franz-go/pkg/kgo\")";
@@ -56,8 +56,8 @@ fn examples() -> Result<()> {
         let from = artifacts::crate_dir().join("clients/go").join(name);
         fs::copy(&from, home.join("go").join(name)).with_context(|| format!("copy {name}"))?;
     }
-    let told = run("go", &["-C", &home.join("go").display().to_string(), "run", "."])?;
-    ensure!(told == RECORD, "the Go example prints {told:?}");
+    let printed = run("go", &["-C", &home.join("go").display().to_string(), "run", "."])?;
+    ensure!(printed == RECORD, "the Go example prints {printed:?}");
     Ok(())
 }
 

@@ -1,13 +1,13 @@
-//! Ottla under the names of Apache's scripts. These tests run the scenarios of `tools`, and more, with the `ottla` binary
-//! in place of the Java tools. Output and exit codes must match those of Apache's tools, against an Ottla node and, in
-//! the full tier, against an Apache Kafka node.
+//! Ottla under the names of Apache's scripts. These tests run the scenarios of `tools`, and more, with the `ottla`
+//! binary in place of the Java tools. Output and exit codes must match those of Apache's tools, against an Ottla node
+//! and, in the full tier, against an Apache Kafka node.
 
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::scenario::{Scenario, Tools};
 use ottla_e2e::{mask, scripts, tools};
 
@@ -44,20 +44,20 @@ fn directories() -> Result<()> {
 
 fn compare_with_configs(name: &str, configs: &str) -> Result<()> {
     let scenario = Scenario::read(name)?;
-    let start = |brand| Node::start(brand, configs);
+    let start = |implementation| Node::start(implementation, configs);
     let expected = scenario.recorded(start)?;
-    Brand::available()
+    Implementation::available()
         .into_iter()
-        .try_for_each(|brand| scenario.check(Tools::Ottla, &start(brand)?, &expected))
+        .try_for_each(|implementation| scenario.check(Tools::Ottla, &start(implementation)?, &expected))
 }
 
 /// Reassignments and voter changes on three nodes.
 fn reassign() -> Result<()> {
     let scenario = Scenario::read("scripts-reassign")?;
-    let start = |brand| Cluster::start(&Shape::slow_trio(brand, Voters::Dynamic));
-    let expected = scenario.live(&mut start(Brand::Apache)?)?;
-    for brand in Brand::available() {
-        let mut cluster = start(brand)?;
+    let start = |implementation| Cluster::start(&Shape::slow_trio(implementation, Voters::Dynamic));
+    let expected = scenario.live(&mut start(Implementation::Apache)?)?;
+    for implementation in Implementation::available() {
+        let mut cluster = start(implementation)?;
         let outcome = scenario.check(Tools::Ottla, &mut cluster, &expected);
         cluster.explained(outcome)?;
     }
@@ -109,7 +109,7 @@ fn storage() -> Result<()> {
         };
         let masked = |outcome: tools::Outcome, home: &tempfile::TempDir| {
             let words = [(home.path().display().to_string(), "{home}".to_owned())];
-            // Java's objects as text, which is for nobody.
+            // This line is the string form of Java objects, which no script can rely on.
             let objects = |line: &&str| line.starts_with("Bootstrap metadata: ");
             let lines: Vec<_> = outcome.stdout.lines().filter(|line| !objects(line)).collect();
             (outcome.status, mask::normalised(&lines.join("\n"), &words))

@@ -1,23 +1,35 @@
-//! Apache Kafka's directory is taken over by the candidate and handed back, clients running all the while.
+//! Ottla takes over Apache Kafka's directory and hands it back, while clients keep running.
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::load::Load;
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::tools::Jars;
 use ottla_e2e::{artifacts, process, tools};
 
 use crate::Named;
 
 pub const TESTS: &[Named] = &[
-    ("clean_stop", || takeover([Brand::Apache, Brand::candidate(), Brand::Apache], End::Stop)),
-    ("kill", || takeover([Brand::Apache, Brand::candidate(), Brand::Apache], End::Kill)),
-    ("begun_by_the_candidate", || {
-        takeover([Brand::candidate(), Brand::Apache, Brand::candidate()], End::Stop)
+    ("clean_stop", || {
+        takeover([Implementation::Apache, Implementation::under_test(), Implementation::Apache], End::Stop)
     }),
-    ("of_the_release_before", || takeover([Brand::Apache43, Brand::candidate(), Brand::Apache43], End::Stop)),
+    ("kill", || {
+        takeover([Implementation::Apache, Implementation::under_test(), Implementation::Apache], End::Kill)
+    }),
+    ("begun_by_ottla", || {
+        takeover(
+            [Implementation::under_test(), Implementation::Apache, Implementation::under_test()],
+            End::Stop,
+        )
+    }),
+    ("of_the_release_before", || {
+        takeover(
+            [Implementation::Apache43, Implementation::under_test(), Implementation::Apache43],
+            End::Stop,
+        )
+    }),
 ];
 
 /// Two log directories, and a session short enough that a killed broker is soon let in again, and long enough that a
@@ -35,29 +47,33 @@ enum End {
     Kill,
 }
 
-fn takeover(brands: [Brand; 3], end: End) -> Result<()> {
+fn takeover(implementations: [Implementation; 3], end: End) -> Result<()> {
     // The newest features that all of them know.
     let release: &[&str] =
-        if brands.contains(&Brand::Apache43) { &["--release-version", "4.3"] } else { &[] };
-    let mut node = Node::formatted(brands[0], PROPERTIES, release)?;
+        if implementations.contains(&Implementation::Apache43) { &["--release-version", "4.3"] } else { &[] };
+    let mut node = Node::formatted(implementations[0], PROPERTIES, release)?;
     node.launch()?;
     estate(&node, end, "write", 0)?;
-    if brands[0] != Brand::Ottla {
+    if implementations[0] != Implementation::Ottla {
         estate(&node, end, "transact", 0)?;
     }
     configure(&node)?;
     let before = description(&node)?;
-    let mut load = Load::start(&node, &brands, "takeover")?;
+    let mut load = Load::start(&node, &implementations, "takeover")?;
     load.await_progress(200)?;
-    for (round, stopped, brand) in [(1, brands[0], brands[1]), (2, brands[1], brands[2])] {
+    for (round, stopped, implementation) in
+        [(1, implementations[0], implementations[1]), (2, implementations[1], implementations[2])]
+    {
         match end {
-            End::Stop if stopped == Brand::Ottla => drop(node.stop()?),
-            // Asked while it stops, Apache's broker tells that there is none, and librdkafka never looks for it again.
+            End::Stop if stopped == Implementation::Ottla => drop(node.stop()?),
+            // While it shuts down, an Apache Kafka broker returns an empty broker list, and librdkafka never reconnects
+            // after that.
             End::Stop => load.while_paused(|| node.stop().map(drop))??,
             End::Kill => node.kill()?,
         }
         let committed = load.committed()?;
-        node.launch_as(brand).with_context(|| format!("start {brand:?} for round {round}"))?;
+        node.launch_as(implementation)
+            .with_context(|| format!("start {implementation:?} for round {round}"))?;
         let step = || -> Result<()> {
             load.check_group(&committed)?;
             estate(&node, end, "check", round - 1)?;
@@ -66,9 +82,10 @@ fn takeover(brands: [Brand; 3], end: End) -> Result<()> {
             estate(&node, end, "write", round)?;
             estate(&node, end, "check", round)
         };
-        step().with_context(|| format!("{brand:?} in round {round}; its log:\n{}", node.log_tail()))?;
+        step()
+            .with_context(|| format!("{implementation:?} in round {round}; its log:\n{}", node.log_tail()))?;
         load.await_progress(200)
-            .with_context(|| format!("{brand:?} in round {round}; its log:\n{}", node.log_tail()))?;
+            .with_context(|| format!("{implementation:?} in round {round}; its log:\n{}", node.log_tail()))?;
     }
     let audit = load.finish()?;
     eprintln!("e2e: handed over and back: {audit}");

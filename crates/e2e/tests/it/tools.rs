@@ -4,7 +4,7 @@
 
 use anyhow::Result;
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::scenario::{Scenario, Tools};
 
 use crate::Named;
@@ -25,31 +25,31 @@ pub const TESTS: &[Named] = &[
 ];
 
 fn compare(name: &str) -> Result<()> {
-    compare_on(name, |brand| Node::start(brand, ""))
+    compare_on(name, |implementation| Node::start(implementation, ""))
 }
 
 /// kafka-metadata-shell is published up to 4.3.1 and knows no later metadata version.
 fn metadata_shell() -> Result<()> {
-    compare_on("shell", |brand| Node::start_as_of("4.3", brand))
+    compare_on("shell", |implementation| Node::start_as_of("4.3", implementation))
 }
 
 /// Uses a fresh node, because scenarios list all topics and groups and show producer ids.
-fn compare_on(name: &str, start: impl Fn(Brand) -> Result<Node>) -> Result<()> {
+fn compare_on(name: &str, start: impl Fn(Implementation) -> Result<Node>) -> Result<()> {
     let scenario = Scenario::read(name)?;
     let expected = scenario.recorded(&start)?;
-    scenario.check(Tools::Apache, &start(Brand::candidate())?, &expected)
+    scenario.check(Tools::Apache, &start(Implementation::under_test())?, &expected)
 }
 
 /// Compares clusters of three nodes that have the features of `release`.
 fn compare_trios(name: &str, voters: Voters, release: Option<&'static str>) -> Result<()> {
-    compare_clusters(name, |brand| Shape { release, ..Shape::slow_trio(brand, voters) })
+    compare_clusters(name, |implementation| Shape { release, ..Shape::slow_trio(implementation, voters) })
 }
 
 /// Runs a scenario on a cluster of Apache Kafka, and then on one of the implementation under test.
-pub fn compare_clusters(name: &str, shape: impl Fn(Brand) -> Shape) -> Result<()> {
+pub fn compare_clusters(name: &str, shape: impl Fn(Implementation) -> Shape) -> Result<()> {
     let scenario = Scenario::read(name)?;
-    let expected = scenario.live(&mut Cluster::start(&shape(Brand::Apache))?)?;
-    let mut cluster = Cluster::start(&shape(Brand::candidate()))?;
+    let expected = scenario.live(&mut Cluster::start(&shape(Implementation::Apache))?)?;
+    let mut cluster = Cluster::start(&shape(Implementation::under_test()))?;
     let outcome = scenario.check(Tools::Apache, &mut cluster, &expected);
     cluster.explained(outcome)
 }

@@ -42,7 +42,7 @@ fn node() -> Result<()> {
     run("node", "node", &["--test", &home], "# pass 4")
 }
 
-/// A broker whose test was killed, and could not tell it, ends too and leaves no data.
+/// A broker must exit and delete its data when its test is killed and cannot stop it.
 fn orphans() -> Result<()> {
     let files = tempfile::tempdir()?;
     let mut test = process::bound(&artifacts::python()?.display().to_string());
@@ -74,7 +74,7 @@ sys.stdin.read()";
     Ok(())
 }
 
-/// Runs a wrapper's tests where it lies, and looks for what tells that they ran.
+/// Runs a wrapper's tests in its directory, and checks for output that proves that they ran.
 fn run(wrapper: &str, program: &str, arguments: &[&str], said: &str) -> Result<()> {
     let mut command = process::bound(program);
     command.args(arguments).current_dir(home(wrapper));

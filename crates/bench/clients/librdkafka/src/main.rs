@@ -16,9 +16,9 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use workload::{Latencies, Mode, Round, Workload, print_peak};
 
-/// Records between two looks at the acknowledgements.
+/// The number of records between two polls for acknowledgements.
 const LOOK_EVERY: usize = 1024;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Counts acknowledgements.
 #[derive(Default)]
@@ -62,7 +62,7 @@ fn produce(load: &Workload, config: &ClientConfig) {
                 producer.poll(Duration::ZERO);
             }
         }
-        producer.flush(PATIENCE).expect("flush");
+        producer.flush(TIMEOUT).expect("flush");
         assert_eq!(producer.context().0.load(Ordering::Relaxed), load.records * round);
         measured.end();
     }
@@ -99,9 +99,9 @@ fn consume(load: &Workload, config: &ClientConfig) {
 fn latency(load: &Workload, config: &ClientConfig) {
     for _ in 0..load.rounds {
         let consumer = consumer(config);
-        // Offset::End would be looked up when the first fetch is due, which may be after the first record.
+        // Offset::End would be resolved only at the first fetch, which may come after the first record.
         let ends = |partition| {
-            consumer.fetch_watermarks(&load.topic, partition, PATIENCE).expect("ask for the end").1
+            consumer.fetch_watermarks(&load.topic, partition, TIMEOUT).expect("query the end offset").1
         };
         let mut partitions = TopicPartitionList::new();
         for partition in 0..load.partitions {
@@ -121,7 +121,7 @@ fn latency(load: &Workload, config: &ClientConfig) {
                 send(&producer, &sent, number, &value);
                 producer.poll(Duration::ZERO);
             }
-            producer.flush(PATIENCE).expect("flush");
+            producer.flush(TIMEOUT).expect("flush");
         });
         let mut latencies = Latencies::new(begun, load.records);
         while !latencies.is_complete() {

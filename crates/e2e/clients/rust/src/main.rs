@@ -1,4 +1,4 @@
-//! The story of `../README.md` with the rdkafka crate and the librdkafka it builds.
+//! The sequence of `../README.md`, with the rdkafka crate and the librdkafka that it builds.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use rdkafka::util::get_rdkafka_version;
 
 const CODECS: [&str; 4] = ["gzip", "snappy", "lz4", "zstd"];
 
-struct Story {
+struct Sequence {
     bootstrap: String,
     topic: String,
     group: String,
@@ -19,11 +19,11 @@ struct Story {
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let mut next = || arguments.next().expect("BOOTSTRAP TOPIC GROUP");
-    Story { bootstrap: next(), topic: next(), group: next() }.tell();
+    Sequence { bootstrap: next(), topic: next(), group: next() }.run();
 }
 
-impl Story {
-    fn tell(&self) {
+impl Sequence {
+    fn run(&self) {
         let (mut seen, a) = (Vec::new(), self.member());
         until(|| owned(&a) == 4, || take(&a, &mut seen));
         let alone = owned(&a);

@@ -1,6 +1,6 @@
-//! A producer, its ledger and a group that reads, while brokers die and networks fail: what was taken arrives once, in
-//! order, at the offset that was told, and what was committed is not read again. kafka-clients lives through it beside
-//! them.
+//! A producer with a ledger and a consumer group, while brokers die and networks fail. Accepted records must arrive
+//! once, in order, at the acknowledged offset, and committed records must not be read again. kafka-clients runs through
+//! the same faults concurrently.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -14,7 +14,7 @@ use ottla_client::blocking::{Consumer, Producer};
 use ottla_client::{ClientConfig, Receipt, Record};
 use ottla_e2e::cluster::{Cluster, Shape, pause};
 use ottla_e2e::network::CLIENTS;
-use ottla_e2e::node::Brand;
+use ottla_e2e::node::Implementation;
 use ottla_e2e::{artifacts, process};
 
 use super::{LIMIT, of};
@@ -29,9 +29,9 @@ type Ledger = BTreeMap<(i32, i64), u64>;
 const UNDER_WAY: usize = 500;
 
 /// Leaders are killed with SIGKILL one after the other, each coming back before the next goes.
-pub fn kills(brand: Brand) -> Result<()> {
+pub fn kills(implementation: Implementation) -> Result<()> {
     let kills: i32 = variable("E2E_KILLS", 3)?;
-    disturbed(brand, |cluster| {
+    disturbed(implementation, |cluster| {
         for round in 0..kills {
             let leader = cluster.leader(TOPIC, round % PARTITIONS)?;
             cluster.kill(&[leader])?;
@@ -43,10 +43,10 @@ pub fn kills(brand: Brand) -> Result<()> {
     })
 }
 
-/// Answers and requests come late, then not at all, then the connections work again.
-pub fn cuts(brand: Brand) -> Result<()> {
+/// Requests and responses are delayed, then dropped, and then the connections work again.
+pub fn cuts(implementation: Implementation) -> Result<()> {
     let lasting = Duration::from_secs(variable("E2E_CUT_SECONDS", 20)?);
-    disturbed(brand, |cluster| {
+    disturbed(implementation, |cluster| {
         let end = Instant::now() + lasting;
         for round in 0.. {
             let leader = cluster.leader(TOPIC, round % PARTITIONS)?;
@@ -82,8 +82,8 @@ fn variable<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>
     }
 }
 
-fn disturbed(brand: Brand, disturb: impl FnOnce(&mut Cluster) -> Result<()>) -> Result<()> {
-    let mut cluster = Cluster::start(&Shape::of(&[brand; 3]))?;
+fn disturbed(implementation: Implementation, disturb: impl FnOnce(&mut Cluster) -> Result<()>) -> Result<()> {
+    let mut cluster = Cluster::start(&Shape::of(&[implementation; 3]))?;
     let outcome = load(&mut cluster, disturb);
     cluster.explained(outcome)
 }
@@ -124,7 +124,11 @@ fn produce(config: &ClientConfig, ends: &AtomicBool) -> Result<Ledger> {
     let mut settle = |number: u64, receipt: Receipt| {
         let at = receipt.wait().with_context(|| format!("record {number}"))?;
         let before = ledger.insert((at.partition, at.offset.0), number);
-        ensure!(before.is_none(), "{number} and {before:?} were told the same offset {}", at.offset);
+        ensure!(
+            before.is_none(),
+            "records {number} and {before:?} were acknowledged at the same offset {}",
+            at.offset
+        );
         Ok(())
     };
     for number in 0.. {
@@ -173,8 +177,7 @@ fn read_in_group(config: &ClientConfig, sent: &OnceLock<usize>) -> Result<Ledger
     Ok(read)
 }
 
-/// Has kafka-clients do what `SuiteClient.java` has under this name until it is told to end; returns when that has
-/// begun.
+/// Starts the task with this name in `SuiteClient.java`, and returns once it is running. It runs until it is stopped.
 pub fn begin_in_java(what: &str, bootstrap: &str, topic: &str) -> Result<Child> {
     let path = format!("{}:{}", artifacts::java_classes()?.display(), artifacts::jars("broker")?);
     let mut java = process::bound("java");
@@ -184,12 +187,12 @@ pub fn begin_in_java(what: &str, bootstrap: &str, topic: &str) -> Result<Child> 
     let mut child = process::spawn(java)?;
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().context("take its stdout")?).read_line(&mut line)?;
-    ensure!(!line.is_empty(), "kafka-clients ended before it had begun");
+    ensure!(!line.is_empty(), "kafka-clients exited before its task started");
     Ok(child)
 }
 
 pub fn end_in_java(mut child: Child) -> Result<()> {
-    // Whoever has ended before tells why by its status.
+    // If the process has already exited, its status reports why.
     let _ = child.stdin.as_mut().context("take its stdin")?.write_all(b"enough");
     let status = process::wait(&mut child, LIMIT)?;
     if status.is_none() {
@@ -228,6 +231,6 @@ fn audit(config: &ClientConfig, ledger: &Ledger) -> Result<()> {
         }
     }
     ensure!(read.len() == ledger.len(), "{} records are there, {} were sent", read.len(), ledger.len());
-    ensure!(read == *ledger, "records are not at the offsets that were told");
+    ensure!(read == *ledger, "records are not at the acknowledged offsets");
     Ok(())
 }

@@ -45,7 +45,7 @@ pub fn examples(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Finds a record by its time, reads it from a stream that begins at its epoch, and asks who has written it.
+/// Finds a record by timestamp, reads it from a stream that starts at its epoch, and queries its producer.
 pub fn calls(node: &Node) -> Result<()> {
     const NAME: &str = "suite-calls";
     topic(node, NAME, 1)?;
@@ -64,7 +64,7 @@ pub fn calls(node: &Node) -> Result<()> {
     ensure!((found.offset, found.timestamp) == (Offset(1), Millis(begun + 10)), "found {found:?}");
     consumer.seek(&partition, Position { offset: found.offset, epoch: found.leader_epoch })?;
     let mut stream = consumer.into_stream();
-    let record = block_on(stream.next()).context("the stream goes on")??;
+    let record = block_on(stream.next()).context("the stream ended early")??;
     ensure!(record.offset == Offset(1), "the stream begins with {record:?}");
     let mut consumer = block_on(stream.into_consumer());
     ensure!(consumer.lag(&partition) == Some(1), "the lag is {:?}", consumer.lag(&partition));

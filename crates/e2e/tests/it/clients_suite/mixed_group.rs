@@ -10,16 +10,16 @@ use ottla_client::model::TopicPartition;
 use ottla_client::{ClientConfig, Record};
 use ottla_e2e::node::Node;
 
-use super::rebalances::Heard;
+use super::rebalances::CallbackLog;
 use super::{LIMIT, java, librdkafka, of, topic};
 
 const PARTITIONS: i32 = 6;
 const RECORDS: i32 = 300;
-/// Where each partition ends: behind its records and one that says so. Who gets a partition that others have read to
-/// its end sees none of them.
+/// The end offset of each partition: after its records and an end marker. A member that gets a partition which others
+/// have read completely sees none of them.
 const END: i64 = (RECORDS / PARTITIONS) as i64 + 1;
 
-/// Assignors, and who knows them: librdkafka has no sticky one of the eager protocol.
+/// The assignors and the clients that implement them. librdkafka has no sticky assignor for the eager protocol.
 const ASSIGNORS: [(&str, &[&str]); 4] = [
     ("range", &["ottla-client", "kafka-clients", "librdkafka"]),
     ("roundrobin", &["ottla-client", "kafka-clients", "librdkafka"]),
@@ -49,13 +49,13 @@ fn share(node: &Node, assignor: &str, clients: &[&str], leader: &str) -> Result<
         _ => seen(&librdkafka(&arguments)?),
     };
     let read = std::thread::scope(|scope| {
-        // Who comes first leads the group, and goes on to when others come.
+        // The first member to join becomes the group leader, and remains it when others join.
         let mut members = vec![scope.spawn(|| member(leader))];
         let alone = await_shares(&bootstrap, &name, 1);
         let others = clients.iter().filter(|client| **client != leader);
         members.extend(others.map(|client| scope.spawn(|| member(client))));
         let shared = alone.and_then(|()| await_shares(&bootstrap, &name, clients.len()));
-        // Whatever happened: the members are told to end.
+        // Stop the members, whatever the outcome.
         fill(&bootstrap, &name)?;
         let read = members.into_iter().map(|member| member.join().expect("a member does not panic"));
         let read: Vec<Vec<(i32, i64)>> = read.collect::<Result<_>>()?;
@@ -112,7 +112,7 @@ fn our_member(bootstrap: &str, topic: &str, assignor: &str) -> Result<Vec<(i32, 
             }
         }
         match consumer.commit() {
-            // The group goes on without what was just read: it is read again, by whoever has the partition then.
+            // The rebalance discards the records that were just read. The partition's next owner reads them again.
             Err(error) if error.code().is_some() => {
                 eprintln!("e2e: our member cannot commit: {error}");
                 continue;
@@ -160,7 +160,7 @@ fn fill(bootstrap: &str, topic: &str) -> Result<()> {
     for i in 0..RECORDS {
         producer.send(Record::to(topic).value("v").partition(i % PARTITIONS))?;
     }
-    // Who is done early disturbs nobody who reads.
+    // A member that finishes early must not disturb those that are still reading.
     producer.flush()?;
     for partition in 0..PARTITIONS {
         producer.send(Record::to(topic).value("stop").partition(partition))?;
@@ -179,16 +179,16 @@ pub fn static_membership(node: &Node) -> Result<()> {
         consumer.subscribe(["suite-static"])?;
         anyhow::Ok(consumer)
     };
-    let (told, heard) = channel();
+    let (sender, receiver) = channel();
     let (mut first, mut second) = (member("one")?, member("two")?);
-    first.set_listener(Heard(told));
+    first.set_listener(CallbackLog(sender));
     let deadline = Instant::now() + LIMIT;
     while first.assignment().len() != 2 || second.assignment().len() != 2 {
         ensure!(Instant::now() < deadline, "no equal shares");
         first.poll(Duration::from_millis(50))?;
         second.poll(Duration::from_millis(50))?;
     }
-    while heard.try_recv().is_ok() {}
+    while receiver.try_recv().is_ok() {}
     let had = second.assignment();
     second.close()?;
     let mut second = member("two")?;
@@ -198,8 +198,8 @@ pub fn static_membership(node: &Node) -> Result<()> {
         second.poll(Duration::from_millis(50))?;
     }
     ensure!(second.assignment() == had, "{:?} instead of {had:?}", second.assignment());
-    let told: Vec<_> = heard.try_iter().collect();
-    ensure!(told.is_empty(), "the other member was told {told:?}");
+    let callbacks: Vec<_> = receiver.try_iter().collect();
+    ensure!(callbacks.is_empty(), "the other member's rebalance callbacks were {callbacks:?}");
     let all: BTreeSet<_> = first.assignment().union(&had).cloned().collect();
     ensure!(all == of("suite-static", 4).into_iter().collect(), "not all partitions have a member: {all:?}");
     Ok(())

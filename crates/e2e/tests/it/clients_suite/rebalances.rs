@@ -14,12 +14,12 @@ use ottla_e2e::node::Node;
 use super::mixed_group::config;
 use super::{LIMIT, of, topic};
 
-/// Tells what a member hears and how many partitions it was about; what it has to give up it commits.
-pub struct Heard(pub Sender<(&'static str, usize)>);
+/// Reports each rebalance callback with its number of partitions, and commits the offsets of revoked partitions.
+pub struct CallbackLog(pub Sender<(&'static str, usize)>);
 
-impl RebalanceListener for Heard {
+impl RebalanceListener for CallbackLog {
     async fn assigned(&mut self, _: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
-        // Nobody listens at the very end.
+        // The receiver is already dropped when the consumer closes.
         let _ = self.0.send(("assigned", partitions.len()));
     }
 
@@ -33,12 +33,12 @@ impl RebalanceListener for Heard {
     }
 }
 
-/// Who gets a partition from another member goes on where that one committed while it gave it up.
+/// A member that takes over a partition resumes at the offset that the previous owner committed on revocation.
 pub fn handover(node: &Node) -> Result<()> {
     let name = "suite-handover";
     fill(node, name, 2)?;
     let config = config(&node.bootstrap(), name, "range")?;
-    let (mut first, heard) = member(&config, name)?;
+    let (mut first, receiver) = member(&config, name)?;
     let read = read(&mut first, 2 * RECORDS)?;
     ensure!(read.len() == 2 * RECORDS, "{read:?} was read");
     let (mut second, _) = member(&config, name)?;
@@ -53,9 +53,9 @@ pub fn handover(node: &Node) -> Result<()> {
     for member in [&mut first, &mut second] {
         let partition = member.assignment().pop_first().context("a member has a partition")?;
         let position = member.position(&partition)?;
-        ensure!(position == Offset(RECORDS as i64), "{partition} goes on at {position}");
+        ensure!(position == Offset(RECORDS as i64), "{partition} resumes at {position}");
     }
-    told(&heard, &[("assigned", 2), ("revoked", 2), ("assigned", 1)])
+    expect_callbacks(&receiver, &[("assigned", 2), ("revoked", 2), ("assigned", 1)])
 }
 
 /// A member whose application does not poll for `max.poll.interval.ms` leaves the group long before its session ends.
@@ -67,7 +67,7 @@ pub fn absence(node: &Node) -> Result<()> {
     let config = config(&node.bootstrap(), name, "range")?
         .with("max.poll.interval.ms", 1000)?
         .with("max.poll.records", RECORDS / 2)?;
-    let (mut consumer, heard) = member(&config, name)?;
+    let (mut consumer, receiver) = member(&config, name)?;
     let half = RECORDS as i64 / 2;
     let first = read(&mut consumer, 1)?;
     ensure!(first.iter().copied().eq(0..half), "{first:?} was read first");
@@ -85,9 +85,9 @@ pub fn absence(node: &Node) -> Result<()> {
     ensure!(late.is_err(), "a member that has left commits");
     let again = read(&mut consumer, 1)?;
     ensure!(again == uncommitted, "{again:?} was read after the absence, {uncommitted:?} before");
-    told(&heard, &[("assigned", 1), ("lost", 1), ("assigned", 1)])?;
+    expect_callbacks(&receiver, &[("assigned", 1), ("lost", 1), ("assigned", 1)])?;
     consumer.close()?;
-    told(&heard, &[("revoked", 1)])
+    expect_callbacks(&receiver, &[("revoked", 1)])
 }
 
 const RECORDS: usize = 20;
@@ -104,11 +104,11 @@ fn fill(node: &Node, name: &str, partitions: i32) -> Result<()> {
 }
 
 fn member(config: &ClientConfig, topic: &str) -> Result<(Consumer, Receiver<(&'static str, usize)>)> {
-    let (told, heard) = channel();
+    let (sender, receiver) = channel();
     let mut consumer = Consumer::new(config)?;
-    consumer.set_listener(Heard(told));
+    consumer.set_listener(CallbackLog(sender));
     consumer.subscribe([topic])?;
-    Ok((consumer, heard))
+    Ok((consumer, receiver))
 }
 
 /// Polls until so many records have come at least; returns their offsets.
@@ -121,8 +121,11 @@ fn read(consumer: &mut Consumer, count: usize) -> Result<Vec<i64>> {
     Ok(offsets)
 }
 
-fn told(heard: &Receiver<(&'static str, usize)>, expected: &[(&str, usize)]) -> Result<()> {
-    let told: Vec<_> = heard.try_iter().collect();
-    ensure!(told == expected, "the member was told {told:?} instead of {expected:?}");
+fn expect_callbacks(receiver: &Receiver<(&'static str, usize)>, expected: &[(&str, usize)]) -> Result<()> {
+    let callbacks: Vec<_> = receiver.try_iter().collect();
+    ensure!(
+        callbacks == expected,
+        "the member's rebalance callbacks were {callbacks:?} instead of {expected:?}"
+    );
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::batch::{Batch, TIME, record, zigzag};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::wire::{Body, Connection, Cursor, Header, Reply, framed, request};
 use ottla_e2e::{mask, recording};
 
@@ -83,7 +83,7 @@ pub fn batches() -> Result<()> {
         ("trailing bytes", [good().encode(), vec![0; 12]].concat()),
         ("many trailing bytes", [good().encode(), vec![0; 40]].concat()),
     ];
-    // Records, one byte lie each; the checksum is right, so the records themselves are looked at.
+    // Records with one wrong field each. The checksum is valid, so the broker has to validate the records themselves.
     for (name, records) in [
         ("a record's length beyond the batch", [zigzag(9000), vec![0; 8]].concat()),
         ("a record's length negative", [zigzag(-3), vec![0; 8]].concat()),
@@ -119,8 +119,8 @@ pub fn batches() -> Result<()> {
         batch.records = gzip(&records)?;
         cases.push((name, batch.encode()));
     }
-    let responses = |brand| -> Result<Vec<String>> {
-        let node = Node::start(brand, "")?;
+    let responses = |implementation| -> Result<Vec<String>> {
+        let node = Node::start(implementation, "")?;
         let mut lines = Vec::new();
         for (topic, config) in [
             ("hostile-plain", [].as_slice()),
@@ -134,10 +134,13 @@ pub fn batches() -> Result<()> {
         }
         Ok(lines)
     };
-    recording::compare("hostile-batches", &responses(Brand::candidate())?, || responses(Brand::Apache))
+    recording::compare("hostile-batches", &responses(Implementation::under_test())?, || {
+        responses(Implementation::Apache)
+    })
 }
 
-/// Batches of a few hundred KiB that hold a GiB: refused or taken as Kafka does, with memory in bounds.
+/// Batches of a few hundred KiB that expand to 300 MiB. The node must respond as Apache Kafka does, with bounded
+/// memory.
 pub fn bombs() -> Result<()> {
     let zeros = vec![0; 300 << 20];
     let big = record(0, None, &zeros);
@@ -149,13 +152,13 @@ pub fn bombs() -> Result<()> {
     (batch.attributes, batch.records) = (4, zstd::encode_all(&big[..], 1).context("compress with zstd")?);
     cases.push(("zstd of 300 MiB", batch.encode()));
     drop(big);
-    let node = Node::start(Brand::candidate(), "")?;
+    let node = Node::start(Implementation::under_test(), "")?;
     let before = node.rss_kib()?;
     let responses = produce_all(&node, "hostile-bomb", &[], &cases)?;
     let after = node.rss_kib()?;
     eprintln!("e2e: memory before and after the bombs: {} and {} MiB", before >> 10, after >> 10);
     recording::compare("hostile-bombs", &responses, || {
-        produce_all(&Node::start(Brand::Apache, "")?, "hostile-bomb", &[], &cases)
+        produce_all(&Node::start(Implementation::Apache, "")?, "hostile-bomb", &[], &cases)
     })?;
     ensure!(after < before + (128 << 10), "the bombs cost {} MiB of memory", (after - before) >> 10);
     Ok(())
@@ -181,7 +184,7 @@ fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     encoder.write_all(bytes).and_then(|()| encoder.finish()).context("compress with gzip")
 }
 
-/// Produces with version 8 and tells the answer in words.
+/// Produces with version 8 and returns the response as masked text.
 fn produce(node: &Node, topic: &str, batch: &[u8]) -> Result<String> {
     let body = Body::new().i16(-1).i16(-1).i32(5000).i32(1).string(topic).i32(1).i32(0).bytes(batch);
     let mut connection = Connection::open(node.address(), Duration::from_secs(20))?;
@@ -190,17 +193,17 @@ fn produce(node: &Node, topic: &str, batch: &[u8]) -> Result<String> {
         Reply::Frame(frame) => frame,
         other => return Ok(format!("{other:?}")),
     };
-    let mut cursor = Cursor(frame.get(4..).context("an answer has a correlation id")?);
+    let mut cursor = Cursor(frame.get(4..).context("the response has no correlation id")?);
     ensure!(
         cursor.i32()? == 1 && cursor.string()? == topic && cursor.i32()? == 1,
-        "Produce answers another topic"
+        "the Produce response is for another topic"
     );
     let (partition, error, base, time, start) =
         (cursor.i32()?, cursor.i16()?, cursor.i64()?, cursor.i64()?, cursor.i64()?);
-    let mut told = format!("partition {partition}, error {error}, base {base}, time {time}, start {start}");
+    let mut text = format!("partition {partition}, error {error}, base {base}, time {time}, start {start}");
     for _ in 0..cursor.i32()? {
-        let _ = write!(told, "; record {}: {}", cursor.i32()?, cursor.string()?);
+        let _ = write!(text, "; record {}: {}", cursor.i32()?, cursor.string()?);
     }
-    let _ = write!(told, "; {}", cursor.string()?);
-    Ok(mask::normalised(&told, &node.masks()))
+    let _ = write!(text, "; {}", cursor.string()?);
+    Ok(mask::normalised(&text, &node.masks()))
 }

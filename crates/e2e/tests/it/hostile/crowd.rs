@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use ottla_e2e::batch::Batch;
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::wire::{Body, Connection, Header, request};
 use ottla_e2e::world;
 
@@ -12,11 +12,11 @@ use ottla_e2e::world;
 const EACH: usize = 1000;
 
 pub fn crowd() -> Result<()> {
-    let node = world::candidate()?;
+    let node = world::under_test()?;
     Connection::open(node.address(), Duration::from_secs(20))?.create_topic("hostile-crowd", 1, &[])?;
     let (quiet, memory) = (latencies(&node)?, node.rss_kib()?);
     // Apache Kafka takes memory for a frame as soon as its length is there: a GiB of promises ends it.
-    let promised = if node.brand() == Brand::Ottla { 1 << 20 } else { 64 << 10 };
+    let promised = if node.implementation() == Implementation::Ottla { 1 << 20 } else { 64 << 10 };
     let mut crowd = Vec::new();
     for i in 0..2 * EACH {
         let mut connection = Connection::open(node.address(), Duration::from_secs(5))?;
@@ -31,7 +31,7 @@ pub fn crowd() -> Result<()> {
     let ms = |times: &[Duration], at: usize| times[(times.len() - 1) * at / 100].as_secs_f64() * 1000.0;
     for (name, times) in [("quiet", &quiet), ("crowded", &crowded), ("after", &after)] {
         eprintln!(
-            "e2e: produce and ask, {name}: p50 {:.2} ms, p99 {:.2} ms, max {:.2} ms",
+            "e2e: Produce and Metadata, {name}: p50 {:.2} ms, p99 {:.2} ms, max {:.2} ms",
             ms(times, 50),
             ms(times, 99),
             ms(times, 100)
@@ -39,7 +39,7 @@ pub fn crowd() -> Result<()> {
     }
     eprintln!("e2e: memory {} MiB before, {} MiB with {} connections", memory >> 10, held >> 10, 2 * EACH);
     // A JVM's memory says nothing; the bound is for the node under test.
-    if node.brand() == Brand::Ottla {
+    if node.implementation() == Implementation::Ottla {
         ensure!(held < memory + (64 << 10), "2,000 silent connections cost {} MiB", (held - memory) >> 10);
         // Generous, as the machine may be busy; a node that waits for the crowd takes seconds.
         ensure!(ms(&crowded, 99) < 250.0, "with the crowd a request takes {:.0} ms", ms(&crowded, 99));
@@ -57,7 +57,7 @@ fn latencies(node: &Node) -> Result<Vec<Duration>> {
     let mut times = Vec::new();
     for _ in 0..300 {
         let begun = Instant::now();
-        connection.ask(&produce)?;
+        connection.query(&produce)?;
         ensure!(connection.metadata()?.brokers.len() == 1, "the node lost itself");
         times.push(begun.elapsed());
     }

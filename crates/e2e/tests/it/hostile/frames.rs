@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::node::{Brand, Node};
+use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::wire::{Body, Connection, Header, framed, request};
 use ottla_e2e::{recording, world};
 
@@ -50,7 +50,8 @@ pub fn framing() -> Result<()> {
         case("an Envelope", header(58, 0)),
     ];
     // The response to an unknown ApiVersions version lists one key, and must be the same to the byte.
-    cases.push(case("ApiVersions version 99", header(18, 99)));
+    cases.push(case("ApiVersions version 99", framed(&request(18, 99, 5, Header::Flexible, Body::new()))));
+    cases.push(case("ApiVersions version 99 without header tags", header(18, 99)));
     for (name, tags) in [
         ("header tags beyond the frame", vec![0xff, 0xff, 0xff, 0xff, 0x0f]),
         ("a header tag larger than the frame", vec![1, 7, 0xff, 0xff, 0x7f]),
@@ -61,7 +62,7 @@ pub fn framing() -> Result<()> {
         // DescribeCluster names ports, so only its existence is compared.
         cases.push(kind(name, framed(&head.i8(0).varint(0).0)));
     }
-    // Two requests in one write, the second broken: the first is answered.
+    // Two requests in one write, of which the second is malformed. The first must get its response.
     let two = [framed(&request(18, 0, 5, Header::Plain, Body::new())), size(-5, b"")].concat();
     cases.push(kind("a good request before a bad one", two));
     compare("hostile-framing", &cases)
@@ -215,13 +216,14 @@ fn produce(length: i32, records: &[u8]) -> Vec<u8> {
     framed(&request(0, 3, 5, Header::Plain, body))
 }
 
-/// Every key and version the candidate offers, with no body, with zeros, with ones.
+/// Sends every API that both implementations offer, in its lowest and highest version, with an empty body, zeros and
+/// ones.
 pub fn every_api() -> Result<()> {
     let line = |key: &i16, (low, high): &(i16, i16)| format!("key {key}: versions {low} to {high}");
     let theirs = recording::apache_output("api-versions", || {
-        Ok(offered(Brand::Apache)?.iter().map(|(key, range)| line(key, range) + "\n").collect())
+        Ok(offered(Implementation::Apache)?.iter().map(|(key, range)| line(key, range) + "\n").collect())
     })?;
-    let ours = offered(Brand::candidate())?;
+    let ours = offered(Implementation::under_test())?;
     let mut cases = Vec::new();
     for (key, (low, high)) in
         ours.iter().filter(|(key, range)| theirs.lines().any(|their| their == line(key, range)))
@@ -241,14 +243,14 @@ pub fn every_api() -> Result<()> {
     compare("hostile-every-api", &cases)
 }
 
-fn offered(brand: Brand) -> Result<BTreeMap<i16, (i16, i16)>> {
-    let node = Node::start(brand, "")?;
+fn offered(implementation: Implementation) -> Result<BTreeMap<i16, (i16, i16)>> {
+    let node = Node::start(implementation, "")?;
     Connection::open(node.address(), Duration::from_secs(5))?.offered()
 }
 
-/// Thousands of frames with random bytes changed: the node stays up and keeps answering others.
+/// Sends thousands of frames with random bytes changed. The node must stay up and keep serving other clients.
 pub fn mutations() -> Result<()> {
-    let node = world::candidate()?;
+    let node = world::under_test()?;
     let templates: Vec<Vec<u8>> = vec![
         request(3, 1, 5, Header::Plain, Body::new().i32(1).string("hostile-none")),
         request(
@@ -354,11 +356,11 @@ pub fn mutations() -> Result<()> {
         if round % 100 == 0 {
             connection.read();
             ensure!(
-                watcher.metadata().context("ask beside the mutations")?.brokers.len() == 1,
+                watcher.metadata().context("query the metadata between mutations")?.brokers.len() == 1,
                 "the node lost itself"
             );
         }
     }
-    ensure!(node.answers(), "the node no longer answers; its log:\n{}", node.log_tail());
+    ensure!(node.responds(), "the node no longer responds; its log:\n{}", node.log_tail());
     Ok(())
 }

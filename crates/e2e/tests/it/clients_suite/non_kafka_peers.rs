@@ -1,4 +1,4 @@
-//! Servers of other kinds at a broker's port, as they really answer, and what the client takes them for.
+//! The client must identify real non-Kafka servers that listen where it expects a broker.
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ print(s.server_port, flush=True)
 s.serve_forever()";
 
 /// A producer's first record says what listens at the port.
-pub fn named() -> Result<()> {
+pub fn are_identified() -> Result<()> {
     let (python, keys) = (artifacts::python()?.display().to_string(), keys()?.display().to_string());
     for (program, arguments, expected) in [
         ("node", &["-e", NODE_HTTP][..], "this looks like an HTTP server"),
@@ -43,9 +43,9 @@ pub fn named() -> Result<()> {
     Ok(())
 }
 
-/// A key and a certificate that nobody trusts.
+/// Returns a key store with a self-signed certificate.
 fn keys() -> Result<PathBuf> {
-    let path = artifacts::target_dir().join("strangers.p12");
+    let path = artifacts::target_dir().join("self-signed.p12");
     if !path.exists() {
         let mut keytool = process::bound("keytool");
         let arguments =

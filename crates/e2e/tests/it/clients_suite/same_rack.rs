@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use ottla_client::blocking::{Consumer, Producer};
 use ottla_client::{ClientConfig, Record};
 use ottla_e2e::cluster::{Cluster, Shape};
-use ottla_e2e::node::Brand;
+use ottla_e2e::node::Implementation;
 
 use super::{LIMIT, of};
 
@@ -16,8 +16,8 @@ const RACKS: &str = "broker.rack=rack-{id}
 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
 ";
 
-pub fn follower(brand: Brand) -> Result<()> {
-    let mut cluster = Cluster::start(&Shape { extra: RACKS.into(), ..Shape::of(&[brand; 3]) })?;
+pub fn follower(implementation: Implementation) -> Result<()> {
+    let mut cluster = Cluster::start(&Shape { extra: RACKS.into(), ..Shape::of(&[implementation; 3]) })?;
     let outcome = read_beside_the_leader(&mut cluster);
     cluster.explained(outcome)
 }
@@ -52,7 +52,7 @@ fn read_beside_the_leader(cluster: &mut Cluster) -> Result<()> {
         read.extend(values(&mut beside)?);
     }
     ensure!(read.iter().copied().eq(0..RECORDS), "{read:?} came from the follower");
-    // Who reads at the leader has nothing but what was on its way: the cut is what it is taken for.
+    // A consumer that reads from the leader gets only what was already in flight, which proves that the cut works.
     let until = Instant::now() + Duration::from_secs(2);
     while Instant::now() < until {
         read_at_the_leader.extend(values(&mut at_the_leader)?);
