@@ -10,14 +10,14 @@ use crate::world::Answer;
 
 #[derive(Debug, Default)]
 struct Topic {
-    /// Acknowledged, with the id that was answered.
+    /// Acknowledged, with the id from the response.
     created: Option<Uuid>,
     deletion_asked: bool,
     deleted: bool,
     /// Acknowledged values, without those that another one has certainly replaced.
     values: BTreeSet<i64>,
-    /// Values asked for and not acknowledged, each with what it replaces if it is. Nobody knows their outcome: each may
-    /// come to be in force at any time.
+    /// Values that were requested but not acknowledged, each with the value that it would replace. Their outcome is
+    /// unknown, so each may take effect at any time.
     open_values: BTreeMap<i64, BTreeSet<i64>>,
 }
 
@@ -91,7 +91,9 @@ impl Auditor {
                     return Err(format!("on node {node} topic {name} is back after its deletion"));
                 }
                 (Some(known), Some(id)) if known.id != id => {
-                    return Err(format!("on node {node} topic {name} has another id than was answered"));
+                    return Err(format!(
+                        "on node {node} topic {name} has another id than CreateTopics returned"
+                    ));
                 }
                 _ => {}
             }

@@ -1,21 +1,22 @@
-//! Whole nodes in one thread: `ottla_server::node::RunningNode`, controller, broker and all, as it ships.
+//! Whole nodes in one thread: the production `RunningNode`, with its controller and broker.
 //!
-//! Every node has a runtime of one thread with a clock that stands still until the [`world`] moves it: dropping
-//! the runtime is the crash, not moving it the pause. Its disk is a [`ottla_commit_log::SimDisk`], its network
-//! [`net`]: pipes with delays that can be cut in each direction. Around it: [`host`] (a node and what it stands
-//! on), [`client`] (what clients do, over the wire), [`ledger`] (what they were told, and whether it holds),
-//! [`invariants`] (what replicas promise each other, looked at all the time), [`trouble`] (what goes wrong),
-//! [`tamper`] (deliberate faults of a broker, that must be found).
+//! Each node has a single-threaded runtime whose clock advances only when the [`world`] moves it. Dropping the runtime
+//! simulates a crash, and not advancing it a pause. The disk is a [`ottla_commit_log::SimDisk`]. The network, [`net`],
+//! consists of pipes with delays that can be cut in each direction.
 //!
-//! One seed decides everything; the same seed gives the same trace.
+//! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
+//! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
+//! [`faults`] (injected faults) and [`tamper`] (planted bugs in a broker).
+//!
+//! The seed determines everything: the same seed gives the same trace.
 
 pub mod client;
+pub mod faults;
 pub mod host;
 pub mod invariants;
 pub mod ledger;
 pub mod net;
 pub mod tamper;
-pub mod trouble;
 pub mod world;
 
-pub use world::{Report, play};
+pub use world::{Report, run};

@@ -1,4 +1,4 @@
-//! What the quorum promises, looked at after every step of every node.
+//! The invariants of the quorum, checked after every step of every node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const IMAGES_MAX: usize = 200;
 
 #[derive(Debug, Default)]
 pub struct Invariants {
-    /// Who led each epoch: node and process.
+    /// The leader of each epoch, as node and process.
     leaders: BTreeMap<LeaderEpoch, (i32, u64)>,
     /// Every committed batch, by the offset it begins at, with its end.
     committed: BTreeMap<Offset, (Offset, Bytes)>,
@@ -31,7 +31,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// After a step of `node`. Comes back with what is worth a line in the story.
+    /// Checks the invariants after a step of `node`. Returns any change that belongs in the event log.
     pub fn check(&mut self, node: &Node, life: u64) -> Result<Option<String>, String> {
         let Some(process) = &node.process else { return Ok(None) };
         let (id, raft) = (node.id, process.raft());

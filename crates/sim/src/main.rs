@@ -1,4 +1,4 @@
-//! `ottla-sim`: plays seeds until one fails or the time is over.
+//! `ottla-sim`: runs seeds until one fails, all have passed, or the time limit is reached.
 
 use std::panic;
 use std::process::ExitCode;
@@ -7,37 +7,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ottla_sim::{Failure, Sabotage, cluster, play};
+use ottla_sim::{Failure, PlantedBug, cluster, run};
 
 #[derive(Parser)]
 #[command(
     name = "cargo xtask sim",
-    about = "Plays quorums and clusters with every fault that a seed can think of"
+    about = "Simulates quorums and clusters with faults that a seed determines"
 )]
 struct Args {
-    /// How many seeds to play
+    /// How many seeds to run
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first one
+    /// The first seed
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Stop after so many hours though seeds are left
+    /// Stop after this many hours, even if seeds remain
     #[arg(long, default_value_t = 1.0)]
     hours: f64,
-    /// Simulated seconds of trouble in each
+    /// Simulated seconds of fault injection per seed
     #[arg(long, default_value_t = 120)]
     seconds: i64,
-    /// What to play
+    /// What to simulate
     #[arg(long, value_enum, default_value_t = Kind::Both)]
     world: Kind,
-    /// A deliberate fault in every node, to see whether it is found
-    #[arg(long, value_enum)]
-    sabotage: Option<Sabotage>,
+    /// Plant this bug in every node, to check that the simulator finds it
+    #[arg(long, value_enum, alias = "sabotage")]
+    planted_bug: Option<PlantedBug>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Kind {
-    /// Controllers alone: many more elections and crashes in the same time
+    /// Only controllers, which allows many more elections and crashes in the same time
     Quorum,
     /// Whole nodes with their clients
     Cluster,
@@ -45,7 +45,7 @@ enum Kind {
     Both,
 }
 
-/// What all seeds came to.
+/// The totals over all seeds.
 #[derive(Default)]
 struct Sum {
     quorum: (u64, usize, usize),
@@ -53,21 +53,22 @@ struct Sum {
 }
 
 impl Sum {
-    fn play(&mut self, seed: u64, args: &Args) -> Result<(), Failure> {
-        let shows = |all: &[Sabotage]| args.sabotage.is_none_or(|sabotage| all.contains(&sabotage));
-        if args.world != Kind::Cluster && shows(&Sabotage::OF_QUORUMS) {
-            let report = play(seed, args.seconds, args.sabotage)?;
+    fn run(&mut self, seed: u64, args: &Args) -> Result<(), Failure> {
+        let shows =
+            |all: &[PlantedBug]| args.planted_bug.is_none_or(|planted_bug| all.contains(&planted_bug));
+        if args.world != Kind::Cluster && shows(&PlantedBug::OF_QUORUMS) {
+            let report = run(seed, args.seconds, args.planted_bug)?;
             let (steps, committed, acknowledged) = &mut self.quorum;
             *steps += report.steps as u64;
             *committed += report.committed as usize;
             *acknowledged += report.acknowledged;
         }
-        if args.world != Kind::Quorum && shows(&Sabotage::OF_CLUSTERS) {
-            let report = cluster::play(seed, args.seconds as u64, args.sabotage)?;
+        if args.world != Kind::Quorum && shows(&PlantedBug::OF_CLUSTERS) {
+            let report = cluster::run(seed, args.seconds as u64, args.planted_bug)?;
             let cluster::Report { acknowledged, reads, topics, generations, changes, crashes, stops, .. } =
                 report;
-            let played = [acknowledged, reads, topics, generations, changes, crashes, stops];
-            self.cluster.iter_mut().zip(played).for_each(|(sum, count)| *sum += count);
+            let counts = [acknowledged, reads, topics, generations, changes, crashes, stops];
+            self.cluster.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         }
         Ok(())
     }
@@ -77,24 +78,24 @@ fn main() -> ExitCode {
     let args = Args::parse();
     let start = Instant::now();
     let limit = Duration::from_secs_f64(args.hours * 3600.0);
-    let (mut played, mut sum) = (0, Sum::default());
-    let playing = tell_seed_of_panics();
+    let (mut finished, mut sum) = (0, Sum::default());
+    let current_seed = report_seed_on_panic();
     for seed in args.from..args.from + args.seeds {
         if start.elapsed() > limit {
             break;
         }
-        playing.store(seed, Ordering::Relaxed);
-        match sum.play(seed, &args) {
-            Ok(()) => played += 1,
-            Err(Failure { seed, what, story }) => {
-                story.iter().for_each(|line| println!("{line}"));
+        current_seed.store(seed, Ordering::Relaxed);
+        match sum.run(seed, &args) {
+            Ok(()) => finished += 1,
+            Err(Failure { seed, what, event_log }) => {
+                event_log.iter().for_each(|line| println!("{line}"));
                 eprintln!("seed {seed}: {what}");
                 return ExitCode::FAILURE;
             }
         }
     }
     let seconds = (args.seconds, start.elapsed().as_secs_f64());
-    println!("{played} seeds of {} simulated seconds in {:.0} s, nothing lost", seconds.0, seconds.1);
+    println!("{finished} seeds of {} simulated seconds passed in {:.0} s", seconds.0, seconds.1);
     let (steps, committed, acknowledged) = sum.quorum;
     println!(
         "controllers: {steps} steps, {committed} records committed, {acknowledged} requests acknowledged"
@@ -107,13 +108,13 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// A panic of a node ends the process: of which seed it is has to be said before.
-fn tell_seed_of_panics() -> Arc<AtomicU64> {
-    let playing = Arc::new(AtomicU64::new(0));
-    let (seed, usual) = (Arc::clone(&playing), panic::take_hook());
+/// Installs a panic hook that prints the current seed, because a panic of a node ends the process.
+fn report_seed_on_panic() -> Arc<AtomicU64> {
+    let current_seed = Arc::new(AtomicU64::new(0));
+    let (seed, usual) = (Arc::clone(&current_seed), panic::take_hook());
     panic::set_hook(Box::new(move |info| {
-        eprintln!("seed {}: a node panicks", seed.load(Ordering::Relaxed));
+        eprintln!("seed {}: a node panicked", seed.load(Ordering::Relaxed));
         usual(info);
     }));
-    playing
+    current_seed
 }

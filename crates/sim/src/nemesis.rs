@@ -1,4 +1,4 @@
-//! What goes wrong: one thing at a time, by chance.
+//! Injects random faults into the quorum simulation, one at a time.
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_model::NodeId;
@@ -51,7 +51,7 @@ pub fn strike(world: &mut World) -> Result<(), String> {
             world.net.cut(id, other);
         }
         8 => {
-            world.note(format!("nobody hears {id}"));
+            world.note(format!("all messages from {id} are dropped"));
             (0..=count as i32).for_each(|other| world.net.cut(id, other));
         }
         9 => {
@@ -62,8 +62,8 @@ pub fn strike(world: &mut World) -> Result<(), String> {
             }
         }
         10..=12 => {
-            world.note("the network is whole".into());
-            world.net.mend();
+            world.note("the network is healed".into());
+            world.net.restore_links();
         }
         13 => {
             let skew = world.random.below(6000) - 3000;

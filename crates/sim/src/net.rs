@@ -31,13 +31,13 @@ impl SimNet {
         self.cut.insert((from, to));
     }
 
-    pub fn mend(&mut self) {
+    pub fn restore_links(&mut self) {
         self.cut.clear();
     }
 
     /// No faults any more.
     pub fn calm(&mut self) {
-        self.mend();
+        self.restore_links();
         (self.delay_ms_max, self.lost, self.doubled) = (2, 0, 0);
     }
 }

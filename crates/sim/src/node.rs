@@ -12,16 +12,16 @@ use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{Options, Stepped};
 use ottla_server::storage::{self, FormatOptions, InitialController, Quorum};
 
-use crate::sabotage::{self, Sabotage};
+use crate::planted_bug::{self, PlantedBug};
 use crate::world::Answer;
 
 pub const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
 pub const CONTROLLER_PORT: u16 = 9093;
 const DIR: &str = "/data";
 
-/// An answer on its way out of a node.
+/// A response that a node is sending.
 pub struct Asked {
-    /// The number under which the asker waits.
+    /// The id of the pending request.
     pub number: u64,
     pub from: i32,
     answer: Pin<Box<dyn Future<Output = Answer>>>,
@@ -31,7 +31,7 @@ pub struct Node {
     pub id: i32,
     pub disk: SimDisk,
     config: ServerConfig,
-    sabotage: Option<Sabotage>,
+    planted_bug: Option<PlantedBug>,
     /// There while the process lives.
     pub process: Option<Stepped>,
     /// Does nothing until then, and knows nothing of it (SIGSTOP).
@@ -69,14 +69,14 @@ fn config(id: i32, controllers: i32) -> ServerConfig {
          internal.metadata.log.segment.bytes=30000\n",
         servers.join(",")
     );
-    let properties = Properties::parse("sim", &text).expect("the settings are well-formed");
-    ServerConfig::from_properties(&properties).expect("the settings are valid").0
+    let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
+    ServerConfig::from_properties(&properties).expect("the configs are valid").0
 }
 
 impl Node {
     /// Formats the node's disk. Nodes behind the controllers are brokers; the first controllers are voters, the others
     /// may become it.
-    pub fn format(id: i32, controllers: i32, voters: i32, sabotage: Option<Sabotage>) -> Self {
+    pub fn format(id: i32, controllers: i32, voters: i32, planted_bug: Option<PlantedBug>) -> Self {
         let disk = SimDisk::new();
         let config = config(id, controllers);
         let quorum = match id {
@@ -91,7 +91,7 @@ impl Node {
             id,
             disk,
             config,
-            sabotage,
+            planted_bug,
             process: None,
             paused_until: Millis(0),
             skew_ms: 0,
@@ -106,7 +106,7 @@ impl Node {
         self.life += 1;
         (self.tick_at, self.paused_until) = (Millis::MAX, Millis(0));
         self.disk.set_clock_ms(now.0);
-        let files = FileCache::new(sabotage::disk(&self.disk, self.sabotage), 100);
+        let files = FileCache::new(planted_bug::disk(&self.disk, self.planted_bug), 100);
         let context = LogContext { files, tails: TailBudget::new(1 << 20) };
         let directories = storage::open(&context, &self.config, || directory_id(self.id));
         let directories = directories.map_err(|error| error.to_string())?;
@@ -142,13 +142,13 @@ impl Node {
     /// Puts a question into the node's inbox.
     pub fn ask(&mut self, number: u64, from: i32, answer: Pin<Box<dyn Future<Output = Answer>>>) {
         let mut asked = Asked { number, from, answer };
-        // The first poll sends it; nobody answers before the next pass.
+        // The first poll sends the request. No response is ready before the next pass.
         if asked.poll().is_none() {
             self.asked.push(asked);
         }
     }
 
-    /// Answers that have become ready.
+    /// Returns the responses that have become ready.
     pub fn take_answers(&mut self) -> Vec<(u64, i32, Answer)> {
         let mut ready = Vec::new();
         self.asked.retain_mut(|asked| match asked.poll() {

@@ -1,4 +1,4 @@
-//! What clients and brokers ask of the controller. Knows what it asked, not whether the answers are true.
+//! The requests that clients and brokers send to the controller. This module does not check the responses.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,8 +16,8 @@ use ottla_protocol::api::incremental_alter_configs::{
 use ottla_server::controller::ControllerHandle;
 
 use crate::node::CLUSTER;
+use crate::planted_bug::PlantedBug;
 use crate::random::Random;
-use crate::sabotage::Sabotage;
 use crate::world::Answer;
 
 const BROKERS: i64 = 3;
@@ -104,11 +104,11 @@ impl Workload {
         }
     }
 
-    /// What a sabotaged node answers before it knows.
-    pub fn early(&mut self, sabotage: Option<Sabotage>, operation: &Operation) -> Option<Answer> {
-        match (sabotage?, operation) {
-            (Sabotage::AnswerEarly, Operation::Configure { .. }) => Some(Answer::Configured { error: 0 }),
-            (Sabotage::RepeatAnswers, Operation::AllocateIds { .. }) => {
+    /// The response that a node with a planted bug sends before it knows the outcome.
+    pub fn early(&mut self, planted_bug: Option<PlantedBug>, operation: &Operation) -> Option<Answer> {
+        match (planted_bug?, operation) {
+            (PlantedBug::AnswerEarly, Operation::Configure { .. }) => Some(Answer::Configured { error: 0 }),
+            (PlantedBug::RepeatAnswers, Operation::AllocateIds { .. }) => {
                 let first = Answer::Ids { error: 0, start: 0, len: 1000 };
                 self.ids.replace(first)
             }
@@ -118,7 +118,7 @@ impl Workload {
 }
 
 impl Operation {
-    /// Asks the controller of a node.
+    /// Sends the request to a node's controller.
     pub fn perform(&self, controller: ControllerHandle) -> Pin<Box<dyn Future<Output = Answer>>> {
         match self.clone() {
             Self::Register { broker, incarnation } => Box::pin(async move {

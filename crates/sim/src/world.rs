@@ -1,4 +1,4 @@
-//! Time and order: what happens next, to whom. One thread, one seed.
+//! Simulated time and the order of events, in one thread, for one seed.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::DefaultHasher;
@@ -14,18 +14,18 @@ use crate::auditor::Auditor;
 use crate::invariants::Invariants;
 use crate::net::{OUTSIDE, SimNet};
 use crate::node::Node;
+use crate::planted_bug::PlantedBug;
 use crate::random::Random;
-use crate::sabotage::Sabotage;
 use crate::workload::{Operation, Workload};
 
-/// A request that is not answered by then is given up, by nodes and clients alike.
+/// The request timeout of both nodes and clients.
 const REQUEST_TIMEOUT_MS: i64 = 2000;
 /// How long the cluster has to find itself again when all is well.
 const HEALING_MS: i64 = 40_000;
 /// Lines of a trace that a failure shows.
 const STORY_LINES: usize = 120;
 
-/// What a node answered.
+/// A node's response.
 #[derive(Clone, Debug)]
 pub enum Answer {
     Quorum(Reply),
@@ -56,14 +56,14 @@ pub enum Answer {
 }
 
 enum Happening {
-    /// Another node's quorum, or a tool, asks.
+    /// A quorum request from another node or a tool.
     Ask {
         from: i32,
         to: i32,
         number: u64,
         request: Request,
     },
-    /// A client or a broker asks the controller.
+    /// A controller request from a client or a broker.
     Do {
         to: i32,
         number: u64,
@@ -85,10 +85,10 @@ enum Happening {
         job: SyncJob,
     },
     Work,
-    Trouble,
+    Fault,
 }
 
-/// Who waits for an answer.
+/// The sender of a pending request.
 enum Waiting {
     Node { node: i32, life: u64, id: RequestId },
     Client(Operation),
@@ -110,7 +110,7 @@ pub struct Report {
 pub struct Failure {
     pub seed: u64,
     pub what: String,
-    pub story: Vec<String>,
+    pub event_log: Vec<String>,
 }
 
 pub struct World {
@@ -120,7 +120,7 @@ pub struct World {
     pub net: SimNet,
     /// Controllers, and a broker behind them.
     pub nodes: Vec<Node>,
-    pub sabotage: Option<Sabotage>,
+    pub planted_bug: Option<PlantedBug>,
     /// What a sync takes at most.
     disk_ms_max: i64,
     agenda: BTreeMap<(Millis, u64), Happening>,
@@ -129,20 +129,21 @@ pub struct World {
     workload: Workload,
     auditor: Auditor,
     invariants: Invariants,
-    /// No trouble and no work any more.
+    /// Whether faults and workload have stopped.
     calm: bool,
-    story: Vec<String>,
+    event_log: Vec<String>,
     trace: DefaultHasher,
     steps: u64,
     pub crashes: u64,
 }
 
 impl World {
-    pub fn new(seed: u64, sabotage: Option<Sabotage>) -> Self {
+    pub fn new(seed: u64, planted_bug: Option<PlantedBug>) -> Self {
         let mut random = Random::new(seed);
         let controllers = 3 + random.below(3) as i32;
         let voters = if random.chance(500) { controllers } else { 3 };
-        let nodes = (1..=controllers + 1).map(|id| Node::format(id, controllers, voters, sabotage)).collect();
+        let nodes =
+            (1..=controllers + 1).map(|id| Node::format(id, controllers, voters, planted_bug)).collect();
         let mut net = SimNet::default();
         (net.delay_ms_max, net.lost, net.doubled) =
             (1 + random.below(200), random.below(60), random.below(60));
@@ -153,7 +154,7 @@ impl World {
             random,
             net,
             nodes,
-            sabotage,
+            planted_bug,
             disk_ms_max,
             agenda: BTreeMap::new(),
             sequence: 0,
@@ -162,17 +163,17 @@ impl World {
             auditor: Auditor::default(),
             invariants: Invariants::default(),
             calm: false,
-            story: Vec::new(),
+            event_log: Vec::new(),
             trace: DefaultHasher::new(),
             steps: 0,
             crashes: 0,
         }
     }
 
-    /// So many seconds of trouble, then healing, then the audit.
-    pub fn play(mut self, seconds: i64) -> Result<Report, Failure> {
-        let played = self.trouble(seconds).and_then(|()| self.heal());
-        match played {
+    /// Injects faults for the given time, heals them, and audits the result.
+    pub fn run(mut self, seconds: i64) -> Result<Report, Failure> {
+        let outcome = self.inject_faults(seconds).and_then(|()| self.heal());
+        match outcome {
             Ok(()) => Ok(Report {
                 trace: self.trace.finish(),
                 steps: self.steps,
@@ -182,25 +183,25 @@ impl World {
                 crashes: self.crashes,
             }),
             Err(what) => {
-                let from = self.story.len().saturating_sub(STORY_LINES);
-                Err(Failure { seed: self.seed, what, story: self.story.split_off(from) })
+                let from = self.event_log.len().saturating_sub(STORY_LINES);
+                Err(Failure { seed: self.seed, what, event_log: self.event_log.split_off(from) })
             }
         }
     }
 
-    fn trouble(&mut self, seconds: i64) -> Result<(), String> {
+    fn inject_faults(&mut self, seconds: i64) -> Result<(), String> {
         for id in 1..=self.nodes.len() as i32 {
             self.start(id)?;
         }
         self.later(0, Happening::Work);
         let quiet = if self.random.chance(300) { 0 } else { 3000 };
-        self.later(quiet, Happening::Trouble);
+        self.later(quiet, Happening::Fault);
         self.run_until(self.now + seconds * 1000)
     }
 
     /// All is well again: the quorum must find itself, and everybody must agree.
     fn heal(&mut self) -> Result<(), String> {
-        self.note("all is well from here on".into());
+        self.note("all faults are healed".into());
         self.net.calm();
         self.disk_ms_max = 5;
         for id in 1..=self.nodes.len() as i32 {
@@ -215,11 +216,11 @@ impl World {
         }
         self.calm = true;
         self.run_until(self.now + HEALING_MS)?;
-        let active = self.active().ok_or("no controller when all is well")?;
+        let active = self.active().ok_or("there is no active controller after all faults were healed")?;
         let due = self.node(active).process.as_ref().map(|process| process.metadata.offset());
         self.run_until(self.now + 5000)?;
         for node in &self.nodes {
-            let process = node.process.as_ref().ok_or_else(|| format!("node {} ended", node.id))?;
+            let process = node.process.as_ref().ok_or_else(|| format!("node {} exited", node.id))?;
             if Some(process.metadata.offset()) < due {
                 return Err(format!("node {} does not know what is committed", node.id));
             }
@@ -251,10 +252,10 @@ impl World {
                     self.ask_controller(operation);
                 }
             }
-            Happening::Trouble => {
+            Happening::Fault => {
                 if !self.calm {
                     let pause = 200 + self.random.below(4000);
-                    self.later(pause, Happening::Trouble);
+                    self.later(pause, Happening::Fault);
                     crate::nemesis::strike(self)?;
                 }
             }
@@ -287,8 +288,8 @@ impl World {
             Happening::Do { to, number, operation } => {
                 let now = self.now;
                 if self.node(to).runs(now) {
-                    let sabotage = self.sabotage;
-                    if let Some(answer) = self.workload.early(sabotage, &operation) {
+                    let planted_bug = self.planted_bug;
+                    if let Some(answer) = self.workload.early(planted_bug, &operation) {
                         self.later(0, Happening::Answer { number, answer: Some(answer) });
                     }
                     let node = self.node(to);
@@ -306,7 +307,7 @@ impl World {
     }
 
     fn asked(&mut self, from: i32, to: i32, number: u64, mut request: Request) -> Result<(), String> {
-        let (now, sabotage) = (self.now, self.sabotage);
+        let (now, planted_bug) = (self.now, self.planted_bug);
         let node = self.node(to);
         if node.process.is_some() && !node.runs(now) {
             let pause = node.paused_until - now;
@@ -317,7 +318,7 @@ impl World {
             self.answer(to, from, number, None);
             return Ok(());
         };
-        if let (Some(Sabotage::SkipEpochOfLog), Request::Fetch(fetch)) = (sabotage, &mut request)
+        if let (Some(PlantedBug::SkipEpochOfLog), Request::Fetch(fetch)) = (planted_bug, &mut request)
             && (fetch.epoch, fetch.position.offset) == (process.raft().epoch(), process.raft().end().offset)
         {
             fetch.position = process.raft().end();
@@ -365,19 +366,19 @@ impl World {
         }
     }
 
-    /// Lets a node do what there is to do, and looks at what it did.
+    /// Runs a node until it is idle, and checks the result.
     fn pass(&mut self, id: i32) -> Result<(), String> {
         self.steps += 1;
         let now = self.now;
         let node = self.node(id);
         let clock = node.clock(now);
         node.disk.set_clock_ms(clock.0);
-        let process = node.process.as_mut().expect("only running nodes do something");
+        let process = node.process.as_mut().expect("only running nodes take steps");
         if let Err(fault) = process.pass(clock) {
             let is_broken = node.disk_is_broken;
-            self.note(format!("node {id} ends: {fault}"));
+            self.note(format!("node {id} exits: {fault}"));
             if !is_broken {
-                return Err(format!("node {id} ends: {fault}"));
+                return Err(format!("node {id} exits: {fault}"));
             }
             self.crash(id, CrashImage::LoseUnsynced);
             return Ok(());
@@ -430,8 +431,8 @@ impl World {
     fn answer(&mut self, from: i32, to: i32, number: u64, answer: Option<Answer>) {
         for delay in self.net.send(&mut self.random, from, to) {
             let mut answer = answer.clone();
-            if let (Some(Sabotage::GrantEveryVote), Some(Answer::Quorum(reply))) =
-                (self.sabotage, &mut answer)
+            if let (Some(PlantedBug::GrantEveryVote), Some(Answer::Quorum(reply))) =
+                (self.planted_bug, &mut answer)
                 && let ResponseBody::Vote { granted } = &mut reply.response.body
             {
                 *granted = true;
@@ -440,7 +441,7 @@ impl World {
         }
     }
 
-    /// A client asks: mostly the active controller, sometimes anybody.
+    /// Sends a client request, usually to the active controller and sometimes to a random node.
     pub fn ask_controller(&mut self, operation: Operation) {
         let anybody = 1 + self.random.below(self.nodes.len() as i64) as i32;
         let to = self.active().filter(|_| self.random.clone().below(10) > 0).unwrap_or(anybody);
@@ -451,7 +452,7 @@ impl World {
         self.later(delay, Happening::Do { to, number, operation });
     }
 
-    /// A tool asks the quorum; nobody waits for the answer.
+    /// Sends a tool's request to the quorum, and ignores the response.
     pub fn ask_quorum(&mut self, to: i32, request: Request) {
         self.sequence += 1;
         self.later(1, Happening::Ask { from: OUTSIDE, to, number: self.sequence, request });
@@ -495,7 +496,7 @@ impl World {
     pub fn note(&mut self, line: String) {
         line.hash(&mut self.trace);
         self.now.hash(&mut self.trace);
-        self.story.push(format!("{:>9.3} {line}", (self.now.0 - 1_700_000_000_000) as f64 / 1000.0));
+        self.event_log.push(format!("{:>9.3} {line}", (self.now.0 - 1_700_000_000_000) as f64 / 1000.0));
     }
 
     fn later(&mut self, delay_ms: i64, happening: Happening) {
@@ -504,7 +505,7 @@ impl World {
     }
 }
 
-/// An answer as the asker's shell reads it from the wire.
+/// Returns a response as its receiver would decode it from the wire.
 fn arrived(mut reply: Reply) -> Reply {
     if let ResponseBody::Fetch(fetched) = &mut reply.response.body
         && let Content::Read { .. } = fetched.content

@@ -2,11 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ottla_sim::{Failure, Sabotage, cluster, play};
+use ottla_sim::{Failure, PlantedBug, cluster, run};
 
-/// A fault that needs more stories to show is not found.
+/// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
-/// What the loss of acknowledged records looks like: to producers, to readers, to groups, in the logs.
+/// The symptoms of lost acknowledged records: for producers, for consumers, for groups and in the logs.
 const LOST: &[&str] = &[
     "OUT_OF_ORDER_SEQUENCE_NUMBER",
     "found number",
@@ -17,73 +17,74 @@ const LOST: &[&str] = &[
 ];
 
 #[test]
-fn every_deliberate_fault_is_found() {
-    for sabotage in Sabotage::OF_QUORUMS {
-        let symptoms: &[&str] = match sabotage {
-            Sabotage::ForgetSync => &["cannot start", "believes", "lost", "another id"],
-            Sabotage::ForgetNames | Sabotage::ForgetVote => &["two leaders", "already leads", "believes"],
-            Sabotage::GrantEveryVote => &["two leaders", "believes", "below what is committed"],
-            Sabotage::SkipEpochOfLog => &["believes", "knows something else"],
-            Sabotage::AnswerEarly => &["were acknowledged"],
-            Sabotage::RepeatAnswers => &["given out twice"],
+fn simulator_finds_every_planted_bug_of_quorums() {
+    for planted_bug in PlantedBug::OF_QUORUMS {
+        let symptoms: &[&str] = match planted_bug {
+            PlantedBug::ForgetSync => &["cannot start", "believes", "lost", "another id"],
+            PlantedBug::ForgetNames | PlantedBug::ForgetVote => &["two leaders", "already leads", "believes"],
+            PlantedBug::GrantEveryVote => &["two leaders", "believes", "below what is committed"],
+            PlantedBug::SkipEpochOfLog => &["believes", "knows something else"],
+            PlantedBug::AnswerEarly => &["were acknowledged"],
+            PlantedBug::RepeatAnswers => &["given out twice"],
             _ => &[],
         };
-        let found = is_found(sabotage, 0..150, symptoms, |seed| play(seed, 60, Some(sabotage)));
-        assert!(found, "{sabotage:?} goes unnoticed");
+        let found = is_found(planted_bug, 0..150, symptoms, |seed| run(seed, 60, Some(planted_bug)));
+        assert!(found, "the simulator does not find {planted_bug:?}");
     }
 }
 
 #[test]
-fn faults_of_whole_nodes_are_found() {
-    // Side by side: a world lives in its thread.
+fn simulator_finds_every_planted_bug_of_whole_nodes() {
+    // The simulations can run concurrently, because each keeps its state in its own thread.
     std::thread::scope(|scope| {
-        for sabotage in Sabotage::OF_CLUSTERS {
-            scope.spawn(move || find(sabotage));
+        for planted_bug in PlantedBug::OF_CLUSTERS {
+            scope.spawn(move || find(planted_bug));
         }
     });
 }
 
-fn find(sabotage: Sabotage) {
-    // Stories that show the fault are rare for some. When the world changes, `cargo xtask sim --sabotage` finds
-    // others to begin with; they have to pass without it, or show something else.
-    let (seed, symptoms): (u64, &[&str]) = match sabotage {
-        Sabotage::ForgetSync => (2, &["cannot start"]),
-        Sabotage::ForgetRecords => (0, LOST),
-        Sabotage::AnswerEarly => (5, LOST),
-        Sabotage::ForgetVote => (3, &["already leads", "two leaders", "out of range"]),
-        Sabotage::SkipDivergence => (16, &["holds other bytes", "found number", "at offset"]),
-        Sabotage::SkipLeaderEpoch => (0, &["serves partition"]),
-        Sabotage::SkipBrokerEpoch => (0, &["takes a heartbeat"]),
-        Sabotage::TakeCrashForStop => (9, LOST),
-        Sabotage::AssumeInSync => (38, LOST),
-        Sabotage::LetAllIn => (20, &["is in sync and ends at"]),
-        Sabotage::ForgetCommits => (0, &["was committed"]),
-        Sabotage::AnswerWhileLoading => (10, &["is at -1"]),
-        Sabotage::SkipGeneration => (0, &["was committed"]),
-        Sabotage::SkipFencing => (0, &["replaced"]),
-        Sabotage::MixAssignments => (0, &["both"]),
+fn find(planted_bug: PlantedBug) {
+    // Few seeds expose some of these bugs. When the simulation changes, find a new first seed with `cargo xtask sim
+    // --planted-bug`. Without the bug, that seed must pass or fail with a different symptom.
+    let (seed, symptoms): (u64, &[&str]) = match planted_bug {
+        PlantedBug::ForgetSync => (2, &["cannot start"]),
+        PlantedBug::ForgetRecords => (0, LOST),
+        PlantedBug::AnswerEarly => (5, LOST),
+        PlantedBug::ForgetVote => (3, &["already leads", "two leaders", "out of range"]),
+        PlantedBug::SkipDivergence => (16, &["holds other bytes", "found number", "at offset"]),
+        PlantedBug::SkipLeaderEpoch => (0, &["serves partition"]),
+        PlantedBug::SkipBrokerEpoch => (0, &["takes a heartbeat"]),
+        PlantedBug::TakeCrashForStop => (9, LOST),
+        PlantedBug::AssumeInSync => (38, LOST),
+        PlantedBug::LetAllIn => (20, &["is in sync and ends at"]),
+        PlantedBug::ForgetCommits => (0, &["was committed"]),
+        PlantedBug::AnswerWhileLoading => (10, &["is at -1"]),
+        PlantedBug::SkipGeneration => (0, &["was committed"]),
+        PlantedBug::SkipFencing => (0, &["replaced"]),
+        PlantedBug::MixAssignments => (0, &["both"]),
         _ => (0, &[]),
     };
-    let found =
-        is_found(sabotage, seed..seed + SEEDS_MAX, symptoms, |seed| cluster::play(seed, 60, Some(sabotage)));
-    assert!(found, "{sabotage:?} goes unnoticed");
+    let found = is_found(planted_bug, seed..seed + SEEDS_MAX, symptoms, |seed| {
+        cluster::run(seed, 60, Some(planted_bug))
+    });
+    assert!(found, "the simulator does not find {planted_bug:?}");
 }
 
-/// Plays stories with a deliberate fault until one shows it by one of its `symptoms`. What is found instead is not
-/// what the fault was made for.
+/// Runs seeds with a planted bug until one fails with one of its `symptoms`. Other failures do not count, because they
+/// are not what the bug was planted for.
 fn is_found<R>(
-    sabotage: Sabotage,
+    planted_bug: PlantedBug,
     mut seeds: impl Iterator<Item = u64>,
     symptoms: &[&str],
-    play: impl Fn(u64) -> Result<R, Failure>,
+    run: impl Fn(u64) -> Result<R, Failure>,
 ) -> bool {
     seeds.any(|seed| {
-        let what = match catch_unwind(AssertUnwindSafe(|| play(seed))) {
+        let what = match catch_unwind(AssertUnwindSafe(|| run(seed))) {
             Ok(Ok(_)) => return false,
             Ok(Err(failure)) => failure.what,
             Err(_) => "a node panicked".to_owned(),
         };
-        println!("{sabotage:?}, seed {seed}: {what}");
+        println!("{planted_bug:?}, seed {seed}: {what}");
         symptoms.iter().any(|symptom| what.contains(symptom))
     })
 }

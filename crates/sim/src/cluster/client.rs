@@ -47,7 +47,7 @@ const MEMBERS: i32 = 3;
 const READERS: [i32; 2] = [2, 1];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const BACKOFF: Duration = Duration::from_millis(50);
-/// Beside its number and its topic's id, so that segments fill.
+/// Added to a record's number and topic id, so that segments fill up.
 const PADDING: [u8; 184] = [7; 184];
 
 pub type Shared = Arc<Mutex<Ledger>>;
@@ -84,12 +84,12 @@ pub struct Client {
     leaders: BTreeMap<i32, Leader>,
 }
 
-/// Who leads a partition, as far as a client knows.
+/// A client's view of a partition's leader.
 #[derive(Clone, Copy)]
 struct Leader {
     id: i32,
     epoch: i32,
-    /// It did not answer as a leader: to be asked for anew.
+    /// Forgets a node that did not respond as the leader, so that the leader is looked up again.
     is_stale: bool,
 }
 
@@ -119,7 +119,7 @@ impl Client {
         Self { topic, ..self }
     }
 
-    /// The answer of a node, if there is one.
+    /// Sends a request to a node and returns its response, if one arrives.
     async fn ask<R: Request>(&mut self, node: i32, request: &R) -> Option<R::Response> {
         self.ask_at(node, CLIENT_PORT, request).await
     }
@@ -150,7 +150,7 @@ impl Client {
         sleep(Duration::from_millis(1 + self.random.below(ms_max) as u64)).await;
     }
 
-    /// Learns who leads.
+    /// Discovers the leader.
     async fn look(&mut self) {
         let topic = MetadataRequestTopic { name: Some(self.topic.into()), ..Default::default() };
         let request = MetadataRequest {
@@ -172,7 +172,7 @@ impl Client {
                 }
                 for partition in &topic.partitions {
                     let known = self.leaders.entry(partition.partition_index).or_default();
-                    // A node that is cut off tells of the past.
+                    // A node that is cut off returns stale metadata.
                     known.is_stale &= partition.leader_epoch < known.epoch || partition.leader_id <= 0;
                     if partition.leader_epoch >= known.epoch {
                         (known.id, known.epoch) = (partition.leader_id, partition.leader_epoch);
@@ -196,7 +196,7 @@ impl Client {
         self.leaders.entry(partition).or_default().is_stale = true;
     }
 
-    /// Creates a topic; whoever comes second finds it.
+    /// Creates a topic, or finds it if another client was first.
     pub async fn create(&mut self, name: &str) {
         loop {
             let topic = CreatableTopic {
@@ -254,7 +254,7 @@ impl Client {
                 Some((ErrorCode::DuplicateSequenceNumber, _)) => -1,
                 Some((code, _)) if !code.is_retriable() => {
                     let what = format!(
-                        "partition {partition} of {}: number {number} was refused with {}",
+                        "partition {partition} of {}: number {number} was rejected with {}",
                         self.topic,
                         code.name()
                     );
@@ -301,7 +301,7 @@ impl Client {
             let answer = self.ask(leader.id, &request).await;
             let found = answer.and_then(|mut answer| answer.responses.pop()?.partitions.pop());
             let is_answer = |found: &PartitionData| {
-                // Who guesses the epoch may meet a follower that does not go as far.
+                // A client that guesses the epoch may reach a follower whose log is shorter.
                 let is_guess = epoch != leader.epoch && found.error_code != 0;
                 !is_guess && found.error_code != ErrorCode::NotLeaderOrFollower.code()
             };
@@ -357,7 +357,7 @@ impl Client {
         }
     }
 
-    /// Commits one offset after the other, and asks in between what is committed.
+    /// Commits increasing offsets, and fetches the committed offset in between.
     pub async fn commit(mut self, group: String) {
         let mut offset = 0;
         let mut coordinator = self.coordinator(&group).await;
@@ -386,7 +386,7 @@ impl Client {
         }
     }
 
-    /// The error code of the answer, if there is one.
+    /// Returns the error code of the response, if one arrives.
     async fn try_commit(&mut self, coordinator: i32, commit: Commit<'_>) -> Option<i16> {
         let Commit { group, partition, offset, generation, member, instance } = commit;
         let asked = OffsetCommitRequestPartition {
@@ -416,7 +416,7 @@ impl Client {
         Some(code)
     }
 
-    /// Whether there was an answer.
+    /// Returns whether a response arrived.
     async fn ask_committed(&mut self, coordinator: i32, group: &str, partition: i32) -> bool {
         let topic = OffsetFetchRequestTopics {
             topic_id: self.topic_id,
@@ -444,7 +444,7 @@ impl Client {
     }
 }
 
-/// Every client's task. Producers ask for `acks`, and take every acknowledgement for one of all replicas in sync.
+/// Starts the tasks of all clients. Producers use `acks`, and treat every acknowledgement as one by the whole ISR.
 pub fn tasks(
     rpc: &Arc<RpcNetwork>,
     layout: &Layout,

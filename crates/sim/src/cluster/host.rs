@@ -24,8 +24,8 @@ use super::client::OFFSETS_PARTITIONS;
 use super::net::Net;
 use super::tamper::Tamper;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
+use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
-use crate::sabotage::{self, Sabotage};
 
 pub const CLIENT_PORT: u16 = 9092;
 /// Wall time at the beginning.
@@ -103,7 +103,7 @@ pub enum Life {
     #[default]
     Starting,
     Running(Arc<Node>),
-    /// Somebody asked it to, and it has.
+    /// The node has stopped on request.
     Stopped,
     Ended(String),
 }
@@ -138,7 +138,7 @@ pub struct Host {
     pub disk: SimDisk,
     config: ServerConfig,
     net: Net,
-    sabotage: Option<Sabotage>,
+    planted_bug: Option<PlantedBug>,
     sync_ms_max: i64,
     /// Of each life's syncs.
     seeds: Random,
@@ -146,7 +146,7 @@ pub struct Host {
     up: Option<Driven>,
     life: SharedLife,
     stopping: Arc<Notify>,
-    /// Its node was asked to stop.
+    /// Whether a shutdown of the node was requested.
     is_stopping: bool,
     /// The disk fails, or will; until the next start.
     pub disk_is_broken: bool,
@@ -177,7 +177,7 @@ pub struct Layout {
     pub controllers: RangeInclusive<i32>,
     /// The release whose feature levels it begins with; the newest's if none.
     pub release: Option<&'static str>,
-    /// Whether the voters are those of the settings (`kraft.version` 0) and not of the metadata log.
+    /// Whether the voters come from the config (`kraft.version` 0) and not from the metadata log.
     pub static_voters: bool,
     pub log_dirs: &'static [&'static str],
     /// Whether every record is synced before it counts: then no number of power losses may lose one.
@@ -235,8 +235,8 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
         layout.log_dirs.join(","),
         if layout.synced { "log.flush.interval.messages=1\n" } else { "" }
     );
-    let properties = Properties::parse("sim", &text).expect("the settings are well-formed");
-    ServerConfig::from_properties(&properties).expect("the settings are valid").0
+    let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
+    ServerConfig::from_properties(&properties).expect("the configs are valid").0
 }
 
 fn format(
@@ -257,7 +257,7 @@ fn format(
 }
 
 impl Host {
-    pub fn format(id: i32, layout: &Layout, net: &Net, sabotage: Option<Sabotage>) -> Self {
+    pub fn format(id: i32, layout: &Layout, net: &Net, planted_bug: Option<PlantedBug>) -> Self {
         let disk = SimDisk::new();
         let config = config(id, layout);
         let quorum = match layout.controllers.contains(&id) && !layout.static_voters {
@@ -270,7 +270,7 @@ impl Host {
             disk,
             config,
             net: net.clone(),
-            sabotage,
+            planted_bug,
             sync_ms_max: layout.sync_ms_max,
             seeds: Random::new(layout.sync_seed ^ id as u64),
             sent_arrives: layout.sent_arrives,
@@ -296,10 +296,10 @@ impl Host {
         let mut driven = Driven::new(now_ms, self.sync_ms_max, self.seeds.number());
         driven.skew_ms = self.skew_ms;
         (self.life, self.stopping, self.is_stopping) = Default::default();
-        let disk = sabotage::disk(&self.disk, self.sabotage);
-        let hook = self
-            .sabotage
-            .map(|sabotage| Arc::new(Tamper::new(sabotage, Arc::clone(&self.life))) as Arc<dyn RequestHook>);
+        let disk = planted_bug::disk(&self.disk, self.planted_bug);
+        let hook = self.planted_bug.map(|planted_bug| {
+            Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life))) as Arc<dyn RequestHook>
+        });
         let environment = Environment { disk, network: self.net.of(self.id), hook, ..Environment::default() };
         let (config, life) = (self.config.clone(), Arc::clone(&self.life));
         let stopping = Arc::clone(&self.stopping);
@@ -340,7 +340,7 @@ impl Host {
         node(&self.life).filter(|_| self.is_up() && !self.is_stopping)
     }
 
-    /// Why it runs no more, though nobody has ended it.
+    /// Returns why the node exited on its own, if it did.
     pub fn ended(&self) -> Option<String> {
         match &*lock(&self.life) {
             Life::Ended(reason) if self.is_up() => Some(reason.clone()),
@@ -348,7 +348,7 @@ impl Host {
         }
     }
 
-    /// Asks the node to stop, as an operator does.
+    /// Requests a controlled shutdown.
     pub fn stop(&mut self) {
         self.is_stopping = true;
         self.stopping.notify_one();

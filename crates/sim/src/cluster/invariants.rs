@@ -1,5 +1,5 @@
-//! What replicas promise each other, looked at all the time: one leader in each epoch, and in-sync replicas that have
-//! everything that is committed, also when they have come back and nobody leads.
+//! Invariants across replicas, checked continuously. Each epoch has one leader, and every ISR member has all committed
+//! records, even after a restart while the partition has no leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::host::Host;
 
 #[derive(Debug, Default)]
 pub struct Invariants {
-    /// Who led a partition in its last epoch.
+    /// The leader of each partition in its latest epoch.
     leaders: BTreeMap<(Uuid, i32), (LeaderEpoch, NodeId)>,
     committed: HighWatermarks,
     /// What was committed when a host was down last.
@@ -73,8 +73,8 @@ impl Invariants {
         Ok(())
     }
 
-    /// Who has registered again and may lead has what was committed before it started. This needs no leader to compare
-    /// with, where the last one may be who has lost it.
+    /// A broker that has registered again and may become the leader must have everything that was committed before it
+    /// started. This check needs no current leader, because the last leader may be the one that lost the records.
     fn check_returned(
         &self,
         node: &Node,
@@ -101,9 +101,9 @@ impl Invariants {
     }
 }
 
-/// Who is in sync, as the leader and the metadata say, has what the leader says is committed, and so has who may lead
-/// without being in sync (KIP-966). Looked at only where the leader knows as much as the follower: of the follower's
-/// last start, and of replicas that went and came back.
+/// Every ISR member, according to both the leader and the metadata, must have what the leader reports as committed. So
+/// must every eligible leader replica (KIP-966). This is checked only if the leader's metadata is as recent as the
+/// follower's, regarding the follower's last start and replicas that were removed and added again.
 fn check_in_sync(
     leader: &Node,
     image: &MetadataImage,

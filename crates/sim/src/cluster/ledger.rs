@@ -1,8 +1,8 @@
-//! What clients asked and were told, kept apart from the cluster, and whether the cluster still stands by it.
+//! The requests and responses of clients, kept outside the cluster, and checks that the cluster honours them.
 //!
-//! Each partition has one idempotent producer that sends the numbers from 0 on and goes on only when a number is
-//! acknowledged: so a record's number is its offset, or something was lost, doubled or put out of order. It carries its
-//! topic's id, too: what is left of a topic that was deleted is nothing of another with the same name.
+//! Each partition has one idempotent producer. It sends the numbers from 0 upwards and continues only after an
+//! acknowledgement, so a record's number equals its offset unless something was lost, duplicated or reordered. A record
+//! also carries its topic id, which distinguishes the remains of a deleted topic from a new topic with the same name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ pub struct Ledger {
     seen: BTreeMap<(i32, Place), i64>,
     /// By group and partition.
     committed: BTreeMap<(String, i32), Committed>,
-    /// By partition of the offsets topic: who coordinates its groups, and where in the metadata log that was known.
+    /// For each partition of the offsets topic: its coordinator, and the metadata offset at which that was known.
     coordinators: BTreeMap<i32, (Offset, i32)>,
     /// By group, generation and partition: the member that owns it.
     owners: BTreeMap<(String, i32, i32), String>,
@@ -58,9 +58,9 @@ pub struct Ledger {
 /// the generations before.
 #[derive(Debug)]
 struct Committed {
-    /// The highest that was asked for.
+    /// The highest offset that a client tried to commit.
     asked: i64,
-    /// By node: the highest that it acknowledged, or told somebody who asked.
+    /// For each node: the highest offset that it acknowledged or returned from OffsetFetch.
     known: BTreeMap<i32, i64>,
 }
 
@@ -104,7 +104,7 @@ impl Ledger {
         self.acknowledged.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>().len()
     }
 
-    /// `offset` is -1 where the answer was that the record is there already.
+    /// `offset` is -1 if the response reported a duplicate.
     pub fn acknowledged(&mut self, place: Place, number: i64, offset: i64) {
         self.acknowledgements += 1;
         self.acknowledged.insert(place, number + 1);
@@ -131,7 +131,7 @@ impl Ledger {
         self.epochs.get(&(node, place)).copied().unwrap_or(-1)
     }
 
-    /// A node took `epoch` for its own when it was asked; it had taken `before` for its own when the question was sent.
+    /// Records that a node accepted a request for `epoch`. It had already accepted `before` when that request was sent.
     pub fn served(&mut self, node: i32, place: Place, epoch: i32, before: i32) {
         let highest = self.epochs.entry((node, place)).or_insert(epoch);
         *highest = (*highest).max(epoch);
@@ -191,14 +191,14 @@ impl Ledger {
         self.know(node, group, partition, offset);
     }
 
-    /// The metadata log says up to `offset` who coordinates the groups of a partition of the offsets topic.
+    /// Records the coordinator of a partition of the offsets topic, according to the metadata log up to `offset`.
     pub fn coordinates(&mut self, offsets_partition: i32, node: i32, offset: Offset) {
         let known = self.coordinators.entry(offsets_partition).or_insert((offset, node));
         *known = (*known).max((offset, node));
     }
 
-    /// What a node must know, or more, of what is committed. Of one that has been replaced and has not heard of it,
-    /// that is what it knew before: as Apache Kafka's, a coordinator that is cut off answers from its memory.
+    /// Returns the lowest committed offset that a node may report. For a replaced coordinator that does not know it
+    /// yet, this is what it knew before: like Apache Kafka's, a coordinator that is cut off responds from memory.
     pub fn must_know(&mut self, node: i32, group: &str, partition: i32) -> i64 {
         let coordinator = self.coordinators.get(&partition_for(group, OFFSETS_PARTITIONS));
         let is_replaced = coordinator.is_some_and(|(_, coordinator)| *coordinator != node);
@@ -207,19 +207,19 @@ impl Ledger {
         of_whom.map(|(_, offset)| *offset).max().unwrap_or(-1)
     }
 
-    /// A node says what is committed; when it was asked it had to know `at_least`.
+    /// Checks a committed offset that a node reports. It had to know `at_least` when the request was sent.
     pub fn fetched(&mut self, node: i32, group: &str, partition: i32, offset: i64, at_least: i64) {
         self.reads += 1;
         self.know(node, group, partition, offset);
         let asked = self.committed(group, partition).asked;
         if offset < at_least || offset > asked {
             self.breaks(format!(
-                "group {group} is at {offset} of partition {partition}, but {at_least} was committed and {asked} asked for"
+                "group {group} is at {offset} of partition {partition}, but {at_least} was committed and {asked} requested"
             ));
         }
     }
 
-    /// A member was told what it owns in a generation.
+    /// Records the assignment that a member received in a generation.
     pub fn owns(&mut self, group: &str, generation: i32, member: &str, partitions: &[i32]) {
         for partition in partitions {
             let key = (group.to_owned(), generation, *partition);
@@ -277,7 +277,7 @@ pub fn numbers(batch: &ottla_record::Batch, topic: Uuid) -> Result<Vec<(i64, i64
     for record in batch.records().map_err(|error| error.to_string())? {
         let record = record.map_err(|error| error.to_string())?;
         let value = record.value.as_deref().unwrap_or_default();
-        let (number, rest) = value.split_first_chunk().ok_or("a record of nobody")?;
+        let (number, rest) = value.split_first_chunk().ok_or("a record that no producer sent")?;
         if !rest.starts_with(&topic.0) {
             return Err(format!("a record of another topic at offset {}", record.offset));
         }

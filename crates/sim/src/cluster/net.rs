@@ -190,8 +190,8 @@ impl Net {
         }
     }
 
-    /// The host's process is gone: nobody listens, peers find their connections reset, or at an end after what was on
-    /// its way if `sent_arrives`.
+    /// Simulates the exit of the host's process. Its listeners close, and peers see a connection reset or, if
+    /// `sent_arrives`, the data in flight followed by the end of the stream.
     pub fn crash(&self, host: i32, sent_arrives: bool) {
         let mut state = self.state();
         let State { listeners, connections, .. } = &mut *state;

@@ -1,4 +1,4 @@
-//! Deliberate faults in a broker's handling of requests: it handles another one, or none.
+//! Planted bugs in a broker's request handling: it handles a modified request, or none.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -27,21 +27,21 @@ use ottla_server::api::{Intervention, RequestContext, RequestHook};
 
 use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 use super::host::{SharedLife, node};
-use crate::sabotage::Sabotage;
+use crate::planted_bug::PlantedBug;
 
 /// A node with one of the faults.
 #[derive(Debug)]
 pub struct Tamper {
-    sabotage: Sabotage,
+    planted_bug: PlantedBug,
     /// The node itself, once it runs.
     life: SharedLife,
-    /// By group, or by fixed identity: the last generation that this node has seen somebody sync, and whom.
+    /// For each group or static member: the generation and member id of the last SyncGroup that this node saw.
     generations: Mutex<BTreeMap<Str, (i32, Str)>>,
 }
 
 impl Tamper {
-    pub fn new(sabotage: Sabotage, life: SharedLife) -> Self {
-        Self { sabotage, life, generations: Mutex::default() }
+    pub fn new(planted_bug: PlantedBug, life: SharedLife) -> Self {
+        Self { planted_bug, life, generations: Mutex::default() }
     }
 
     fn generations(&self) -> MutexGuard<'_, BTreeMap<Str, (i32, Str)>> {
@@ -52,17 +52,17 @@ impl Tamper {
 impl RequestHook for Tamper {
     fn intervene(&self, context: &RequestContext, body: Bytes) -> Option<Intervention> {
         let is_of_quorum = &*context.listener == "CONTROLLER";
-        match (self.sabotage, context.api_key) {
-            (Sabotage::SkipDivergence, ApiKey::Fetch) if !is_of_quorum => {
+        match (self.planted_bug, context.api_key) {
+            (PlantedBug::SkipDivergence, ApiKey::Fetch) if !is_of_quorum => {
                 of_partitions(context, body, |partition| partition.last_fetched_epoch = -1)
             }
-            (Sabotage::SkipLeaderEpoch, ApiKey::Fetch) if !is_of_quorum => {
+            (PlantedBug::SkipLeaderEpoch, ApiKey::Fetch) if !is_of_quorum => {
                 of_partitions(context, body, |partition| partition.current_leader_epoch = -1)
             }
-            (Sabotage::SkipBrokerEpoch, ApiKey::Fetch) if !is_of_quorum => {
+            (PlantedBug::SkipBrokerEpoch, ApiKey::Fetch) if !is_of_quorum => {
                 replace(context, body, |request: &mut FetchRequest| request.replica_state.replica_epoch = -1)
             }
-            (Sabotage::SkipBrokerEpoch, ApiKey::AlterPartition) => {
+            (PlantedBug::SkipBrokerEpoch, ApiKey::AlterPartition) => {
                 let image = node(&self.life)?.image().clone();
                 replace(context, body, |request: &mut AlterPartitionRequest| {
                     request.broker_epoch = current_epoch(&image, request.broker_id);
@@ -71,31 +71,31 @@ impl RequestHook for Tamper {
                     in_sync.for_each(|broker| broker.broker_epoch = -1);
                 })
             }
-            (Sabotage::SkipBrokerEpoch, ApiKey::BrokerHeartbeat) => {
+            (PlantedBug::SkipBrokerEpoch, ApiKey::BrokerHeartbeat) => {
                 let image = node(&self.life)?.image().clone();
                 replace(context, body, |request: &mut BrokerHeartbeatRequest| {
                     request.broker_epoch = current_epoch(&image, request.broker_id);
                 })
             }
-            (Sabotage::TakeCrashForStop, ApiKey::BrokerRegistration) => {
+            (PlantedBug::TakeCrashForStop, ApiKey::BrokerRegistration) => {
                 let image = node(&self.life)?.image().clone();
                 replace(context, body, |request: &mut BrokerRegistrationRequest| {
                     request.previous_broker_epoch = current_epoch(&image, request.broker_id);
                 })
             }
-            (Sabotage::AssumeInSync, ApiKey::AlterPartition) => {
+            (PlantedBug::AssumeInSync, ApiKey::AlterPartition) => {
                 answer(context, &granted(&decode(context, body)?))
             }
-            (Sabotage::LetAllIn, ApiKey::AlterPartition) => {
+            (PlantedBug::LetAllIn, ApiKey::AlterPartition) => {
                 let image = node(&self.life)?.image().clone();
                 replace(context, body, |request: &mut AlterPartitionRequest| let_all_in(&image, request))
             }
-            (Sabotage::ForgetCommits, ApiKey::OffsetCommit) => {
+            (PlantedBug::ForgetCommits, ApiKey::OffsetCommit) => {
                 let request: OffsetCommitRequest = decode(context, body)?;
                 let offset = request.topics.first()?.partitions.first()?.committed_offset;
                 if offset % 16 == 15 { answer(context, &committed(&request)) } else { None }
             }
-            (Sabotage::AnswerWhileLoading, ApiKey::OffsetFetch) => {
+            (PlantedBug::AnswerWhileLoading, ApiKey::OffsetFetch) => {
                 let request: OffsetFetchRequest = decode(context, body)?;
                 let group = request.groups.first()?;
                 let partition = partition_for(&group.group_id, OFFSETS_PARTITIONS);
@@ -104,13 +104,13 @@ impl RequestHook for Tamper {
                     handle.standing().leads && handle.view().high_watermark() < handle.epoch_start();
                 if is_loading { answer(context, &nothing_committed(&request)) } else { None }
             }
-            (Sabotage::SkipFencing, ApiKey::SyncGroup) => {
+            (PlantedBug::SkipFencing, ApiKey::SyncGroup) => {
                 let request: SyncGroupRequest = decode(context, body)?;
                 let seen = (request.generation_id, request.member_id);
                 self.generations().insert(request.group_instance_id?, seen);
                 None
             }
-            (Sabotage::SkipFencing, ApiKey::OffsetCommit) => {
+            (PlantedBug::SkipFencing, ApiKey::OffsetCommit) => {
                 let generations = self.generations();
                 replace(context, body, |request: &mut OffsetCommitRequest| {
                     let instance = request.group_instance_id.as_ref();
@@ -120,13 +120,13 @@ impl RequestHook for Tamper {
                     }
                 })
             }
-            (Sabotage::SkipGeneration, ApiKey::SyncGroup) => {
+            (PlantedBug::SkipGeneration, ApiKey::SyncGroup) => {
                 let request: SyncGroupRequest = decode(context, body)?;
                 let seen = (request.generation_id, request.member_id);
                 self.generations().insert(request.group_id, seen);
                 None
             }
-            (Sabotage::SkipGeneration, ApiKey::OffsetCommit) => {
+            (PlantedBug::SkipGeneration, ApiKey::OffsetCommit) => {
                 let generations = self.generations();
                 replace(context, body, |request: &mut OffsetCommitRequest| {
                     if let Some((generation, member)) = generations.get(&request.group_id)
@@ -138,7 +138,7 @@ impl RequestHook for Tamper {
                     }
                 })
             }
-            (Sabotage::MixAssignments, ApiKey::SyncGroup) => {
+            (PlantedBug::MixAssignments, ApiKey::SyncGroup) => {
                 replace(context, body, |request: &mut SyncGroupRequest| {
                     let first = request.assignments.first().map(|first| first.assignment.clone());
                     for assigned in &mut request.assignments {

@@ -13,16 +13,16 @@ use ottla_runtime::random;
 use ottla_server::node::Node;
 
 use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared, TOPIC, lock};
+use super::faults;
 use super::host::{Driven, Host, Layout};
 use super::invariants::Invariants;
 use super::net::Net;
-use super::trouble;
+use crate::planted_bug::PlantedBug;
 use crate::random::Random;
-use crate::sabotage::Sabotage;
 use crate::world::Failure;
 
 const BROKERS: i32 = 3;
-/// Beside the one that also holds the metadata log, on hosts that have two.
+/// The log directory without the metadata log, on hosts that have two.
 const SECOND_DIR: &str = "/data2";
 /// The host that the clients run on.
 const CLIENTS: i32 = 100;
@@ -56,7 +56,7 @@ pub struct World {
     clients: Driven,
     ledger: Shared,
     invariants: Invariants,
-    /// By host: the last image that was looked at.
+    /// For each host: the last image that was checked.
     images: BTreeMap<i32, Offset>,
     crashes: usize,
     stops: usize,
@@ -70,16 +70,16 @@ pub struct World {
     pub synced: bool,
     /// The host that lost power last, and with it what was acknowledged, until all replicas are in sync again.
     lost_power: Option<i32>,
-    /// The broker that is to be the last in sync and lose its power, as soon as the cluster is whole. Left to chance,
-    /// that comes to a loss in one story of a hundred.
+    /// The broker that will become the last ISR member and lose power, as soon as the cluster is healthy. Random faults
+    /// alone lead to such a loss in only one run of a hundred.
     pub last_in_sync: Option<i32>,
-    story: Vec<String>,
+    event_log: Vec<String>,
 }
 
-/// Plays one seed for so many simulated seconds, then heals everything and audits.
-pub fn play(seed: u64, seconds: u64, sabotage: Option<Sabotage>) -> Result<Report, Failure> {
+/// Runs one seed for the given simulated time, then heals all faults and audits the result.
+pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<Report, Failure> {
     random::set_for_thread(Some(seed));
-    let mut world = World::new(seed, sabotage);
+    let mut world = World::new(seed, planted_bug);
     let outcome = world.run(seconds * 1000);
     random::set_for_thread(None);
     ottla_runtime::clock::set_for_thread(None);
@@ -87,7 +87,7 @@ pub fn play(seed: u64, seconds: u64, sabotage: Option<Sabotage>) -> Result<Repor
         world.note(what.clone());
         world.describe();
     }
-    let World { net, ledger, crashes, stops, story, .. } = &mut world;
+    let World { net, ledger, crashes, stops, event_log, .. } = &mut world;
     let ledger = lock(ledger);
     match outcome {
         Ok(()) => Ok(Report {
@@ -100,15 +100,15 @@ pub fn play(seed: u64, seconds: u64, sabotage: Option<Sabotage>) -> Result<Repor
             crashes: *crashes,
             stops: *stops,
         }),
-        Err(what) => Err(Failure { seed, what, story: std::mem::take(story) }),
+        Err(what) => Err(Failure { seed, what, event_log: std::mem::take(event_log) }),
     }
 }
 
 impl World {
-    fn new(seed: u64, sabotage: Option<Sabotage>) -> Self {
+    fn new(seed: u64, planted_bug: Option<PlantedBug>) -> Self {
         let mut random = Random::new(seed);
         let net = Net::new(random.number(), 3);
-        // Of a stream of its own, so that the rest of a story does not hang on what is decided here.
+        // A separate random stream, so that the rest of the run does not depend on these choices.
         let mut apart = Random::new(!seed);
         let layout = Layout {
             brokers: 1..=BROKERS,
@@ -116,25 +116,26 @@ impl World {
             release: [None, Some("4.1"), Some("4.2"), Some("4.3")][random.below(4) as usize],
             static_voters: random.chance(300),
             log_dirs: if random.chance(300) { &["/data", SECOND_DIR] } else { &["/data"] },
-            synced: apart.chance(300) || sabotage == Some(Sabotage::ForgetRecords),
+            synced: apart.chance(300) || planted_bug == Some(PlantedBug::ForgetRecords),
             sync_ms_max: [0, 0, 30, 400][apart.below(4) as usize],
             sent_arrives: apart.chance(500),
             replaces_controllers: apart.chance(500),
             sync_seed: apart.number(),
         };
         let synced = layout.synced;
-        // Controllers that pause with their brokers fence nobody.
+        // Controllers that are paused together with their brokers fence no broker.
         let is_apart = *layout.controllers.start() > BROKERS;
         let last_in_sync = (is_apart && apart.chance(400)).then(|| 1 + apart.below(BROKERS.into()) as i32);
-        let hosts: Vec<Host> = layout.hosts().map(|id| Host::format(id, &layout, &net, sabotage)).collect();
+        let hosts: Vec<Host> =
+            layout.hosts().map(|id| Host::format(id, &layout, &net, planted_bug)).collect();
         let ledger = Shared::default();
         let clients = Driven::new(0, 0, 0);
         let rpc = RpcNetwork::over(net.of(CLIENTS));
-        let acks = if sabotage == Some(Sabotage::AnswerEarly) { 1 } else { -1 };
+        let acks = if planted_bug == Some(PlantedBug::AnswerEarly) { 1 } else { -1 };
         for task in client::tasks(&rpc, &layout, &mut random, &ledger, acks) {
             clients.spawn(task);
         }
-        let (due, story) = (layout.hosts().map(|id| (1, id)).collect(), vec![format!("{layout:?}")]);
+        let (due, event_log) = (layout.hosts().map(|id| (1, id)).collect(), vec![format!("{layout:?}")]);
         let (crashes, stops, power_cuts, repairs, lost_power) = (0, 0, Vec::new(), Vec::new(), None);
         Self {
             now_ms: 0,
@@ -153,20 +154,20 @@ impl World {
             synced,
             lost_power,
             last_in_sync,
-            story,
+            event_log,
         }
     }
 
     fn run(&mut self, ms: u64) -> Result<(), String> {
-        let mut trouble_at = if self.random.chance(300) { 0 } else { QUIET_MS };
+        let mut next_fault_ms = if self.random.chance(300) { 0 } else { QUIET_MS };
         while self.now_ms < ms {
-            if self.now_ms >= trouble_at {
-                trouble_at = self.now_ms + 200 + self.random.below(5000) as u64;
-                trouble::strike(self);
+            if self.now_ms >= next_fault_ms {
+                next_fault_ms = self.now_ms + 200 + self.random.below(5000) as u64;
+                faults::inject(self);
             }
             self.step()?;
         }
-        self.note("everything heals".to_owned());
+        self.note("all faults are healed".to_owned());
         self.net.heal();
         self.net.set_delay(3);
         self.hosts.iter_mut().for_each(|host| host.paused_until = 0);
@@ -239,7 +240,7 @@ impl World {
         }
     }
 
-    /// Tells the ledger what hosts have heard from the metadata log, at once.
+    /// Immediately records in the ledger what the hosts have read from the metadata log.
     fn note_metadata(&mut self) {
         for (host, node) in self.hosts.iter().filter_map(|host| Some((host.id, host.node()?))) {
             let image = node.image();
@@ -270,17 +271,17 @@ impl World {
         }
         match self.hosts[index].ended() {
             Some(reason) if self.hosts[index].disk_is_broken || self.led_before(id, &reason) => {
-                self.note(format!("node {id} ends: {reason}"));
+                self.note(format!("node {id} exits: {reason}"));
                 self.crash(id, CrashImage::ProcessKilled);
                 Ok(())
             }
-            Some(reason) => Err(format!("node {id} ends: {reason}")),
+            Some(reason) => Err(format!("node {id} exits: {reason}")),
             None => Ok(()),
         }
     }
 
-    /// Whether a controller ends for having led before its disk was emptied: it must not act as who it was, which the
-    /// others take for their leader until they elect another.
+    /// Returns whether a controller exited because it was the leader before its disk was emptied. It must not act as
+    /// its former self, which its peers regard as the leader until they elect another.
     fn led_before(&self, id: i32, reason: &str) -> bool {
         lock(&self.ledger).newcomer == Some(id) && reason.contains("was emptied while it led")
     }
@@ -304,7 +305,7 @@ impl World {
         self.comes_back(id, ms_max);
     }
 
-    /// What the operator asked for: a controller's machine is gone with all that it had, and another takes its place.
+    /// Replaces a controller's machine, and all its data, as the operator requested.
     fn replace_disk(&mut self) {
         let Some(id) = lock(&self.ledger).to_replace.take() else { return };
         self.crash(id, CrashImage::ProcessKilled);
@@ -351,14 +352,14 @@ impl World {
             let ms = 3_500 + self.random.below(4_000) as u64;
             self.hosts[other as usize - 1].paused_until = self.now_ms + ms;
         }
-        // Nobody else is to lose anything until then.
+        // No other host may lose data until then.
         self.lost_power = Some(id);
         let at = self.now_ms + 2_000 + self.random.below(2_000) as u64;
         self.power_cuts.push((at, id));
     }
 
     pub fn stop(&mut self, id: i32) {
-        self.note(format!("host {id} is to stop"));
+        self.note(format!("host {id} starts a controlled shutdown"));
         self.hosts[id as usize - 1].stop();
     }
 
@@ -396,7 +397,7 @@ impl World {
 
     /// In the end every replica holds the same bytes, and all that was acknowledged.
     fn audit(&mut self) -> Result<(), String> {
-        // Nobody writes any more; followers get the rest.
+        // All writes have stopped, and the followers catch up.
         self.clients = Driven::new(self.now_ms, 0, 0);
         self.net.crash(CLIENTS, false);
         for _ in 0..3_000 {
@@ -437,7 +438,7 @@ impl World {
         lock(&self.ledger).broken().map_or(Ok(()), |broken| Err(broken.to_owned()))
     }
 
-    /// What every host knows of the partitions, for whoever has to find out why.
+    /// Logs every host's view of the partitions, for debugging a failure.
     fn describe(&mut self) {
         let nodes: Vec<_> = self.hosts.iter().filter_map(|host| Some((host.id, host.node()?))).collect();
         for (id, node) in nodes {
@@ -459,7 +460,7 @@ impl World {
     }
 
     pub fn note(&mut self, line: String) {
-        self.story.push(format!("{:>9.3} {line}", self.now_ms as f64 / 1000.0));
+        self.event_log.push(format!("{:>9.3} {line}", self.now_ms as f64 / 1000.0));
     }
 }
 

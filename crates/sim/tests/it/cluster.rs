@@ -1,10 +1,10 @@
 //! Fixed seeds of the simulation of whole nodes.
 
-use ottla_sim::cluster::{Report, play};
+use ottla_sim::cluster::{Report, run};
 
 fn clean(seed: u64, seconds: u64) -> Report {
-    play(seed, seconds, None).unwrap_or_else(|failure| {
-        failure.story.iter().for_each(|line| println!("{line}"));
+    run(seed, seconds, None).unwrap_or_else(|failure| {
+        failure.event_log.iter().for_each(|line| println!("{line}"));
         panic!("seed {seed}: {}", failure.what)
     })
 }
@@ -20,7 +20,7 @@ fn the_same_seed_gives_the_same_trace_of_whole_nodes() {
             && first.generations > 0
             && first.crashes > 0
             && first.stops > 0,
-        "it does something: {first:?}"
+        "the run did too little: {first:?}"
     );
     assert_ne!(clean(2, 8).trace, first.trace);
 }

@@ -2,10 +2,10 @@
 
 mod cluster;
 
-use ottla_sim::{Report, play};
+use ottla_sim::{Report, run};
 
 fn clean(seed: u64) -> Report {
-    play(seed, 40, None).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what))
+    run(seed, 40, None).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what))
 }
 
 #[test]
@@ -13,7 +13,7 @@ fn the_same_seed_gives_the_same_trace() {
     for seed in 0..6 {
         let first = clean(seed);
         assert_eq!(clean(seed), first);
-        assert!(first.steps > 1000 && first.committed > 10, "seed {seed} does something: {first:?}");
+        assert!(first.steps > 1000 && first.committed > 10, "seed {seed} did too little: {first:?}");
     }
     assert_ne!(clean(1).trace, clean(2).trace);
 }

@@ -10,7 +10,7 @@ use crate::node::CONTROLLER_PORT;
 const BETWEEN_MS_MAX: i64 = 2_000;
 
 impl Client {
-    /// One heartbeat after the other, of incarnations that the controller asked knows to have ended.
+    /// Keeps sending heartbeats of broker incarnations that the receiving controller knows to have ended.
     pub async fn send_late(mut self, controllers: RangeInclusive<i32>) {
         loop {
             self.pause(BETWEEN_MS_MAX).await;

@@ -1,6 +1,6 @@
-//! A member of a group: joins, shares the partitions out if it leads, commits while it owns, leaves, or falls silent
-//! for longer than its session and then goes on as if nothing had happened. One of fixed identity does not leave: it
-//! starts anew in its own place, and whoever still goes by its former id is refused.
+//! A group member. It joins, assigns the partitions if it is the leader, and commits while it owns them. Then it
+//! leaves, or is silent for longer than its session and continues as if nothing had happened. A static member does not
+//! leave: it restarts under the same instance id, and requests with its former member id must be rejected.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const SILENCE_MS_MAX: i64 = 15_000;
 /// The offsets that a generation commits are above all of the generations before it.
 const OFFSETS_OF_GENERATION: i64 = 1_000_000;
 
-/// A member between one answer and the next.
+/// The state of a member between two responses.
 struct Member {
     group: String,
     coordinator: i32,
@@ -31,7 +31,7 @@ struct Member {
     instance: Option<Str>,
     /// Empty until the coordinator has given one.
     id: Str,
-    /// What it was before it started anew: id and generation.
+    /// The member id and generation from before its restart.
     former: Option<(Str, i32)>,
     generation: i32,
     /// What it commits next. An offset is committed until that is acknowledged.
@@ -104,7 +104,7 @@ impl Client {
         Some(owned)
     }
 
-    /// Commits under the id that it had before: nobody may take that, now that another has its place.
+    /// Commits with the former member id, which the coordinator must reject now that it has been replaced.
     async fn go_by_former_id(&mut self, member: &mut Member) {
         let Some((id, generation)) = member.former.take().filter(|(id, _)| *id != member.id) else { return };
         let commit = Commit {
@@ -118,12 +118,12 @@ impl Client {
         if self.try_commit(member.coordinator, commit).await == Some(0) {
             let Member { group, coordinator, id, .. } = member;
             lock(&self.ledger).breaks(format!(
-                "node {coordinator} takes a commit of group {group} from whom {id} replaced"
+                "node {coordinator} accepts a commit in group {group} from the member that {id} replaced"
             ));
         }
     }
 
-    /// Commits and beats until it is told to join anew.
+    /// Commits and sends heartbeats until the coordinator requires a rejoin.
     async fn own(&mut self, member: &mut Member, owned: &[i32]) {
         member.offset = member.offset.max(i64::from(member.generation) * OFFSETS_OF_GENERATION);
         loop {
@@ -206,7 +206,7 @@ impl Member {
     }
 }
 
-/// Every partition to one member, in turn; nothing unless the answer is the leader's.
+/// Assigns the partitions round-robin. Returns nothing unless the response makes this member the leader.
 fn share_out(joined: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
     let count = joined.members.len() as i32;
     let of_member = |(turn, member): (i32, &ottla_protocol::api::join_group::JoinGroupResponseMember)| {

@@ -1,5 +1,5 @@
-//! What an operator asks for while everything goes wrong: elections, other replicas, topics that come and go, upgrades,
-//! controllers that lose their vote, or their disk and all that was on it, and get it back.
+//! An operator's requests during the faults: elections, reassignments, creation and deletion of topics, upgrades, and
+//! controllers that are removed as voters or lose their disk, and are added again.
 
 use std::ops::RangeInclusive;
 
@@ -116,7 +116,7 @@ impl Client {
 
     /// Whether a controller is among these voters, with the disk that it has now.
     fn has_vote(&self, voters: &[(i32, Uuid)], id: i32) -> bool {
-        // Voters of the settings have no directory ids.
+        // Static voters have no directory ids.
         let is_its = |directory: Uuid| directory.is_zero() || directory == self.directory_id(id);
         voters.iter().any(|(voter, directory)| *voter == id && is_its(*directory))
     }
@@ -173,7 +173,7 @@ impl Client {
         (partition.error_code == 0).then(|| partition.current_voters.iter().map(voter).collect())
     }
 
-    /// Asks that the first of its replicas lead a partition.
+    /// Requests a preferred leader election for a partition.
     async fn elect(&mut self, partition: i32) {
         let asked = TopicPartitions { topic: TOPIC.into(), partitions: vec![partition] };
         let request = ElectLeadersRequest {

@@ -1,4 +1,4 @@
-//! Deliberate faults. Each must be found, or the simulator proves nothing.
+//! Planted bugs. The simulator must find each of them; otherwise a passing run proves nothing.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -9,7 +9,7 @@ use ottla_commit_log::disk::DirEntry;
 use ottla_commit_log::{Disk, DiskFile, OpenMode, SimDisk};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Sabotage {
+pub enum PlantedBug {
     /// No sync of a file does anything.
     ForgetSync,
     /// No sync of a partition's log does anything, though its topic waits for it.
@@ -18,7 +18,7 @@ pub enum Sabotage {
     ForgetVote,
     /// No sync of a directory does anything: new files and names may be gone after a power loss.
     ForgetNames,
-    /// Whoever asks for a vote is granted it.
+    /// Every vote request is granted.
     GrantEveryVote,
     /// A leader takes a log that is as long as its own for the same, whatever epoch it ends with.
     SkipEpochOfLog,
@@ -26,32 +26,32 @@ pub enum Sabotage {
     AnswerEarly,
     /// A block of producer ids is given out again.
     RepeatAnswers,
-    /// A follower is not told where its log and its leader's part, and writes on without truncating.
+    /// A follower does not learn where its log diverges from the leader's, and appends without truncating.
     SkipDivergence,
-    /// A leader serves whoever asks, whichever leader epoch he knows.
+    /// A leader serves requests with any leader epoch.
     SkipLeaderEpoch,
     /// Requests of a broker's earlier incarnations are taken for the present one's.
     SkipBrokerEpoch,
     /// A broker that comes back after a crash is taken for one that stopped cleanly.
     TakeCrashForStop,
-    /// A leader takes the change of in-sync replicas that it asks for as made; the controller never hears of it. So
-    /// the high watermark goes on without replicas that may be elected.
+    /// A leader treats its ISR change as committed, but the controller never receives it. The high watermark then
+    /// advances without replicas that may be elected.
     AssumeInSync,
-    /// The controller lets every replica in that runs, whatever it has, when a leader asks for a change.
+    /// When a leader requests an ISR change, the controller adds every running replica, even one that lags.
     LetAllIn,
     /// Some commits of offsets are acknowledged and forgotten.
     ForgetCommits,
-    /// A group coordinator answers from nothing while its partition is loaded.
+    /// A group coordinator responds from empty state while it loads its partition.
     AnswerWhileLoading,
     /// A group takes commits of earlier generations for the present one's.
     SkipGeneration,
     /// A member of fixed identity is taken for the one that has its place now.
     SkipFencing,
-    /// Every member of a group is told to own what the first one owns.
+    /// Every member of a group receives the first member's assignment.
     MixAssignments,
 }
 
-impl Sabotage {
+impl PlantedBug {
     /// Those that quorums of controllers show.
     pub const OF_QUORUMS: [Self; 7] = [
         Self::ForgetSync,
@@ -88,9 +88,11 @@ impl Sabotage {
 }
 
 /// A node's disk, as honest as the fault lets it be.
-pub fn disk(disk: &SimDisk, sabotage: Option<Sabotage>) -> Arc<dyn Disk> {
-    match sabotage {
-        Some(sabotage) if sabotage.is_of_disk() => Arc::new(LyingDisk { disk: disk.clone(), sabotage }),
+pub fn disk(disk: &SimDisk, planted_bug: Option<PlantedBug>) -> Arc<dyn Disk> {
+    match planted_bug {
+        Some(planted_bug) if planted_bug.is_of_disk() => {
+            Arc::new(LyingDisk { disk: disk.clone(), planted_bug })
+        }
         _ => Arc::new(disk.clone()),
     }
 }
@@ -99,16 +101,16 @@ pub fn disk(disk: &SimDisk, sabotage: Option<Sabotage>) -> Arc<dyn Disk> {
 #[derive(Debug)]
 struct LyingDisk {
     disk: SimDisk,
-    sabotage: Sabotage,
+    planted_bug: PlantedBug,
 }
 
 impl Disk for LyingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let is_records = path.extension().is_some_and(|extension| extension == "log")
             && !path.components().any(|part| part.as_os_str() == "__cluster_metadata-0");
-        let forgets_sync = match self.sabotage {
-            Sabotage::ForgetSync => true,
-            Sabotage::ForgetRecords => is_records,
+        let forgets_sync = match self.planted_bug {
+            PlantedBug::ForgetSync => true,
+            PlantedBug::ForgetRecords => is_records,
             _ => false,
         };
         Ok(Arc::new(LyingFile { file: self.disk.open(path, mode)?, forgets_sync }))
@@ -123,7 +125,7 @@ impl Disk for LyingDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        if self.sabotage == Sabotage::ForgetVote && to.ends_with("quorum-state") {
+        if self.planted_bug == PlantedBug::ForgetVote && to.ends_with("quorum-state") {
             return self.disk.remove_file(from);
         }
         self.disk.rename(from, to)
@@ -138,11 +140,11 @@ impl Disk for LyingDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if self.sabotage == Sabotage::ForgetNames { Ok(()) } else { self.disk.sync_dir(dir) }
+        if self.planted_bug == PlantedBug::ForgetNames { Ok(()) } else { self.disk.sync_dir(dir) }
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        if self.sabotage == Sabotage::ForgetNames { Ok(()) } else { self.disk.sync_all(dir) }
+        if self.planted_bug == PlantedBug::ForgetNames { Ok(()) } else { self.disk.sync_all(dir) }
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync + std::fmt::Debug>>> {

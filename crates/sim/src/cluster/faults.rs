@@ -1,16 +1,18 @@
-//! What goes wrong: one thing after the other, by chance, within what Apache Kafka promises to survive. Bytes that are
-//! acknowledged lie in the page caches of the in-sync replicas: so one host at a time loses power, and the next not
-//! before all are in sync again. Processes may end in any number, though not while a host that lost power is out of
-//! sync: a controller cannot tell the one from the other. Nodes also stop as their operators ask them to, and disks
-//! refuse writes and syncs until the next start; a failed sync counts as lost power. One of two directories may fail
-//! alone, though not while its node starts. Where every record is synced before it counts, any number of hosts may lose
-//! power at any time, all at once too.
+//! Injects random faults, one at a time, within the limits that Apache Kafka promises to survive.
+//!
+//! Acknowledged bytes are in the page caches of the ISR, so only one host loses power at a time, and the next only
+//! after all replicas are in sync again. Any number of processes may crash, but not while a host that lost power is out
+//! of sync, because a controller cannot distinguish the two cases. If every record is synced before it is acknowledged,
+//! any number of hosts may lose power at any time, even all at once.
+//!
+//! Nodes also shut down on request, and disks fail writes and syncs until the next start. A failed sync counts as a
+//! power loss. One of two log directories may fail on its own, but not while its node starts.
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
 
 use super::world::World;
 
-pub fn strike(world: &mut World) {
+pub fn inject(world: &mut World) {
     if let Some(id) = world.last_in_sync.filter(|_| world.is_whole()) {
         world.last_in_sync = None;
         return world.lose_last_in_sync(id);
@@ -45,7 +47,7 @@ pub fn strike(world: &mut World) {
             world.net.cut(id, other);
         }
         9 => {
-            world.note(format!("host {id} is alone"));
+            world.note(format!("host {id} is isolated"));
             for other in (1..=count as i32).filter(|other| *other != id) {
                 world.net.cut(id, other);
                 world.net.cut(other, id);
@@ -78,7 +80,7 @@ pub fn strike(world: &mut World) {
             world.break_dir(id);
         }
         18 => {
-            world.note(format!("nobody hears host {id}"));
+            world.note(format!("all traffic from host {id} is dropped"));
             for other in (1..=count as i32).filter(|other| *other != id) {
                 world.net.cut(id, other);
             }
