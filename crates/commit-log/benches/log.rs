@@ -136,7 +136,8 @@ fn reads(base: &Path) {
     });
 }
 
-/// 2 GiB in 100 partitions, killed; `unsynced`: bytes per partition behind the recovery point (`None`: all).
+/// Restarts after a kill with 2 GiB in 100 partitions. `unsynced` is the bytes per partition after the recovery point
+/// (`None`: all).
 fn restart(base: &Path, unsynced: Option<usize>) {
     let temp = tempfile::tempdir_in(base).unwrap();
     let dir = open(temp.path());

@@ -20,7 +20,7 @@ pub const META_PROPERTIES: &str = "meta.properties";
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub const LOCK: &str = ".lock";
 
-/// A text file that does not say what it should.
+/// A malformed text file.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{}{reason}", if *line == 0 { String::new() } else { format!("line {line}: ") })]
 pub struct CheckpointError {
@@ -95,7 +95,7 @@ fn entries(text: &str) -> Result<impl Iterator<Item = (usize, &str)>, Checkpoint
         Some(_) => return malformed(1, "expected version 0"),
     };
     if lines.clone().count() != count {
-        return malformed(2, "the number of entries differs from what is there");
+        return malformed(2, "the number of entries does not match the number of lines");
     }
     Ok(lines)
 }

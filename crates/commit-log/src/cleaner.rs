@@ -1,10 +1,11 @@
-//! Compaction: of each key only the latest record stays.
+//! Compaction, which keeps only the latest record of each key.
 //!
-//! Owns when a log is to be cleaned, the two passes, and the swap of segments. A [`CleanJob`] holds the segments it
-//! reads and runs anywhere; the log takes over each part of its outcome. Must not know who schedules it.
+//! This module decides when a log needs cleaning, and owns the two passes and the swap of segments. A [`CleanJob`]
+//! holds the segments that it reads and runs on any thread; the log applies each part of its outcome. Scheduling is up
+//! to the caller.
 //!
-//! Invariants: nothing at or behind the last stable offset, and nothing of the active segment, is touched; offsets
-//! never change; a record is removed only when a later one of its key is in the cleaned part.
+//! Invariants: nothing at or past the last stable offset, and nothing in the active segment, is changed; offsets never
+//! change; a record is removed only if the cleaned part has a later record with the same key.
 
 mod offset_map;
 mod rewrite;
@@ -55,7 +56,7 @@ pub struct Cleanable {
     pub dirty_ratio: f64,
     /// `max.compaction.lag.ms` has passed for some record.
     pub overdue: bool,
-    /// The checkpoint did not fit the log (any more): write it anew.
+    /// Whether the cleaner checkpoint is outside the log's range and must be rewritten.
     pub checkpoint_invalid: bool,
 }
 
@@ -104,7 +105,7 @@ pub struct CleanJob {
     generation: u64,
 }
 
-/// A cleaning under way: the dirty part is read, the segments are rewritten group by group.
+/// A cleaning in progress. The dirty part has been read, and the segments are rewritten group by group.
 #[derive(Debug)]
 pub struct Cleaning {
     files: Arc<FileCache>,
@@ -138,7 +139,7 @@ pub struct CleanStats {
     pub segments_after: usize,
 }
 
-/// What a cleaning has done so far, and who slows it down.
+/// The statistics of a cleaning so far, and the callback that throttles it.
 struct Meter<'a> {
     stats: CleanStats,
     pace: &'a mut dyn FnMut(u64),
@@ -152,7 +153,7 @@ impl Meter<'_> {
 }
 
 impl CleanJob {
-    /// Reads the dirty part. `pace` is told of bytes that were read and written, and may take its time.
+    /// Reads the dirty part. `pace` is called with the number of bytes read or written, and may block to throttle.
     pub fn start(self, pace: &mut dyn FnMut(u64)) -> Result<Cleaning, StorageError> {
         let dirty = self.cleanable.first_uncleanable - self.cleanable.first_dirty;
         let keys_max = usize::try_from(dirty).unwrap_or(0);
@@ -164,7 +165,7 @@ impl CleanJob {
         if end_offset <= self.cleanable.first_dirty {
             return Err(StorageError::corrupt(
                 &self.dir,
-                "a single batch has more keys than the cleaner's map can hold",
+                "a single batch has more keys than the cleaner's map can hold; increase log.cleaner.dedupe.buffer.size",
             ));
         }
         let inputs: Vec<_> =
@@ -198,9 +199,9 @@ impl CleanJob {
 }
 
 impl Cleaning {
-    /// Rewrites the next segments below the end of the dirty part; `None` when all are. They are durable, under
-    /// `.cleaned` names, and to be given to [`Log::put_cleaned`] before the next are asked for: so there is never more
-    /// than one group twice, and what is done is not lost when something fails.
+    /// Rewrites the next group of segments below the end of the dirty part, or returns `None` when all are done. The
+    /// output is durable, under `.cleaned` names. Pass it to [`Log::put_cleaned`] before requesting the next group, so
+    /// that at most one group exists twice and a failure does not lose finished work.
     pub fn next_group(&mut self, pace: &mut dyn FnMut(u64)) -> Result<Option<CleanedGroup>, StorageError> {
         let Some(sources) = self.groups.next() else { return Ok(None) };
         let mut meter = Meter { stats: self.stats, pace };
@@ -321,9 +322,9 @@ impl Log {
         }
     }
 
-    /// Puts a cleaned segment in place of its sources. False if the log was cut since the cleaning began, is not to be
-    /// compacted any more, or retention took some of them, whose records must not come back: then nothing has changed,
-    /// and it is to be given up. What was put in place before stays.
+    /// Replaces the source segments with the cleaned one. Returns false, changing nothing, if the log was truncated
+    /// since the cleaning began, is no longer compacted, or lost some of the sources to retention (their records must
+    /// not reappear). The caller then abandons the cleaning; groups that were swapped in earlier stay.
     pub fn put_cleaned(&mut self, group: CleanedGroup, now: Millis) -> Result<bool, StorageError> {
         let CleanedGroup { sources, cleaned, generation } = group;
         let is_there = |source| self.segments().iter().any(|segment| Arc::ptr_eq(segment, source));
@@ -338,8 +339,9 @@ impl Log {
         Ok(is_valid)
     }
 
-    /// All groups were put in place: up to where the log is clean now, for the cleaner checkpoint
-    /// ([`LogDir::set_cleaner_offset`](crate::LogDir::set_cleaner_offset)); `None` if the log was cut meanwhile.
+    /// Finishes a cleaning whose groups are all swapped in. Returns the offset up to which the log is clean, for the
+    /// cleaner checkpoint ([`LogDir::set_cleaner_offset`](crate::LogDir::set_cleaner_offset)), or `None` if the log was
+    /// truncated in the meantime.
     pub fn complete_clean(&self, cleaning: Cleaning) -> Option<(Offset, CleanStats)> {
         let is_valid = cleaning.generation == self.generation();
         is_valid.then_some((cleaning.rules.upper_bound, cleaning.stats))

@@ -1,7 +1,7 @@
-//! The settings of one log, as topics have them.
+//! The config of one log.
 
-/// Topic-level settings that concern the log. Plain values: parsing and validation are elsewhere. May change while
-/// the log is in use (`Log::set_config`).
+/// The topic configs that affect the log, as plain values; parsing and validation happen elsewhere. They may change
+/// while the log is in use (`Log::set_config`).
 #[derive(Clone, PartialEq, Debug)]
 pub struct LogConfig {
     /// `segment.bytes`
@@ -40,9 +40,9 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     /// `preallocate`
     pub preallocate: bool,
-    /// `producer.id.expiration.ms` (a broker setting)
+    /// `producer.id.expiration.ms` (a broker config)
     pub producer_id_expiration_ms: i64,
-    /// `transaction.partition.verification.enable` (a broker setting)
+    /// `transaction.partition.verification.enable` (a broker config)
     pub transaction_verification: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The only door to files: [`Disk`] (names) and [`DiskFile`] (bytes), with [`RealDisk`] and [`SimDisk`] behind it.
+//! The interface to all files: [`Disk`] (names) and [`DiskFile`] (bytes), implemented by [`RealDisk`] and [`SimDisk`].
 //!
 //! Owns nothing but system calls. Must not know what the bytes mean. Every call is synchronous and may block; positions
 //! are always explicit, so that one open file serves its writer and any number of readers at once. What is written is
@@ -43,7 +43,7 @@ pub struct DirEntry {
 pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// What lies in a directory, sorted by name.
+    /// Lists a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
     /// Creates the directory and its parents; succeeds if it is there.
@@ -60,12 +60,12 @@ pub trait Disk: Send + Sync + Debug {
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Makes everything that was written to the file system of `dir` durable, names too: cheaper than syncing very many
-    /// files. `Unsupported` where the system cannot do it or would not tell of errors.
+    /// Syncs all data and names on the file system of `dir`, which is cheaper than syncing very many files. Fails with
+    /// `Unsupported` where the system cannot do this or would not report errors.
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// Takes an exclusive lock on a file, creating it, that another process (Apache Kafka too) respects. It is held
-    /// until the returned guard is dropped. `None`: somebody else holds it.
+    /// Creates a file if needed and takes an exclusive lock on it that other processes, including Apache Kafka,
+    /// respect. The lock is held until the returned guard is dropped. Returns `None` if the lock is already held.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync + Debug>>>;
 
     /// Last modification in milliseconds since the epoch.
@@ -79,7 +79,7 @@ pub trait Disk: Send + Sync + Debug {
 
 /// One open file. Dropping the last reference closes it.
 pub trait DiskFile: Send + Sync + Debug {
-    /// Reads at most `buf.len()` bytes; 0 at or behind the end.
+    /// Reads at most `buf.len()` bytes. Returns 0 at or past the end.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// Writes all slices one after the other from `position` on. On an error any prefix may have been written.
@@ -92,11 +92,11 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Makes the bytes written so far (and the length) durable. An error is final: what was not synced may be gone.
     fn sync(&self) -> io::Result<()>;
 
-    /// Reserves space for `len` bytes from `position` on without changing the length. A hint: where it cannot be had,
-    /// nothing happens, and the write will tell.
+    /// Reserves space for `len` bytes from `position` on without changing the length. This is a hint: a failure is
+    /// ignored, and the write reports any lack of space.
     fn allocate(&self, position: u64, len: u64);
 
-    /// Gives back what was reserved behind the length.
+    /// Releases the space reserved past the end of the file.
     fn release(&self) -> io::Result<()> {
         let len = self.len()?;
         self.set_len(len)

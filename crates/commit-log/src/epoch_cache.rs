@@ -1,8 +1,8 @@
 //! Which leader epoch wrote which offsets.
 //!
-//! Owns the entries of `leader-epoch-checkpoint`, ascending in both epoch and start offset. Must not know files: the
-//! log writes the text when it is due. The file may lag behind after a crash: what it lacks is found again in the
-//! batches behind the recovery point.
+//! This module owns the entries of `leader-epoch-checkpoint`, ascending in both epoch and start offset. It does no I/O:
+//! the log writes the file when it is due. After a crash the file may be out of date, and the missing entries are
+//! recovered from the batches after the recovery point.
 
 use ottla_model::{LeaderEpoch, Offset};
 
@@ -41,7 +41,7 @@ impl EpochCache {
         self.entries.first().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`; whatever contradicts it goes. Whether anything changed.
+    /// Records that `epoch` begins at `start_offset` and removes conflicting entries. Returns whether anything changed.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if !epoch.is_some() || (start_offset < Offset::ZERO) {
             return false;
@@ -71,14 +71,14 @@ impl EpochCache {
         }
     }
 
-    /// Forgets epochs that begin at or behind `end_offset`.
+    /// Removes the epochs that begin at or after `end_offset`.
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.start_offset < end_offset);
         self.entries.len() != before
     }
 
-    /// Forgets what lies wholly below the log start; the epoch of `log_start` then begins there.
+    /// Removes the epochs that end below the log start. The epoch of `log_start` then begins there.
     pub fn truncate_from_start(&mut self, log_start: Offset) -> bool {
         let covering = self.entries.iter().rposition(|entry| entry.start_offset <= log_start);
         match covering {
@@ -100,8 +100,8 @@ impl EpochCache {
         self.entries.iter().rev().find(|entry| entry.start_offset <= offset).map(|entry| entry.epoch)
     }
 
-    /// Where `epoch` ends in this log (OffsetForLeaderEpoch): the largest known epoch not above it, and the offset
-    /// behind its last record. `None`: undefined, on the wire (-1, -1).
+    /// Returns where `epoch` ends in this log (OffsetForLeaderEpoch): the largest known epoch not above it, and the
+    /// offset after its last record. `None` means undefined, which is (-1, -1) on the wire.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let latest = self.latest()?;
         if !epoch.is_some() {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_are_cut() {
+    fn epochs_are_truncated_from_both_ends() {
         let mut epochs = cache(&[(0, 0), (2, 10), (5, 20)]);
         assert!(!epochs.truncate_from_end(Offset(21)));
         assert!(epochs.truncate_from_end(Offset(20)));

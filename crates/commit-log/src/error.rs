@@ -1,4 +1,4 @@
-//! What can go wrong, one enum per operation. Each variant knows the code that a client gets.
+//! The errors of this crate, one enum per operation. Each variant maps to the error code that a client receives.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,18 +7,19 @@ use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use rustix::io::Errno;
 use thiserror::Error;
 
-/// A fault of the disk or of what lies on it. The log directory goes offline; nothing is retried.
+/// A failure of the disk, or invalid data on it. The log directory goes offline and nothing is retried.
 #[derive(Debug, Error)]
 pub enum StorageError {
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("{} is corrupt: {reason}", path.display())]
     Corrupt { path: PathBuf, reason: String },
-    /// The disk is fine, but what lies on it no broker has left there: somebody has to look before anything is served.
+    /// The disk works, but holds something that no broker would have written. An operator must inspect it before
+    /// anything is served.
     #[error("{}: {reason}", path.display())]
     Foreign { path: PathBuf, reason: String },
     /// An earlier fault made the log read-only until the process restarts.
-    #[error("the log is offline after an earlier fault")]
+    #[error("the log is offline after an earlier storage error")]
     Offline,
 }
 
@@ -40,8 +41,8 @@ impl StorageError {
         )
     }
 
-    /// Whether the disk itself has failed, as a reader may find out: what he reads may as well be deleted or cut
-    /// meanwhile.
+    /// Returns whether the device itself has failed. This is the stricter test for readers, whose files may be deleted
+    /// or truncated while they read.
     pub fn is_failed_disk(&self) -> bool {
         let Self::Io { source, .. } = self else { return false };
         matches!(Errno::from_io_error(source), Some(Errno::IO | Errno::NXIO | Errno::NODEV))
@@ -63,14 +64,14 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
-/// An append that was refused. Nothing of the batch is in the log.
+/// A rejected append. No part of the batch is in the log.
 #[derive(Debug, Error)]
 pub enum AppendError {
     #[error(
         "Message batch size is {size} bytes in append to partition which exceeds the maximum configured segment size of {limit}."
     )]
     BatchTooLarge { size: usize, limit: usize },
-    #[error("append at offset {first} to a log that ends at {log_end}")]
+    #[error("cannot append at offset {first}: the log end offset is {log_end}")]
     UnexpectedOffset { first: Offset, log_end: Offset },
     #[error("Invalid producer epoch {epoch} of producer id {producer_id}: the current epoch is {current}")]
     InvalidProducerEpoch { producer_id: ProducerId, epoch: ProducerEpoch, current: ProducerEpoch },
@@ -105,10 +106,10 @@ impl AppendError {
     }
 }
 
-/// A read that was refused.
+/// A failed read.
 #[derive(Debug, Error)]
 pub enum ReadError {
-    #[error("offset {offset} is outside of {log_start} to {log_end}")]
+    #[error("offset {offset} is out of range: valid offsets are {log_start} to {log_end}")]
     OffsetOutOfRange { offset: Offset, log_start: Offset, log_end: Offset },
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -1,8 +1,8 @@
-//! Files that are opened when they are needed, behind a bound on how many are open at once.
+//! Opens files on demand, with a limit on how many are open at once.
 //!
-//! Owns the open descriptors of one process' logs. A [`FileHandle`] is a name that stays valid whether its file is
-//! open or not; who needs the bytes asks [`FileHandle::get`] and may keep what it gets for as long as it reads: a file
-//! pushed out of the cache closes when its last user is done, and one that was removed stays readable until then.
+//! This module owns the file descriptors of all logs in a process. A [`FileHandle`] stays valid whether or not its file
+//! is open. A reader calls [`FileHandle::get`] and may keep the result while it reads: an evicted file closes when its
+//! last user is done, and a removed file stays readable until then.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 
-/// The bound on open files, shared by all logs of a process, and the disk they lie on.
+/// The cache of open files, shared by all logs of a process, and their disk.
 #[derive(Debug)]
 pub struct FileCache {
     disk: Arc<dyn Disk>,
     open_files_max: usize,
-    /// Files in the cache in the order in which they are looked at for eviction (second chance).
+    /// The cached files, in the order in which the clock algorithm considers them for eviction.
     clock: Mutex<Clock>,
 }
 
@@ -30,7 +30,7 @@ struct Clock {
 }
 
 impl FileCache {
-    /// `open_files_max`: how many files may stay open while nobody uses them.
+    /// Creates a cache that keeps at most `open_files_max` unused files open.
     pub fn new(disk: Arc<dyn Disk>, open_files_max: usize) -> Arc<Self> {
         Arc::new(Self { disk, open_files_max: open_files_max.max(4), clock: Mutex::default() })
     }
@@ -82,7 +82,7 @@ impl FileCache {
         clock.open.push(Arc::downgrade(handle));
     }
 
-    /// Opens a file. Where no descriptor is left, those of the files that nobody uses are given up for it.
+    /// Opens a file. If no descriptor is available, closes the unused files and tries again.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         match self.disk.open(path, mode) {
             Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) => {
@@ -148,7 +148,7 @@ impl FileHandle {
         self.state.lock().path.clone()
     }
 
-    /// Forgets the open file; the next use opens it anew.
+    /// Drops the open file. The next use reopens it.
     pub(crate) fn close(&self) {
         self.state.lock().file = None;
     }
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn without_descriptors_what_nobody_uses_is_closed() {
+    fn unused_files_are_closed_when_descriptors_run_out() {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/d")).unwrap();
         disk.inject(SimFault::OpenFilesMax(8));

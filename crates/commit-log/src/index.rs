@@ -1,4 +1,4 @@
-//! The three indexes beside a segment: sorted arrays of fixed-size entries in a file.
+//! The three indexes of a segment. Each is a file with a sorted array of fixed-size entries.
 //!
 //! Owns one index file. Must not know batches. New entries stay in memory until [`SparseIndex::flush`] (when enough
 //! have come together, when the segment rolls or closes, before a recovery point is taken): an index is rebuilt from
@@ -131,21 +131,22 @@ pub struct SparseIndex<E> {
 struct State<E> {
     /// Entries that are in the file.
     flushed: usize,
-    /// Entries behind those.
+    /// Later entries, which are not yet written.
     pending: Vec<E>,
-    /// The last entry in the file, once somebody needed it.
+    /// The last entry in the file, cached on first use.
     last_flushed: Option<E>,
-    /// The file was written or cut since it was last synced.
+    /// Whether the file was written or truncated since the last sync.
     unsynced: bool,
-    /// It was cut: what is behind the cut must not come back after a crash.
-    cut: bool,
+    /// Whether the file was truncated since the last sync. Truncated entries must not reappear after a crash.
+    truncated: bool,
 }
 
 impl<E: IndexEntry> SparseIndex<E> {
     /// An index whose file holds `file_bytes` (0 also if it is not there).
     pub(crate) fn new(base_offset: Offset, file: Arc<FileHandle>, file_bytes: u64) -> Self {
         let flushed = (file_bytes / E::BYTES as u64) as usize;
-        let state = State { flushed, pending: Vec::new(), last_flushed: None, unsynced: false, cut: false };
+        let state =
+            State { flushed, pending: Vec::new(), last_flushed: None, unsynced: false, truncated: false };
         Self { base_offset, file, state: RwLock::new(state) }
     }
 
@@ -197,7 +198,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     pub(crate) fn sync(&self) -> io::Result<()> {
         let file = {
             let mut state = self.state.write();
-            state.cut = false;
+            state.truncated = false;
             if !std::mem::take(&mut state.unsynced) {
                 return Ok(());
             }
@@ -206,10 +207,10 @@ impl<E: IndexEntry> SparseIndex<E> {
         file.sync()
     }
 
-    /// Makes the file durable if it was cut since the last time. Added entries may be lost in a crash, which a restart
-    /// notices; old ones must not come back.
-    pub(crate) fn sync_cut(&self) -> io::Result<()> {
-        if self.state.read().cut { self.sync() } else { Ok(()) }
+    /// Syncs the file if it was truncated since the last sync. A crash may lose added entries, which recovery detects,
+    /// but truncated entries must not reappear.
+    pub(crate) fn sync_if_truncated(&self) -> io::Result<()> {
+        if self.state.read().truncated { self.sync() } else { Ok(()) }
     }
 
     /// Gives back the memory of an index that will not grow.
@@ -222,7 +223,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.file.get_or_create().map(drop)
     }
 
-    /// Keeps the first `count` entries; cuts the file to exactly those that are in it.
+    /// Keeps the first `count` entries, and truncates the file to those of them that it holds.
     pub(crate) fn truncate(&self, count: usize) -> io::Result<()> {
         let mut state = self.state.write();
         if count >= state.flushed {
@@ -237,7 +238,7 @@ impl<E: IndexEntry> SparseIndex<E> {
             Ok(file) => {
                 let len = (state.flushed * E::BYTES) as u64;
                 if file.len()? != len {
-                    (state.unsynced, state.cut) = (true, true);
+                    (state.unsynced, state.truncated) = (true, true);
                     file.set_len(len)?;
                 }
                 Ok(())
@@ -299,7 +300,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok((low + point, point.checked_sub(1).and_then(|at| block.get(at)).copied()))
     }
 
-    /// Visits entries from number `first` on until told to stop.
+    /// Visits the entries from number `first` on until the visitor breaks.
     pub fn visit(&self, first: usize, mut visitor: impl FnMut(E) -> ControlFlow<()>) -> io::Result<()> {
         let state = self.state.read();
         let per_block = BLOCK_BYTES as usize / E::BYTES;

@@ -1,10 +1,10 @@
-//! The log engine: segments, indexes, leader epochs, producer state, recovery, retention and compaction, in Apache
-//! Kafka's format to the byte.
+//! The log engine: segments, indexes, leader epochs, producer state, recovery, retention and compaction. The files are
+//! byte for byte in Apache Kafka's format.
 //!
-//! Owns everything below a log directory but the quorum's own files (`quorum-state`, snapshots of the metadata log).
-//! Must not know replication, the network or who may write. Files are touched through [`disk::Disk`] only; there is
-//! no clock ("now" is told), no `async`, and no thread that outlives the call that starts it ([`LogDir::load_all`],
-//! [`SyncJob::run_together`]).
+//! This crate owns everything in a log directory except the quorum's own files (`quorum-state`, snapshots of the
+//! metadata log). It knows nothing of replication, the network or which node may write. Files are accessed only through
+//! [`disk::Disk`]. There is no clock (the caller passes `now`), no `async`, and no thread that outlives the call that
+//! starts it ([`LogDir::load_all`], [`SyncJob::run_together`]).
 //!
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`LogDir`].

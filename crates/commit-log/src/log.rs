@@ -1,12 +1,13 @@
-//! The log of one partition: its single owner.
+//! The log of one partition, as seen by its single writer.
 //!
-//! Owns the segments, leader epochs and producer states of one partition directory, and everything that changes them.
-//! Readers go through [`LogView`] and never come here. Must not know replication: the high watermark is told to it.
-//! Nothing here waits for the disk to be durable: that, deleting and compacting are jobs (plain values with their file
-//! handles), run anywhere, whose outcome is handed back with `&mut self`.
+//! [`Log`] owns the segments, leader epochs and producer states of one partition directory, and every change to them.
+//! Readers use [`LogView`] instead. The log knows nothing of replication: the caller sets the high watermark. No method
+//! waits for the disk to become durable. Syncing, deleting and compacting are jobs (plain values with their file
+//! handles) that run on any thread, and their outcomes are applied with `&mut self`.
 //!
 //! Invariants: appended batches have ascending offsets; nothing is published before its bytes are written; after a
-//! fault the log is offline and every call says so.
+//! storage error the log is offline and every call fails. `invariants` asserts the order of offsets, segments and
+//! epochs.
 
 mod append;
 pub(crate) mod load;
@@ -76,20 +77,20 @@ pub struct Log {
     synced_offset: Offset,
     /// Offsets of the `.snapshot` files there are, ascending.
     snapshots: Vec<Offset>,
-    /// The epoch file lacks something.
+    /// Whether the epoch checkpoint file is out of date.
     epochs_dirty: bool,
-    /// Names in the directory.
+    /// Changes to the file names in the log's directory.
     names: NameChanges,
-    /// The directory's own name in its log directory.
+    /// Changes to the name of the log's directory within its log directory.
     own_name: NameChanges,
     /// When the recovery point was last moved, for `flush.ms`.
     last_checkpoint: Millis,
-    /// Raised by truncation: outcomes of older sync jobs say nothing any more.
+    /// Incremented by each truncation, which invalidates the outcomes of earlier sync jobs.
     generation: u64,
-    /// Segments renamed to `.deleted`, waiting for their time.
+    /// Segments renamed to `.deleted`, each with the time at which it may be removed.
     deleted: Vec<(Millis, Arc<Segment>)>,
     last_append: Millis,
-    producers_looked_at: Millis,
+    producers_checked_at: Millis,
     /// How far space is reserved in the active segment's file.
     allocated_to: u64,
 }
@@ -117,7 +118,7 @@ struct StagedBatches {
     time_index: Vec<TimeEntry>,
 }
 
-/// What readers see, the owner sees too.
+/// The writer can use all read methods.
 impl Deref for Log {
     type Target = LogView;
 
@@ -144,7 +145,7 @@ impl Log {
         &self.config
     }
 
-    /// Takes over changed settings.
+    /// Applies a changed config.
     pub fn set_config(&mut self, config: LogConfig) {
         if config.segment_jitter_ms != self.config.segment_jitter_ms {
             self.active.roll_jitter_ms =
@@ -158,7 +159,7 @@ impl Log {
         self.synced_offset
     }
 
-    /// Whether `flush.messages` or `flush.ms` ask for a [`SyncKind::Checkpoint`] now.
+    /// Returns whether `flush.messages` or `flush.ms` require a [`SyncKind::Checkpoint`] now.
     pub fn is_flush_due(&self, now: Millis) -> bool {
         let unflushed = self.log_end_offset() - self.recovery_point();
         unflushed > 0
@@ -170,7 +171,7 @@ impl Log {
         self.last_append
     }
 
-    /// Tells the log how far its records are replicated (between log start and log end).
+    /// Sets the high watermark, clamped between the log start offset and the log end offset.
     pub fn set_high_watermark(&mut self, offset: Offset) {
         let offset = offset.min(self.log_end_offset()).max(self.log_start_offset());
         if offset != self.high_watermark() {
@@ -221,8 +222,8 @@ impl Log {
         self.producers.iter()
     }
 
-    /// Begins to verify a producer's transaction (KIP-890): the caller asks the transaction coordinator and hands the
-    /// guard back with its append. `None`: a transaction is open already, nothing is to be verified.
+    /// Starts verifying a producer's transaction (KIP-890). The caller queries the transaction coordinator and passes
+    /// the guard with its append. Returns `None` if a transaction is already open and needs no verification.
     pub fn start_verification(
         &mut self,
         producer_id: ProducerId,
@@ -237,8 +238,8 @@ impl Log {
     /// Forgets what is not needed any more: idle producers, buffers of an idle log. Called every few seconds.
     pub fn maintain(&mut self, now: Millis) {
         let expiration_ms = self.config.producer_id_expiration_ms;
-        if now - self.producers_looked_at >= EXPIRATION_INTERVAL_MS.min(expiration_ms) {
-            self.producers_looked_at = now;
+        if now - self.producers_checked_at >= EXPIRATION_INTERVAL_MS.min(expiration_ms) {
+            self.producers_checked_at = now;
             self.producers.remove_expired(now, expiration_ms);
         }
         if now - self.last_append > IDLE_MS {
@@ -256,7 +257,7 @@ impl Log {
             Some(known) => {
                 return Err(StorageError::Foreign {
                     path,
-                    reason: format!("of topic {known}, not {topic_id}"),
+                    reason: format!("belongs to topic id {known}, but the expected topic id is {topic_id}"),
                 });
             }
             None => {}
@@ -270,7 +271,7 @@ impl Log {
         Ok(())
     }
 
-    /// Passes a result on; a fault makes the log offline.
+    /// Returns `result`, and takes the log offline if it is an error.
     fn or_offline<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &result {
             self.shared.go_offline(error);
@@ -362,7 +363,7 @@ impl Log {
         &self.dir.context.files
     }
 
-    /// Another number each time that records are cut off.
+    /// Returns a counter that changes with every truncation.
     pub fn generation(&self) -> u64 {
         self.generation
     }
@@ -374,7 +375,7 @@ impl Log {
         cleaned: Segment,
         now: Millis,
     ) -> Result<(), StorageError> {
-        // Also where the cleaning is given up later, and the log is not compacted any more.
+        // The gap must be recorded even if the cleaning is later abandoned and the log is no longer compacted.
         self.dir.note_gap(&self.shared.partition, self.log_start_offset())?;
         let replaced = self.swap_files(&sources, &cleaned, now);
         self.or_offline(replaced)?;
@@ -411,7 +412,7 @@ impl Log {
 
 /// A log without appends for this long keeps no bytes in memory.
 const IDLE_MS: i64 = 10_000;
-/// How often idle producers are looked for.
+/// How often to check for expired producers.
 const EXPIRATION_INTERVAL_MS: i64 = 600_000;
 
 /// Spreads rolls by time: deterministic per partition and segment, in `[0, min(segment.jitter.ms, segment.ms))`.

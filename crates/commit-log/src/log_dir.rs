@@ -1,7 +1,7 @@
 //! One entry of `log.dirs`: its lock, its marker, its checkpoints, and the logs in it.
 //!
-//! Owns the files at the top of a log directory and the names of partition directories. Logs themselves belong to
-//! whoever asked for them; what the checkpoints need of them is read from their published state, by any thread.
+//! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
+//! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -51,7 +51,7 @@ pub(crate) struct DirShared {
     checkpoint_lock: Mutex<()>,
     /// The greatest number that the name of a directory in here has had.
     last_number: Mutex<u128>,
-    /// The checkpoints on the disk may name logs that are gone.
+    /// Whether the checkpoints on disk may still list deleted logs.
     names_removed: AtomicBool,
 }
 
@@ -151,7 +151,7 @@ impl LogDir {
         write_file_atomically(self.disk(), &path, text.as_bytes()).during("write", || path)
     }
 
-    /// Reads a checkpoint; one that is damaged counts as empty, as in Kafka.
+    /// Reads a checkpoint. A damaged one is treated as empty, as in Kafka.
     fn read_offsets(&self, name: &str) -> Result<OffsetCheckpoint, StorageError> {
         let path = self.path().join(name);
         let Some(text) = read_text(self.disk(), &path)? else { return Ok(OffsetCheckpoint::new()) };
@@ -161,10 +161,10 @@ impl LogDir {
         }))
     }
 
-    /// Loads all logs, several at once on `threads` threads. Called once, after the lock is held; removes the marker of
-    /// a clean stop first. `choose` is asked on those threads.
+    /// Loads all logs, in parallel on `threads` threads, which also call `choose`. Call it once, after taking the lock.
+    /// It removes the clean shutdown marker first.
     ///
-    /// Errors: a directory name that is no partition's, a directory for the same partition twice, and faults.
+    /// Errors: a directory whose name is not a partition's, two directories for the same partition, and storage errors.
     pub fn load_all(
         &self,
         threads: usize,
@@ -195,7 +195,7 @@ impl LogDir {
             }
             match PartitionDir::parse(&entry.name) {
                 None => {
-                    let reason = "no partition's directory name".to_owned();
+                    let reason = "not a partition directory (expected <topic>-<partition>); move it out of the log directory".to_owned();
                     return Err(StorageError::Foreign { path, reason });
                 }
                 Some(PartitionDir::Live(partition)) if &*partition.topic == METADATA_TOPIC => {}
@@ -241,8 +241,8 @@ impl LogDir {
             }
         }
         loaded.logs.sort_unstable_by(|a, b| a.partition().cmp(b.partition()));
-        let is_gone = |partition: &TopicPartition| !self.shared.logs.lock().contains_key(partition);
-        if recovery_points.keys().chain(log_starts.keys()).chain(high_watermarks.keys()).any(is_gone) {
+        let is_removed = |partition: &TopicPartition| !self.shared.logs.lock().contains_key(partition);
+        if recovery_points.keys().chain(log_starts.keys()).chain(high_watermarks.keys()).any(is_removed) {
             self.forget_removed()?;
         }
         Ok(loaded)
@@ -275,7 +275,7 @@ impl LogDir {
         Ok(text.map(|text| checkpoint::parse_clean_shutdown(&text)))
     }
 
-    /// The marker of a clean stop: whether it was there, and its broker epoch. It is gone afterwards, durably.
+    /// Durably removes the clean shutdown marker. Returns whether it existed, and its broker epoch.
     fn take_clean_marker(&self) -> Result<(bool, BrokerEpoch), StorageError> {
         let Some(epoch) = self.clean_marker()? else { return Ok((false, BrokerEpoch::NONE)) };
         remove_if_there(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
@@ -308,8 +308,8 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Creates the target of a move of a partition into this directory (`-future`): a log that nobody reads, and that
-    /// no checkpoint names, until [`Self::promote_future_log`].
+    /// Creates a future log (`-future`), the target of a partition's move into this directory. It has no readers and is
+    /// in no checkpoint until [`Self::promote_future_log`].
     pub fn create_future_log(
         &self,
         partition: &TopicPartition,
@@ -318,7 +318,7 @@ impl LogDir {
         now: Millis,
     ) -> Result<Log, StorageError> {
         let path = self.path().join(suffixed_dir(partition, self.next_number(), "-future"));
-        // Apache Kafka does not start where several are left of one partition.
+        // Remove the directory on failure: Apache Kafka does not start if a partition has several future logs.
         self.open_log(path.clone(), partition, topic_id, config, now)
             .inspect_err(|_| drop(self.remove_dir(&path)))
     }
@@ -356,7 +356,7 @@ impl LogDir {
         let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
         let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options)?;
         log.set_topic_id(topic_id)?;
-        // What a log of this name that went astray left behind says nothing of this one.
+        // A cleaner offset left by an earlier log of this name does not apply to this one.
         self.shared.lower_cleaner_offset(partition, log.log_start_offset())?;
         Ok(log)
     }
@@ -396,13 +396,13 @@ impl LogDir {
         Ok(paths)
     }
 
-    /// Writes the checkpoints anew: what they say of a log that is gone would be taken for a new one's of the same
-    /// name. A full disk must not keep anybody from making room; then they are written before the next log is
-    /// created.
+    /// Rewrites the checkpoints, because entries of a deleted log would be applied to a new log of the same name. A
+    /// full disk must not prevent deleting logs to free space, so in that case the checkpoints are written before the
+    /// next log is created.
     fn forget_removed(&self) -> Result<(), StorageError> {
         match self.write_checkpoints() {
             Err(error) if !error.is_disk_fault() => {
-                tracing::warn!(dir = %self.path().display(), %error, "cannot write the checkpoints anew");
+                tracing::warn!(dir = %self.path().display(), %error, "cannot rewrite the checkpoints; retrying before the next log is created");
                 self.shared.names_removed.store(true, Ordering::Relaxed);
                 Ok(())
             }
@@ -417,7 +417,7 @@ impl LogDir {
         self.shared.write_offsets(CLEANER_CHECKPOINT, &self.shared.cleaner_offsets.lock())
     }
 
-    /// A number that no other directory in here has. Counted, not drawn: a simulation can be played again.
+    /// Returns a number that no other directory here has. It is a counter, not random, so that simulations repeat.
     fn next_number(&self) -> u128 {
         let mut last = self.shared.last_number.lock();
         *last = last.wrapping_add(1);
@@ -512,7 +512,7 @@ impl LogDir {
 
     /// Lets the lock go without a marker: the next start recovers.
     pub fn unlock(&self) -> Result<(), StorageError> {
-        // The file goes first, so that nobody locks a file that is about to vanish.
+        // Remove the file first, so that no other process locks a file that is about to be deleted.
         remove_if_there(self.disk(), &self.path().join(LOCK))?;
         self.shared.lock.lock().take();
         Ok(())
@@ -531,7 +531,7 @@ impl DirShared {
         logs.iter().filter_map(|(partition, log)| Some((partition.clone(), offset(log)?))).collect()
     }
 
-    /// Makes sure that the checkpoint on the disk does not claim more than `offset` for a log that is about to be cut.
+    /// Lowers the checkpointed recovery point to at most `offset`, for a log that is about to be truncated.
     pub(crate) fn lower_recovery_point(
         &self,
         partition: &TopicPartition,
@@ -548,7 +548,8 @@ impl DirShared {
         Ok(())
     }
 
-    /// A log gets a gap between two segments, as compaction left it elsewhere: recovery must not take it for a loss.
+    /// Records that a log has a gap between segments left by compaction, so that recovery does not treat it as data
+    /// loss.
     pub(crate) fn note_gap(&self, partition: &TopicPartition, log_start: Offset) -> Result<(), StorageError> {
         let mut offsets = self.cleaner_offsets.lock();
         if offsets.contains_key(partition) {
@@ -558,7 +559,7 @@ impl DirShared {
         self.write_offsets(CLEANER_CHECKPOINT, &offsets)
     }
 
-    /// What is cut off and written again is dirty.
+    /// Lowers the cleaner offset to at most `offset`, because records written after a truncation are dirty.
     pub(crate) fn lower_cleaner_offset(
         &self,
         partition: &TopicPartition,

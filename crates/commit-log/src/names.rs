@@ -13,7 +13,7 @@ pub const SWAP: &str = ".swap";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// File names longer than this are cut, as file systems demand.
+/// The longest file name that file systems allow. Longer names are shortened.
 pub const NAME_BYTES_MAX: usize = 255;
 /// Digits of an offset in a file name.
 const OFFSET_DIGITS: usize = 20;
@@ -36,16 +36,16 @@ pub fn parse_offset_file(name: &str, suffix: &str) -> Option<Offset> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PartitionDir {
     Live(TopicPartition),
-    /// `<topic>-<partition>.<32 hex>-delete`; the topic may be cut.
+    /// `<topic>-<partition>.<32 hex>-delete`. The topic may be shortened.
     Delete(TopicPartition),
     /// `…-future`: the target of a move between log directories.
     Future(TopicPartition),
-    /// `…-stray`: not assigned to this broker; the topic may be cut.
+    /// `…-stray`: not assigned to this broker. The topic may be shortened.
     Stray(TopicPartition),
 }
 
 impl PartitionDir {
-    /// `None` for a name that Apache Kafka would refuse to start with.
+    /// Parses a directory name. Returns `None` for a name that would prevent Apache Kafka from starting.
     pub fn parse(name: &str) -> Option<Self> {
         type Wrap = fn(TopicPartition) -> PartitionDir;
         let suffixed: [(&str, Wrap); 3] =
@@ -68,7 +68,8 @@ pub fn parse_topic_partition(name: &str) -> Option<TopicPartition> {
     (!topic.is_empty()).then(|| TopicPartition::new(topic, partition))
 }
 
-/// The name of a directory on its way out (or in): the topic is cut so that the name fits (not for `-future`).
+/// Returns the name of a `-delete`, `-stray` or `-future` directory. Except for `-future`, the topic is shortened so
+/// that the name fits.
 pub fn suffixed_dir(partition: &TopicPartition, unique: u128, suffix: &str) -> String {
     let tail = format!("-{}.{unique:032x}{suffix}", partition.partition);
     let room = if suffix == "-future" { usize::MAX } else { NAME_BYTES_MAX - tail.len() };

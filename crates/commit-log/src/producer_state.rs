@@ -37,7 +37,7 @@ pub enum AppendOrigin {
     Replication,
 }
 
-/// Proof that the caller asked the transaction coordinator; each is unique within a log.
+/// Proof that the caller queried the transaction coordinator. Each guard is unique within a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VerificationGuard(u64);
 
@@ -307,7 +307,7 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Takes over an appended data batch (its final offsets).
+    /// Records an appended data batch, with its final offsets.
     pub fn append_data(&mut self, header: &BatchHeader) {
         let state = self.state_mut(header.producer_id);
         state.set_epoch(header.producer_epoch);
@@ -327,7 +327,7 @@ impl ProducerStates {
         }
     }
 
-    /// Takes over an appended marker; the aborted transaction that it ended, if there was one with data.
+    /// Records an appended marker. Returns the aborted transaction that it ends, if that transaction had data.
     pub fn append_marker(&mut self, header: &BatchHeader, marker: TxnMarker) -> Option<AbortedTxn> {
         self.verifications.remove(&header.producer_id);
         let state = self.state_mut(header.producer_id);
@@ -351,7 +351,7 @@ impl ProducerStates {
         self.producers.entry(producer_id).or_insert_with(|| ProducerState::new(producer_id))
     }
 
-    /// The first offset that read-committed consumers may not see yet, given that nothing at or behind
+    /// Returns the first offset that read-committed consumers may not see yet, given that nothing at or after
     /// `high_watermark` is replicated.
     pub fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
         while let Some(entry) = self.unreplicated.first_entry() {
@@ -361,7 +361,7 @@ impl ProducerStates {
                 break;
             }
         }
-        // Only the first one counts; later ones that are replicated go when they are first.
+        // Only the first entry matters. Later replicated entries are removed when they become first.
         match (self.unreplicated.keys().next(), self.ongoing.keys().next()) {
             (Some(a), Some(b)) => Some(*a.min(b)),
             (a, b) => a.or(b).copied(),
@@ -406,8 +406,8 @@ impl ProducerStates {
         }
     }
 
-    /// Forgets producers idle for longer than `expiration_ms` without an open transaction, and verifications that
-    /// nobody came back for.
+    /// Removes producers that have no open transaction and have been idle for longer than `expiration_ms`, and
+    /// verifications that were never used.
     pub fn remove_expired(&mut self, now: Millis, expiration_ms: i64) {
         self.producers.retain(|_, state| !is_expired(state, now, expiration_ms));
         self.verifications.retain(|_, entry| now - entry.since < expiration_ms);
@@ -418,7 +418,7 @@ fn is_expired(state: &ProducerState, now: Millis, expiration_ms: i64) -> bool {
     state.current_txn_first_offset.is_none() && now - state.last_timestamp >= expiration_ms
 }
 
-/// Whether `next` comes right behind `last`; after `i32::MAX` comes 0.
+/// Returns whether `next` directly follows `last`. `i32::MAX` is followed by 0.
 fn follows(last: i32, next: i32) -> bool {
     i64::from(next) == i64::from(last) + 1 || (next == 0 && last == i32::MAX)
 }
@@ -473,15 +473,15 @@ mod tests {
     #[test]
     fn sequences_are_in_order_per_epoch() {
         let mut states = ProducerStates::default();
-        let refused = |states: &ProducerStates, header| {
+        let rejected = |states: &ProducerStates, header| {
             states.check_data(&header, CLIENT, false).unwrap_err().error_code().code()
         };
         states.check_data(&data(1, 3, 17, 0, 1), CLIENT, false).unwrap();
         states.append_data(&data(1, 3, i32::MAX, 0, 1));
-        assert_eq!(refused(&states, data(1, 3, 1, 1, 1)), 45);
+        assert_eq!(rejected(&states, data(1, 3, 1, 1, 1)), 45);
         states.check_data(&data(1, 3, 0, 1, 1), CLIENT, false).unwrap();
-        assert_eq!(refused(&states, data(1, 2, 0, 1, 1)), 47);
-        assert_eq!(refused(&states, data(1, 4, 5, 1, 1)), 45);
+        assert_eq!(rejected(&states, data(1, 2, 0, 1, 1)), 47);
+        assert_eq!(rejected(&states, data(1, 4, 5, 1, 1)), 45);
         states.check_data(&data(1, 4, 0, 1, 1), CLIENT, false).unwrap();
     }
 
@@ -490,8 +490,8 @@ mod tests {
         let mut states = ProducerStates::default();
         states.append_data(&in_txn(data(1, 0, 0, 10, 2)));
         states.append_data(&in_txn(data(2, 0, 0, 12, 2)));
-        let refused = states.check_data(&data(1, 0, 2, 14, 1), CLIENT, false).unwrap_err();
-        assert_eq!(refused.error_code().code(), 48);
+        let rejected = states.check_data(&data(1, 0, 2, 14, 1), CLIENT, false).unwrap_err();
+        assert_eq!(rejected.error_code().code(), 48);
         assert_eq!(states.first_unstable_offset(Offset(14)), Some(Offset(10)));
         let done = states.append_marker(&marker(1, 1, 14), ABORT).unwrap();
         assert_eq!(
@@ -519,12 +519,12 @@ mod tests {
         states.append_data(&in_txn(data(1, 5, 0, 0, 1)));
         let check = |states: &ProducerStates, epoch, bumped_epoch, coordinator_epoch| {
             let marker_value = TxnMarker { aborted: false, coordinator_epoch };
-            let refused = states.check_marker(
+            let rejected = states.check_marker(
                 &marker(1, epoch, 1),
                 marker_value,
                 AppendOrigin::Marker { bumped_epoch },
             );
-            refused.err().map_or(0, |error| error.error_code().code())
+            rejected.err().map_or(0, |error| error.error_code().code())
         };
         assert_eq!(check(&states, 4, false, 0), 47);
         assert_eq!(check(&states, 5, false, 0), 0);

@@ -1,8 +1,8 @@
-//! Walking over the batches of a segment file.
+//! Scans the batches of a segment file.
 //!
-//! Reads ahead in chunks; a walk over headers skips bodies that lie beyond what was read. What cannot be a batch is an
-//! error: who went on without what lies behind it would lose records. Only who opens a log takes it for the end.
-//! Entries of the legacy formats 0 and 1 are walked over like batches of one offset.
+//! A scan reads ahead in chunks; a header scan skips bodies that extend past the chunk. Bytes that are not a batch are
+//! an error, because a caller that ignored the rest of the segment would lose records. Only loading a log treats them
+//! as the end. Entries of the legacy formats 0 and 1 are treated as batches of one offset.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const CRC_START: usize = 21;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Walk {
     Headers,
-    /// Whole batches; [`BatchAt::bytes`] is filled.
+    /// Complete batches. [`BatchAt::bytes`] is filled.
     Bodies,
 }
 
@@ -95,26 +95,26 @@ impl BatchScan {
         })
     }
 
-    /// The same walk, to which the first thing that is no whole batch is the end.
+    /// Makes the scan end, instead of failing, at the first bytes that are not a complete batch.
     pub(crate) fn until_damage(self) -> Self {
         Self { ends_at_damage: true, ..self }
     }
 
-    /// Where the next batch begins: behind the last good one.
+    /// Returns the position after the last valid batch.
     pub(crate) fn position(&self) -> u64 {
         self.chunk_position + self.used as u64
     }
 
     /// The next batch; `None` at the end.
     ///
-    /// Errors: [`StorageError::Corrupt`] if what follows is no whole batch.
+    /// Errors: [`StorageError::Corrupt`] if the next bytes are not a complete batch.
     pub(crate) fn next(&mut self) -> Result<Option<BatchAt<'_>>, StorageError> {
         let remaining = self.end.saturating_sub(self.position());
         if remaining == 0 {
             return Ok(None);
         }
         let head_bytes = HEADER_BYTES.min(remaining as usize);
-        // A file that ends before it should was cut since the walk began.
+        // If the file ends early, it was truncated after the scan began.
         if !self.fill(head_bytes)? {
             return Ok(None);
         }
@@ -146,7 +146,10 @@ impl BatchScan {
         if self.ends_at_damage {
             return Ok(None);
         }
-        Err(StorageError::corrupt(self.log.path(), format!("there is no whole batch at {}", self.position())))
+        Err(StorageError::corrupt(
+            self.log.path(),
+            format!("incomplete or invalid batch at position {}", self.position()),
+        ))
     }
 
     /// Makes at least `needed` bytes from the current place available.

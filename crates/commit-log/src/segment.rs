@@ -30,13 +30,13 @@ pub struct Segment {
     pub(crate) txn_index: SparseIndex<AbortedTxn>,
     size: AtomicU64,
     max_timestamp: Mutex<Option<TimeEntry>>,
-    /// Timestamp of the first batch, `i64::MIN` while nobody has looked.
+    /// Timestamp of the first batch, or `i64::MIN` if it has not been read yet.
     first_timestamp: AtomicI64,
     /// When it was created, or at a restart: when its file was last written.
     pub(crate) created: Millis,
 }
 
-/// Where one batch lies.
+/// The location of one batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Located {
     pub position: u64,
@@ -170,14 +170,14 @@ impl Segment {
         BatchScan::new(&self.log, position, self.size_bytes(), walk)
     }
 
-    /// A scan that meets the batch of `offset`, if there is one, and few in front of it.
+    /// Returns a scan that starts shortly before the batch that holds `offset`.
     pub(crate) fn scan_from(&self, offset: Offset, walk: Walk) -> Result<BatchScan, StorageError> {
         let floor = self.index.floor(|entry| entry.offset <= offset);
         let floor = floor.during("search", || self.index.file().path())?;
         self.scan(floor.map_or(0, |entry| u64::from(entry.position)), walk)
     }
 
-    /// The first batch whose last offset is at or behind `offset`.
+    /// Returns the first batch whose last offset is at or after `offset`.
     pub(crate) fn locate(&self, offset: Offset) -> Result<Option<Located>, StorageError> {
         let mut scan = self.scan_from(offset, Walk::Headers)?;
         while let Some(batch) = scan.next()? {
@@ -194,7 +194,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// The first record at or behind `from` whose timestamp is at least `timestamp`.
+    /// Returns the first record at or after `from` whose timestamp is at least `timestamp`.
     pub(crate) fn locate_timestamp(
         &self,
         timestamp: Millis,
@@ -222,7 +222,7 @@ impl Segment {
         let read = self.file()?.read_exact_at(&mut bytes, located.position);
         read.during("read", || self.log.path())?;
         Batch::parse(&Bytes::from(bytes)).map_err(|error| {
-            StorageError::corrupt(self.log.path(), format!("{error} at {}", located.position))
+            StorageError::corrupt(self.log.path(), format!("{error} at position {}", located.position))
         })
     }
 
@@ -254,15 +254,15 @@ impl Segment {
         self.txn_index.sync().during("sync", || self.txn_index.file().path())
     }
 
-    /// Makes durable what a start after a crash cannot see to be incomplete: everything but added entries of the offset
-    /// index. (Entries that were cut off must not come back.)
+    /// Syncs the index changes whose loss recovery could not detect: everything except entries added to the offset
+    /// index. Truncated entries must not reappear.
     pub(crate) fn sync_indexes_for_checkpoint(&self) -> Result<(), StorageError> {
-        self.index.sync_cut().during("sync", || self.index.file().path())?;
+        self.index.sync_if_truncated().during("sync", || self.index.file().path())?;
         self.time_index.sync().during("sync", || self.time_index.file().path())?;
         self.txn_index.sync().during("sync", || self.txn_index.file().path())
     }
 
-    /// Whether nothing is missing in the files of a segment that nobody writes to any more.
+    /// Returns whether the files of an inactive segment are complete.
     pub(crate) fn is_closed(&self) -> Result<bool, StorageError> {
         let last = self.time_index.last().during("read", || self.time_index.file().path())?;
         let complete = self.max_timestamp()?.timestamp <= last.map_or(Millis::NONE, |last| last.timestamp);

@@ -1,4 +1,4 @@
-//! The last batches of a log, kept in memory: where they lie, and their bytes while memory allows.
+//! The last batches of a log, kept in memory: their positions, and their bytes while memory allows.
 //!
 //! Owns what a consumer at the log's end needs, so that it reads no file and no index. Positions are kept for more
 //! batches than bytes are. The bytes of all logs together stay within a [`TailBudget`].
@@ -45,7 +45,7 @@ pub(crate) struct TailBatch {
     pub next_offset: Offset,
     pub position: u64,
     pub size: usize,
-    /// Empty when they were let go.
+    /// Empty once the bytes have been released.
     pub bytes: Bytes,
 }
 
@@ -68,7 +68,7 @@ impl TailBatch {
     }
 }
 
-/// The end of one log. All its batches lie in the active segment, one behind the other, up to the log's end.
+/// The end of one log. Its batches are contiguous in the active segment and reach the log end.
 #[derive(Debug)]
 pub(crate) struct Tail {
     budget: Arc<TailBudget>,
@@ -96,7 +96,7 @@ impl Tail {
         }
     }
 
-    /// Takes a written batch in. With one that comes without bytes, those of all before it go.
+    /// Adds a written batch. A batch without bytes releases the bytes of all earlier ones.
     pub(crate) fn push(&mut self, batch: TailBatch) {
         self.end_offset = batch.next_offset;
         self.end_position = batch.position + batch.size as u64;
@@ -141,7 +141,7 @@ impl Tail {
         }
     }
 
-    /// Starts over at another place: the segment rolled or the log was cut.
+    /// Empties the tail after the segment rolled or the log was truncated.
     pub(crate) fn reset(&mut self, segment: Arc<Segment>, end_offset: Offset) {
         self.release_bytes();
         self.end_position = segment.size_bytes();
@@ -151,23 +151,23 @@ impl Tail {
         self.end_offset = end_offset;
     }
 
-    /// The batch that holds `offset` (or the first one behind it), if it is here.
+    /// Returns the batch that holds `offset`, or the first one after it, if it is in the tail.
     pub(crate) fn find(&self, offset: Offset) -> Option<usize> {
         if self.batches.front().is_none_or(|first| offset < first.base_offset) || offset >= self.end_offset {
             return None;
         }
-        Some(self.first_behind(|batch| batch.next_offset <= offset))
+        Some(self.first_after(|batch| batch.next_offset <= offset))
     }
 
-    /// The batch that a read up to `position` would cut, if it is here.
-    pub(crate) fn first_cut(&self, position: u64) -> Option<&TailBatch> {
-        let at = self.first_behind(|batch| batch.position + batch.size as u64 <= position);
+    /// Returns the batch that starts before `position` and ends after it, if it is in the tail.
+    pub(crate) fn straddling(&self, position: u64) -> Option<&TailBatch> {
+        let at = self.first_after(|batch| batch.position + batch.size as u64 <= position);
         self.batches.get(at).filter(|batch| batch.position < position)
     }
 
-    /// The place behind the last batch that `is_before`. Looked for from the end, where readers are: a search by halves
-    /// would begin with entries that have long left the processor's cache.
-    fn first_behind(&self, is_before: impl FnMut(&TailBatch) -> bool) -> usize {
+    /// Returns the index after the last batch that `is_before`. It searches from the end, where readers usually are; a
+    /// binary search would start with entries that are no longer in the CPU cache.
+    fn first_after(&self, is_before: impl FnMut(&TailBatch) -> bool) -> usize {
         self.batches.iter().rposition(is_before).map_or(0, |at| at + 1)
     }
 

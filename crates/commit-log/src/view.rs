@@ -1,8 +1,8 @@
-//! What readers see of a log, without asking its owner.
+//! The readers' view of a log, which needs no access to the writer.
 //!
-//! Owns the published state of one log: the list of segments (replaced as a whole when it changes), the offsets
-//! (atomics) and the tail. The owner publishes in an order in which a reader never sees an offset whose bytes are not
-//! there. Must not know how a log is written.
+//! This module owns the published state of one log: the list of segments (replaced as a whole when it changes), the
+//! offsets (atomics) and the tail. The writer publishes bytes before offsets, so a reader never sees an offset whose
+//! bytes are not written. It knows nothing of how a log is written.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -51,25 +51,25 @@ pub enum ReadLimit {
 /// What to do with a first batch that is larger than the limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FirstBatch {
-    /// Return it whole, and alone: a consumer must get ahead.
+    /// Return the complete batch and nothing else, so that a consumer can make progress.
     Whole,
     /// Return nothing.
     WithinLimit,
 }
 
-/// The bytes that answer a read: to be sent one part after the other. The last batch may be cut, except at the end of
-/// the log, where it is known where batches begin.
+/// The result of a read, as parts to send in order. The last batch may be incomplete, except near the log end, where
+/// batch boundaries are known.
 #[derive(Debug, Default)]
 pub struct ReadPlan {
     pub parts: Vec<ReadPart>,
     /// Sum of all parts.
     pub size_bytes: usize,
-    /// The bytes that were found within the limit: `size_bytes` and, where it is left out, the begin of a batch that
-    /// would be cut. What a reader waits for is counted so.
+    /// The bytes found within the limit: `size_bytes` plus the start of an incomplete batch that was left out. This
+    /// count is compared with the minimum that a fetch waits for.
     pub found_bytes: usize,
     /// Base offset of the first batch; `None` if there is nothing.
     pub base_offset: Option<Offset>,
-    /// Nothing at or behind this offset is in the parts (it may be more than needed): the upper bound for
+    /// An offset after everything in the parts, possibly higher than necessary. It is the upper bound for
     /// [`LogView::aborted_transactions`].
     pub upper_bound: Offset,
 }
@@ -100,7 +100,7 @@ impl LogShared {
     /// The disk is not to be trusted any more.
     pub(crate) fn go_offline(&self, error: &StorageError) {
         if !self.offline.swap(true, Ordering::AcqRel) {
-            tracing::error!(partition = %self.partition, %error, "log goes offline");
+            tracing::error!(partition = %self.partition, %error, "taking the log offline after a storage error");
         }
     }
 }
@@ -173,14 +173,14 @@ impl LogView {
         self.shared.segments.load().len()
     }
 
-    /// Whether a segment begins behind `from` and below `to`: one read does not bring all that lies between.
+    /// Returns whether a segment begins after `from` and before `to`, in which case one read cannot return the range.
     pub fn has_segment_between(&self, from: Offset, to: Offset) -> bool {
         let segments = self.shared.segments.load();
         let next = segments.partition_point(|segment| segment.base_offset <= from);
         segments.get(next).is_some_and(|segment| segment.base_offset < to)
     }
 
-    /// Passes on what a read came to; a disk that cannot be read makes the log offline, as one that cannot be written.
+    /// Returns `read`. A disk failure on a read takes the log offline, as it does on a write.
     fn or_offline<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &read
             && error.is_failed_disk()
@@ -210,15 +210,15 @@ impl LogView {
         if fetch_offset >= upper_bound {
             return Ok(nothing);
         }
-        let wish = Wish { fetch_offset, upper_bound, max_bytes, first_batch };
-        if let Some(plan) = self.or_offline(self.read_tail(&wish))? {
+        let request = ReadRequest { fetch_offset, upper_bound, max_bytes, first_batch };
+        if let Some(plan) = self.or_offline(self.read_tail(&request))? {
             return Ok(plan);
         }
         let segments = self.shared.segments.load_full();
         let mut at = holder(&segments, fetch_offset);
         while let Some(segment) = segments.get(at) {
             let next_base = segments.get(at + 1).map(|next| next.base_offset);
-            if let Some(plan) = self.or_offline(self.read_segment(segment, next_base, &wish))? {
+            if let Some(plan) = self.or_offline(self.read_segment(segment, next_base, &request))? {
                 return Ok(plan);
             }
             at += 1;
@@ -239,20 +239,20 @@ impl LogView {
     }
 
     /// The usual read: the consumer is at the log's end, everything it wants is in memory.
-    fn read_tail(&self, wish: &Wish) -> Result<Option<ReadPlan>, StorageError> {
+    fn read_tail(&self, request: &ReadRequest) -> Result<Option<ReadPlan>, StorageError> {
         let tail = self.shared.tail.lock();
-        let Some(first) = tail.find(wish.fetch_offset) else { return Ok(None) };
-        let Some(end) = tail.position_below(wish.upper_bound) else { return Ok(None) };
+        let Some(first) = tail.find(request.fetch_offset) else { return Ok(None) };
+        let Some(end) = tail.position_below(request.upper_bound) else { return Ok(None) };
         let batch = &tail.batches[first];
         let available = end.saturating_sub(batch.position) as usize;
-        let found = wish.size(batch.size).min(available);
-        let size = match tail.first_cut(batch.position + found as u64) {
-            Some(cut) => (cut.position - batch.position) as usize,
+        let found = request.size(batch.size).min(available);
+        let size = match tail.straddling(batch.position + found as u64) {
+            Some(split) => (split.position - batch.position) as usize,
             None => found,
         };
         let mut plan = ReadPlan {
             base_offset: Some(batch.base_offset),
-            upper_bound: wish.upper_bound,
+            upper_bound: request.upper_bound,
             size_bytes: size,
             found_bytes: found,
             parts: Vec::new(),
@@ -291,17 +291,17 @@ impl LogView {
         &self,
         segment: &Arc<Segment>,
         next_base: Option<Offset>,
-        wish: &Wish,
+        request: &ReadRequest,
     ) -> Result<Option<ReadPlan>, StorageError> {
-        let Some(first) = segment.locate(wish.fetch_offset)? else { return Ok(None) };
-        let end = self.end_position(segment, next_base, wish.upper_bound)?;
+        let Some(first) = segment.locate(request.fetch_offset)? else { return Ok(None) };
+        let end = self.end_position(segment, next_base, request.upper_bound)?;
         let available = end.saturating_sub(first.position) as usize;
         if available == 0 {
             return Ok(None);
         }
-        let len = wish.size(first.size).min(available);
+        let len = request.size(first.size).min(available);
         let end = first.position + len as u64;
-        let mut upper_bound = next_base.unwrap_or(wish.upper_bound);
+        let mut upper_bound = next_base.unwrap_or(request.upper_bound);
         if !segment.txn_index.is_empty() {
             // Worth a search: every transaction below the bound goes to the consumer.
             let context = || segment.index.file().path();
@@ -311,7 +311,7 @@ impl LogView {
         }
         let mut plan = ReadPlan {
             base_offset: Some(first.base_offset),
-            upper_bound: upper_bound.min(wish.upper_bound),
+            upper_bound: upper_bound.min(request.upper_bound),
             size_bytes: len,
             found_bytes: len,
             parts: Vec::new(),
@@ -341,7 +341,7 @@ impl LogView {
                 return Ok(position);
             }
         }
-        // Nothing at or behind the bound: the segment was active when its size was read.
+        // If no batch is at or past the bound, the segment was active when its size was read.
         Ok(segment.locate(upper_bound)?.map_or(size, |located| located.position))
     }
 
@@ -423,14 +423,14 @@ pub(crate) fn aborted_between(
 /// Batches up to this size are copied rather than sent as a part of their own.
 const COPIED_BYTES_MAX: usize = 1024;
 
-struct Wish {
+struct ReadRequest {
     fetch_offset: Offset,
     upper_bound: Offset,
     max_bytes: usize,
     first_batch: FirstBatch,
 }
 
-impl Wish {
+impl ReadRequest {
     /// How many bytes are wanted, given the size of the first batch.
     fn size(&self, first_batch_size: usize) -> usize {
         match self.first_batch {

@@ -14,7 +14,7 @@ use ottla_protocol::records::metadata::{
 };
 
 use crate::directories::DirectoryControl;
-use crate::heartbeats::{BrokerState, Heartbeats, Wishes};
+use crate::heartbeats::{BrokerState, HeartbeatState, Heartbeats};
 use crate::replication::{BrokerChange, ReplicationControl};
 use crate::{Outcome, Refusal, State};
 
@@ -67,7 +67,7 @@ impl ClusterControl<'_> {
 
         let mut records = Vec::new();
         if same_incarnation.is_none() {
-            // One that is not registered may still be eligible: Apache Kafka's controllers leave it so.
+            // An unregistered broker may still be in an ELR, because Apache Kafka's controllers leave it there.
             let clean = !self.state.elr_enabled()
                 || existing.is_some_and(|broker| broker.epoch == BrokerEpoch(request.previous_broker_epoch));
             let change = if clean { BrokerChange::Gone(id) } else { BrokerChange::Lost(id) };
@@ -100,21 +100,21 @@ impl ClusterControl<'_> {
     }
 
     fn check_directories(&self, id: NodeId, directories: &[Uuid]) -> Result<(), Refusal> {
-        let refuse = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
+        let reject = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
         if directories.is_empty() {
-            return refuse("No directories specified in request".into());
+            return reject("No directories specified in request".into());
         }
         if directories.iter().any(Uuid::is_reserved) {
-            return refuse("Reserved directory ID in request".into());
+            return reject("Reserved directory ID in request".into());
         }
         let mut sorted = directories.to_vec();
         sorted.sort_unstable();
         if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
-            return refuse("Duplicate directory ID in request".into());
+            return reject("Duplicate directory ID in request".into());
         }
         for other in self.state.brokers().filter(|broker| broker.id != id) {
             if let Some(taken) = directories.iter().find(|directory| other.directories.contains(directory)) {
-                return refuse(format!("Broker {} is already registered with directory {taken}", other.id));
+                return reject(format!("Broker {} is already registered with directory {taken}", other.id));
             }
         }
         Ok(())
@@ -164,8 +164,8 @@ impl ClusterControl<'_> {
         Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message))
     }
 
-    /// The broker's next state, the records that lead there, and the answer. `registered` is the offset of its
-    /// registration record.
+    /// Returns the broker's next state, the records that lead there, and the response. `registered` is the offset of
+    /// its registration record.
     pub fn heartbeat(
         &self,
         request: &BrokerHeartbeatRequest,
@@ -175,16 +175,17 @@ impl ClusterControl<'_> {
         self.check_epoch(id, epoch)?;
         let replication = ReplicationControl { state: self.state };
         let metadata_offset = Offset(request.current_metadata_offset);
-        // Who comes back with fewer directories leads in none that he has lost: he is let in when that is written.
-        let comes_with_less = self.state.has_directories()
+        // A broker that returns with fewer directories must not lead in the lost ones, so it stays fenced until the
+        // loss is recorded.
+        let lost_directories = self.state.has_directories()
             && self.state.broker(id).is_some_and(|broker| {
                 broker.fenced
                     && broker.directories.iter().any(|directory| request.offline_log_dirs.contains(directory))
             });
-        let fence = request.want_fence || comes_with_less;
-        let wishes = Wishes { fence, shut_down: request.want_shut_down, metadata_offset };
+        let fence = request.want_fence || lost_directories;
+        let reported = HeartbeatState { fence, shut_down: request.want_shut_down, metadata_offset };
         let (current, next) =
-            self.heartbeats.next_state(id, wishes, registered, || replication.leads_any(id));
+            self.heartbeats.next_state(id, reported, registered, || replication.leads_any(id));
         let mut records = Vec::new();
         if next != current {
             match next {
@@ -234,7 +235,7 @@ impl ClusterControl<'_> {
         records
     }
 
-    /// Takes a broker out: its partitions first, then the broker.
+    /// Fences a broker: first the changes to its partitions, then the registration change.
     pub fn fence(&self, id: NodeId) -> Vec<MetadataRecord> {
         let Some(broker) = self.state.broker(id) else { return Vec::new() };
         let mut records = ReplicationControl { state: self.state }.on_broker(BrokerChange::Gone(id));

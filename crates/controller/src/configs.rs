@@ -1,6 +1,6 @@
 //! Dynamic configs of topics, brokers, groups and client-metrics subscriptions.
 //!
-//! What a broker checks of its own settings before it forwards a request is not repeated here.
+//! The checks that a broker runs on its own configs before it forwards a request are not repeated here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -103,13 +103,13 @@ impl ConfigControl<'_> {
         let resources = request.resources.iter().map(resource).collect();
         let validate_only = request.validate_only;
         let outcome = self.incremental_alter(&IncrementalAlterConfigsRequest { resources, validate_only });
-        let answer = |answer: AlterConfigsResourceResponse| alter_configs::AlterConfigsResourceResponse {
-            error_code: answer.error_code,
-            error_message: answer.error_message,
-            resource_type: answer.resource_type,
-            resource_name: answer.resource_name,
+        let convert = |response: AlterConfigsResourceResponse| alter_configs::AlterConfigsResourceResponse {
+            error_code: response.error_code,
+            error_message: response.error_message,
+            resource_type: response.resource_type,
+            resource_name: response.resource_name,
         };
-        let responses = outcome.response.responses.into_iter().map(answer).collect();
+        let responses = outcome.response.responses.into_iter().map(convert).collect();
         Outcome::new(outcome.records, AlterConfigsResponse { responses, ..Default::default() })
     }
 
@@ -122,7 +122,7 @@ impl ConfigControl<'_> {
         self.alter(TOPIC, topic, changes, Resource::New)
     }
 
-    /// Every setting of a topic with these overrides, as CreateTopics answers it.
+    /// Returns every config of a topic with these overrides, as CreateTopics reports them.
     pub fn effective_topic_configs(&self, overrides: &BTreeMap<String, String>) -> Vec<Described> {
         let map: ConfigMap = overrides
             .iter()
@@ -175,9 +175,9 @@ impl ConfigControl<'_> {
         Ok(records)
     }
 
-    /// Who may lead partitions that nobody leads, said again: nothing is committed there meanwhile that they could
-    /// lack. Apache Kafka forgets them, and such a partition stays offline when they come back. `topic`: empty for
-    /// all.
+    /// Returns records that restore the ELR of leaderless partitions: nothing can be committed there that those
+    /// replicas would lack. Apache Kafka clears the ELR, so such a partition stays offline when they return. An empty
+    /// `topic` means all topics.
     fn eligible_of_leaderless(&self, topic: &str) -> Vec<MetadataRecord> {
         let ids = |nodes: &[NodeId]| Some(nodes.iter().map(|node| node.0).collect());
         let mut records = Vec::new();
@@ -298,12 +298,12 @@ impl ConfigControl<'_> {
         if resource_type != BROKER || !touched || !self.state.elr_enabled() {
             return Ok(());
         }
-        let refuse = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        let reject = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
         if !name.is_empty() {
-            return refuse("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
+            return reject("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
         }
         if !after.contains_key(MIN_INSYNC_REPLICAS) {
-            return refuse("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
+            return reject("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
         }
         Ok(())
     }
@@ -318,7 +318,7 @@ fn definition(resource_type: i8, name: &str) -> Option<&'static ConfigDef> {
     }
 }
 
-/// The changes a request asks for on one resource.
+/// Parses the changes that a request makes to one resource.
 fn read_changes(configs: &[AlterableConfig]) -> Result<Vec<ConfigChange>, Refusal> {
     let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
     let (mut changes, mut seen, mut nulls) = (Vec::new(), BTreeSet::new(), Vec::new());

@@ -57,9 +57,9 @@ pub const ELECTIONS_PER_ROUND: usize = 1000;
 
 /// Decides for the whole cluster while this node leads the quorum.
 ///
-/// Every method answers from the state with all records replayed, committed or not. Whoever calls appends the
-/// records as one batch, replays them at once, and releases the response when they are committed. To roll back is
-/// to drop this and make a new one from the last committed image.
+/// Every method decides from the state with all records replayed, committed or not. The caller appends the records as
+/// one batch, replays them at once, and releases the response when they are committed. To roll back, drop the
+/// controller and create a new one from the last committed image.
 #[derive(Debug)]
 pub struct Controller {
     config: ControllerConfig,
@@ -119,7 +119,7 @@ impl Controller {
         records
     }
 
-    /// Takes over records that were appended at `base`. An error means that the log cannot be true: fatal.
+    /// Applies records that were appended at `base`. An error means that the log is inconsistent, and is fatal.
     pub fn replay(
         &mut self,
         now: Millis,
@@ -136,7 +136,7 @@ impl Controller {
         Ok(())
     }
 
-    /// The log went on without metadata records: the quorum wrote control records.
+    /// Skips the offsets of control records that the quorum wrote.
     pub fn advance(&mut self, next_offset: Offset) {
         self.next_offset = self.next_offset.max(next_offset);
     }
@@ -215,8 +215,8 @@ impl Controller {
         ClientQuotaControl { state: self.state() }.alter(request)
     }
 
-    /// `kraft_version` is the level that the quorum runs.
-    /// `voters` are those of the quorum, who must all be known to support what is asked for.
+    /// Updates feature levels. `kraft_version` is the quorum's current level. All `voters` of the quorum must be known
+    /// to support the requested levels.
     pub fn update_features(
         &self,
         request: &UpdateFeaturesRequest,
@@ -274,7 +274,7 @@ impl Controller {
         request: &BrokerRegistrationRequest,
     ) -> Outcome<BrokerRegistrationResponse> {
         self.cluster().register(now, request, self.next_offset).unwrap_or_else(|refusal| {
-            tracing::warn!(broker = request.broker_id, %refusal, "refused a broker's registration");
+            tracing::warn!(broker = request.broker_id, %refusal, "rejected a broker registration");
             Outcome::answer(BrokerRegistrationResponse {
                 error_code: refusal.code.code(),
                 ..Default::default()
@@ -307,7 +307,7 @@ impl Controller {
         outcome
     }
 
-    /// The connection has ended on which a broker of this epoch was heard.
+    /// Records that the heartbeat connection of the broker with this epoch has closed.
     pub fn lost(&mut self, now: Millis, id: NodeId, epoch: BrokerEpoch) {
         if self.image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch) {
             self.heartbeats.lost(now, id);
@@ -317,7 +317,7 @@ impl Controller {
     pub fn unregister_broker(&self, request: &UnregisterBrokerRequest) -> Outcome<UnregisterBrokerResponse> {
         let result = self.cluster().unregister(NodeId(request.broker_id));
         let (error_code, error_message) = code_and_message(&result);
-        // Kafka says nothing with an empty text here.
+        // Kafka sends an empty message instead of null here.
         let error_message = Some(error_message.unwrap_or_default());
         let response = UnregisterBrokerResponse { error_code, error_message, ..Default::default() };
         Outcome::new(result.unwrap_or_default(), response)
@@ -343,20 +343,21 @@ impl Controller {
         Outcome::new(result.unwrap_or_default(), response)
     }
 
-    /// Fences one broker whose session is over; empty if there is none. Called when [`Self::next_session_end`] has
-    /// come, and again at once when it fenced one: the next must see where that one's partitions went.
+    /// Fences one broker whose session has expired, or returns no records if there is none. Call it when
+    /// [`Self::next_session_end`] has passed, and again after each fencing, because the next one must see the new
+    /// leaders.
     pub fn fence_stale_broker(&self, now: Millis) -> Vec<MetadataRecord> {
         let Some(id) = self.heartbeats.stale(now, self.own_broker()) else { return Vec::new() };
-        tracing::info!(broker = id.0, "fencing a broker that has not been heard of");
+        tracing::info!(broker = id.0, "fencing broker: its session expired without a heartbeat");
         self.cluster().fence(id)
     }
 
-    /// Tells how much later than it meant to this process goes on: see [`Heartbeats::stood_still`].
+    /// Reports that this process was paused for `ms`. See [`Heartbeats::stood_still`].
     pub fn stood_still(&mut self, ms: i64) {
         self.heartbeats.stood_still(ms);
     }
 
-    /// When a broker is next to be fenced, if it is not heard of before.
+    /// Returns when the next broker will be fenced unless it sends a heartbeat.
     pub fn next_session_end(&self) -> Option<Millis> {
         self.heartbeats.next_end(self.own_broker())
     }

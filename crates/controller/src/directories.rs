@@ -1,4 +1,4 @@
-//! Log directories of brokers: which replica lies where, and what follows when a directory is lost (KIP-858).
+//! Log directories of brokers: which directory holds each replica, and what happens when a directory fails (KIP-858).
 
 use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::api::assign_replicas_to_dirs::{
@@ -15,7 +15,7 @@ pub(crate) struct DirectoryControl<'a> {
 }
 
 impl DirectoryControl<'_> {
-    /// A broker tells where its replicas lie. The caller has checked the broker's epoch.
+    /// Records the directories that a broker reports for its replicas. The caller has checked the broker's epoch.
     pub fn assign(&self, request: &AssignReplicasToDirsRequest) -> Outcome<AssignReplicasToDirsResponse> {
         let broker = NodeId(request.broker_id);
         let mut assigned = Assigned::default();
@@ -56,8 +56,8 @@ impl DirectoryControl<'_> {
         let is_online =
             |directory| self.state.broker(broker).is_some_and(|known| known.has_online_directory(directory));
         let mut moved = match partition.directory(broker) {
-            // Its former disk is gone, and what was on it.
-            Some(former) if !is_online(former) => change().made_anew(broker),
+            // The replica's former directory is offline, so its data is lost.
+            Some(former) if !is_online(former) => change().recreated(broker),
             _ => change(),
         };
         moved.directories.push((broker, directory));
@@ -68,14 +68,14 @@ impl DirectoryControl<'_> {
         Ok(())
     }
 
-    /// Changes to the partitions that lie in directories which a broker lost.
+    /// Returns the changes to the partitions in a broker's failed directories.
     pub fn on_offline(&self, broker: NodeId, offline: &[Uuid]) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for topic in self.state.topics() {
             for (&index, partition) in topic.partitions.iter() {
-                let lies_there =
+                let is_affected =
                     partition.directory(broker).is_some_and(|directory| offline.contains(&directory));
-                if lies_there && partition.isr.contains(&broker) {
+                if is_affected && partition.isr.contains(&broker) {
                     let change = PartitionChange::new(self.state, &topic.name, topic.id, index, partition);
                     records.extend(change.with_topics_election().without(broker).build());
                 }

@@ -59,7 +59,7 @@ impl FeatureControl<'_> {
                 Ok(Change::Records(more)) => records.extend(more),
                 Ok(Change::KRaftVersion(level)) => kraft_version = Some(level),
                 Ok(Change::Nothing) => {}
-                Err(refusal) => return refused(&refusal),
+                Err(refusal) => return failure(&refusal),
             }
         }
         // Whether the voters can take another kraft.version, the quorum says.
@@ -226,7 +226,7 @@ fn level_record(name: &str, feature_level: i16) -> MetadataRecord {
 
 /// The quorum cannot take the level that was decided on.
 pub fn kraft_version_refused(level: i16, why: &str) -> FeatureOutcome {
-    refused(&invalid(KRAFT_VERSION, level, why))
+    failure(&invalid(KRAFT_VERSION, level, why))
 }
 
 fn invalid(name: &str, level: i16, why: &str) -> Refusal {
@@ -234,7 +234,7 @@ fn invalid(name: &str, level: i16, why: &str) -> Refusal {
     Refusal::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
-fn refused(refusal: &Refusal) -> FeatureOutcome {
+fn failure(refusal: &Refusal) -> FeatureOutcome {
     let message = format!(
         "The update failed for all features since the following feature had an error: {}",
         refusal.message.as_deref().unwrap_or("")

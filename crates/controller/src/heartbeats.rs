@@ -1,4 +1,4 @@
-//! Sessions of brokers: who was heard of when, and what state a heartbeat leads to.
+//! Broker sessions: the time of each broker's last heartbeat, and the state that a heartbeat leads to.
 //!
 //! This is the only part of the controller's state that is not in the metadata log. A new active controller starts
 //! with a fresh session for every unfenced broker.
@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use ottla_model::{Millis, NodeId, Offset};
 
-/// A broker whose connection ended has this part of its session left to be heard of again. The kernel of one that was
-/// killed closes its connections at once, and one that lives connects again with its next heartbeat: Kafka's defaults
-/// have four in a session. One whose heartbeats are rarer has until the next is overdue.
+/// A broker whose connection closes has the session timeout divided by this to send another heartbeat. The kernel
+/// closes a killed broker's connections at once, and a live broker reconnects with its next heartbeat; Kafka's defaults
+/// give four heartbeats per session. A broker with a longer interval has until its next heartbeat is overdue.
 pub const LOST_SESSION_PART: i64 = 3;
 
-/// What is longer than this part of a session, and no brokers' fault, is no part of it.
+/// A pause of this process longer than the session timeout divided by this does not count against sessions.
 const STANDSTILL_PART: i64 = 8;
 
 /// A broker's liveness as the active controller sees it.
@@ -20,9 +20,9 @@ const STANDSTILL_PART: i64 = 8;
 struct Session {
     fenced: bool,
     last_contact: Millis,
-    /// The time between two heartbeats while it serves, the longest of late: some come before their time.
+    /// The longest recent interval between heartbeats while unfenced. The longest is used because some arrive early.
     interval_ms: i64,
-    /// When its connection ended, if it was not heard of since.
+    /// When its connection closed, if it has sent no heartbeat since.
     lost: Option<Millis>,
     metadata_offset: Offset,
     /// The broker may stop when every active broker has applied the metadata up to here.
@@ -30,7 +30,7 @@ struct Session {
 }
 
 impl Session {
-    /// The last moment of it, unless the broker is heard of again.
+    /// Returns the last moment of the session, unless another heartbeat arrives.
     fn end(&self, timeout_ms: i64) -> Millis {
         let silent = self.last_contact + timeout_ms;
         let overdue = self.last_contact + self.interval_ms * 3 / 2;
@@ -52,9 +52,9 @@ impl BrokerState {
     }
 }
 
-/// What a heartbeat says of the broker's wishes and progress.
+/// The requested state and the progress that a heartbeat reports.
 #[derive(Clone, Copy, Debug)]
-pub struct Wishes {
+pub struct HeartbeatState {
     pub fence: bool,
     pub shut_down: bool,
     pub metadata_offset: Offset,
@@ -63,7 +63,7 @@ pub struct Wishes {
 #[derive(Clone, Debug)]
 pub struct Heartbeats {
     session_timeout_ms: i64,
-    /// What a broker's heartbeats are taken to come at until they are known.
+    /// The heartbeat interval assumed for a broker until its own has been measured.
     interval_ms: i64,
     brokers: BTreeMap<NodeId, Session>,
 }
@@ -92,7 +92,7 @@ impl Heartbeats {
 
     pub fn touch(&mut self, now: Millis, id: NodeId, fenced: bool, metadata_offset: Offset) {
         let Some(session) = self.brokers.get_mut(&id) else { return };
-        // One that is fenced may have loaded its logs meanwhile, or have been cut off.
+        // A fenced broker may have been loading its logs or been disconnected, so its interval is not measured.
         if !session.fenced {
             session.interval_ms = (now - session.last_contact).max(session.interval_ms * 7 / 8);
         }
@@ -105,15 +105,15 @@ impl Heartbeats {
         }
     }
 
-    /// Notes that the connection that the broker was heard on has ended.
+    /// Records that the broker's heartbeat connection has closed.
     pub fn lost(&mut self, now: Millis, id: NodeId) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.lost.get_or_insert(now);
         }
     }
 
-    /// This process stood still for so long: nobody was heard, and what brokers sent meanwhile is still to be read. A
-    /// short while is nothing that sessions are not made for.
+    /// Extends all sessions after this process was paused for `ms`, since the heartbeats sent during the pause are
+    /// still unread. Sessions tolerate short pauses without this.
     pub fn stood_still(&mut self, ms: i64) {
         if ms <= self.session_timeout_ms / STANDSTILL_PART {
             return;
@@ -152,13 +152,13 @@ impl Heartbeats {
         self.first_to_end(own).filter(|&(_, end)| end < now).map(|(id, _)| id)
     }
 
-    /// When the next session of a broker other than `own` will be over, unless the broker is heard of before.
+    /// Returns when the next session of a broker other than `own` expires, unless a heartbeat arrives first.
     pub fn next_end(&self, own: Option<NodeId>) -> Option<Millis> {
         self.first_to_end(own).map(|(_, end)| end + 1)
     }
 
-    /// Lets a broker in controlled shutdown stop once all active brokers have applied `end`; only the first call
-    /// for a shutdown counts.
+    /// Lets a broker in controlled shutdown stop once all active brokers have applied `end`. Only the first call for a
+    /// shutdown has an effect.
     pub fn start_controlled_shutdown(&mut self, id: NodeId, end: Offset) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.controlled_shutdown.get_or_insert(end);
@@ -176,7 +176,7 @@ impl Heartbeats {
     pub fn next_state(
         &self,
         id: NodeId,
-        wishes: Wishes,
+        reported: HeartbeatState,
         registered: Offset,
         leads: impl Fn() -> bool,
     ) -> (BrokerState, BrokerState) {
@@ -189,13 +189,13 @@ impl Heartbeats {
             Some(_) => Unfenced,
         };
         let next = match current {
-            Fenced if wishes.shut_down => ShutdownNow,
-            Fenced if !wishes.fence && wishes.metadata_offset >= registered => Unfenced,
+            Fenced if reported.shut_down => ShutdownNow,
+            Fenced if !reported.fence && reported.metadata_offset >= registered => Unfenced,
             Fenced => Fenced,
-            Unfenced if wishes.fence && wishes.shut_down => ShutdownNow,
-            Unfenced if wishes.fence => Fenced,
-            Unfenced if wishes.shut_down && leads() => ControlledShutdown,
-            Unfenced if wishes.shut_down => ShutdownNow,
+            Unfenced if reported.fence && reported.shut_down => ShutdownNow,
+            Unfenced if reported.fence => Fenced,
+            Unfenced if reported.shut_down && leads() => ControlledShutdown,
+            Unfenced if reported.shut_down => ShutdownNow,
             Unfenced => Unfenced,
             ControlledShutdown if leads() => ControlledShutdown,
             ControlledShutdown => {
@@ -215,19 +215,19 @@ mod tests {
     const ID: NodeId = NodeId(1);
     const OWN: Option<NodeId> = Some(NodeId(100));
 
-    fn wishes(fence: bool, shut_down: bool, offset: i64) -> Wishes {
-        Wishes { fence, shut_down, metadata_offset: Offset(offset) }
+    fn reported(fence: bool, shut_down: bool, offset: i64) -> HeartbeatState {
+        HeartbeatState { fence, shut_down, metadata_offset: Offset(offset) }
     }
 
     #[test]
     fn a_broker_is_unfenced_once_it_has_read_its_registration() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
         heartbeats.register(Millis(0), ID, true);
-        let next = |wishes| heartbeats.next_state(ID, wishes, Offset(14), || false).1;
-        assert_eq!(next(wishes(false, false, 13)), BrokerState::Fenced);
-        assert_eq!(next(wishes(true, false, 14)), BrokerState::Fenced);
-        assert_eq!(next(wishes(false, false, 14)), BrokerState::Unfenced);
-        assert_eq!(next(wishes(false, true, 14)), BrokerState::ShutdownNow);
+        let next = |reported| heartbeats.next_state(ID, reported, Offset(14), || false).1;
+        assert_eq!(next(reported(false, false, 13)), BrokerState::Fenced);
+        assert_eq!(next(reported(true, false, 14)), BrokerState::Fenced);
+        assert_eq!(next(reported(false, false, 14)), BrokerState::Unfenced);
+        assert_eq!(next(reported(false, true, 14)), BrokerState::ShutdownNow);
     }
 
     #[test]
@@ -237,7 +237,7 @@ mod tests {
             heartbeats.register(Millis(0), NodeId(id), false);
             heartbeats.touch(Millis(0), NodeId(id), false, Offset(20));
         }
-        let stop = wishes(false, true, 20);
+        let stop = reported(false, true, 20);
         assert_eq!(
             heartbeats.next_state(ID, stop, Offset(5), || true),
             (BrokerState::Unfenced, BrokerState::ControlledShutdown)
@@ -265,7 +265,7 @@ mod tests {
 
     /// As when a virtual machine is moved.
     #[test]
-    fn who_stood_still_himself_has_missed_nobody() {
+    fn a_long_pause_of_the_controller_extends_sessions() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
         heartbeats.register(Millis(0), ID, false);
         heartbeats.stood_still(1000);

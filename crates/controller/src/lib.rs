@@ -1,13 +1,14 @@
 //! The controller's decisions: a request and the metadata give records and a response.
 //!
-//! Owns the rules by which topics, partitions, brokers, configs, features and producer ids change, and the only state
-//! that is not in the metadata log: the brokers' sessions. Must not know sockets, the quorum, or time and randomness
-//! other than as arguments.
+//! This crate owns the rules by which topics, partitions, brokers, configs, features and producer ids change, and the
+//! only state that is not in the metadata log: the brokers' sessions. It knows nothing of sockets or the quorum, and
+//! receives time and randomness as arguments.
 //!
 //! Invariants:
 //! - A decision reads the image and returns records; it changes nothing. The records change the image when replayed,
 //!   here and on every other node, the same way.
 //! - The records of one decision are one atomic batch.
+//! - A partition change keeps the ISR within the replicas and the leader within the ISR.
 //! - Error codes and messages are Apache Kafka's.
 
 mod bootstrap;

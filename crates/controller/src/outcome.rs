@@ -1,4 +1,4 @@
-//! What a request leads to.
+//! The result of a request: records and a response, or an error.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::MetadataRecord;
 
-/// Records to append and the answer to release once they are committed.
+/// The records to append, and the response to release once they are committed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome<R> {
     pub records: Vec<MetadataRecord>,
@@ -18,13 +18,13 @@ impl<R> Outcome<R> {
         Self { records, response }
     }
 
-    /// An answer that changes nothing.
+    /// Creates an outcome that has a response and no records.
     pub fn answer(response: R) -> Self {
         Self { records: Vec::new(), response }
     }
 }
 
-/// Why a request, or one item of it, was refused, as the client is told.
+/// The error code and message with which a request, or one item of it, is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", message.as_deref().unwrap_or(""))]
 pub struct Refusal {
@@ -37,12 +37,12 @@ impl Refusal {
         Self { code, message: Some(message.into()) }
     }
 
-    /// A refusal that says no more than its code.
+    /// Creates an error with a code and no message.
     pub fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
 
-    /// A refusal with the message that Apache Kafka has for the code, as far as the controller uses it.
+    /// Creates an error with Apache Kafka's default message for the code, for the codes that the controller uses.
     pub fn of(code: ErrorCode) -> Self {
         let message = match code {
             ErrorCode::UnknownTopicOrPartition => "This server does not host this topic-partition.",
@@ -65,7 +65,7 @@ pub(crate) fn code_and_message<T>(result: &Result<T, Refusal>) -> (i16, Option<S
     }
 }
 
-/// The items of a request, each of which stands alone; those with the same key are one, which is refused.
+/// Yields each distinct item of a request once. Items that share a key are yielded as one, with an error.
 pub(crate) fn each_once<'a, T, K: Ord>(
     items: &'a [T],
     key: impl Fn(&'a T) -> K,

@@ -1,4 +1,4 @@
-//! One change to a partition: who is in sync, who leads, which reassignment is done.
+//! One change to a partition: its ISR, its leader, and the completion of a reassignment.
 
 use ottla_metadata::{LeaderRecoveryState, PartitionRegistration};
 use ottla_model::{NodeId, Uuid};
@@ -17,7 +17,7 @@ pub(crate) enum Election {
     Unclean,
 }
 
-/// The partition as it shall be; [`Self::build`] elects and gives the record with what differs.
+/// The desired state of a partition. [`Self::build`] elects a leader and returns a record of the differences.
 pub(crate) struct PartitionChange<'a> {
     state: State<'a>,
     topic: &'a str,
@@ -25,7 +25,7 @@ pub(crate) struct PartitionChange<'a> {
     index: i32,
     partition: &'a PartitionRegistration,
     pub election: Election,
-    /// Goes away, whatever its registration says.
+    /// A broker that is leaving, regardless of its registration.
     gone: Option<NodeId>,
     /// About to be unfenced.
     back: Option<NodeId>,
@@ -34,7 +34,7 @@ pub(crate) struct PartitionChange<'a> {
     pub removing: Vec<NodeId>,
     pub adding: Vec<NodeId>,
     pub recovery_state: LeaderRecoveryState,
-    /// Does not have what it had.
+    /// A replica that may have lost records.
     lost: Option<NodeId>,
     /// Directories that replicas move to.
     pub directories: Vec<(NodeId, Uuid)>,
@@ -87,12 +87,12 @@ impl<'a> PartitionChange<'a> {
         Self { lost: Some(lost), ..self.without(lost) }
     }
 
-    /// The broker has made the replica anew, and is no eligible leader any more.
-    pub fn made_anew(self, replica: NodeId) -> Self {
+    /// Removes a replica that the broker has recreated empty from the eligible leader replicas.
+    pub fn recreated(self, replica: NodeId) -> Self {
         Self { lost: Some(replica), ..self }
     }
 
-    /// Takes a broker that is about to be unfenced for active.
+    /// Treats a broker that is about to be unfenced as active.
     pub fn with(self, back: NodeId) -> Self {
         Self { back: Some(back), ..self }
     }
@@ -106,7 +106,7 @@ impl<'a> PartitionChange<'a> {
         self.complete_reassignment();
         let mut elr = match elr_enabled {
             true => self.eligible_leader_replicas(),
-            // Those of before it was disabled lead whom nobody leads yet.
+            // An ELR from before the feature was disabled can still supply a leader for a leaderless partition.
             false if partition.isr.is_empty() && self.isr.is_empty() => self.eligible_leader_replicas(),
             false => Vec::new(),
         };
@@ -129,7 +129,7 @@ impl<'a> PartitionChange<'a> {
         if record.leader == NO_CHANGE
             && !partition.replicas.iter().all(|replica| self.replicas.contains(replica))
         {
-            // Setting the leader raises the leader epoch: replicas that are gone must notice.
+            // Setting the leader increments the leader epoch, which the removed replicas must notice.
             record.leader = partition.leader.0;
         }
         if elr != partition.elr {
@@ -218,7 +218,7 @@ impl<'a> PartitionChange<'a> {
         clean(NodeId::NONE)
     }
 
-    /// The first replica that can lead, and only if there is no other one of those that a reassignment adds: it may
+    /// Returns the first acceptable replica, preferring those that no reassignment is adding, since a new replica may
     /// have copied nothing yet. Apache Kafka takes the first of all.
     fn likely_to_have_most(&self, acceptable: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let living = self.replicas.iter().copied().filter(|&replica| acceptable(replica));
@@ -247,8 +247,8 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// While there is no leader, the "last known" replicas hold who led last. Of replicas in sync that nobody led when
-    /// they went it is the first; Apache Kafka writes -1 there, and can elect nobody who comes back.
+    /// Stores the last leader in the last known ELR while the partition has none. If the ISR had no leader when it
+    /// emptied, stores its first member; Apache Kafka writes -1 there and then cannot elect a returning replica.
     fn update_last_known_leader(&self, record: &mut PartitionChangeRecord) {
         let partition = self.partition;
         let last = match partition.isr[..] {

@@ -133,7 +133,7 @@ impl Racks {
         let (leader_rack, leader) = (0..count)
             .map(|step| (from + step) % count)
             .find_map(|at| self.racks[at].unfenced.next(partition).map(|broker| (at, broker)))
-            .expect("an unfenced broker");
+            .expect("placement requires an unfenced broker");
         let mut placed = vec![leader];
         let (mut at, mut skip) = (from, Some(leader_rack));
         while placed.len() < replicas {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_speak_kafkas_words() {
+    fn placement_errors_use_kafkas_messages() {
         let mut random = Random::from_seed([1, 2]);
         let one = [broker(1, "", false)];
         let error = place(one.clone(), 1, 3, &mut random).unwrap_err();

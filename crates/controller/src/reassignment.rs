@@ -54,19 +54,19 @@ impl ReassignmentControl<'_> {
     fn alter_one(
         &self,
         name: &Str,
-        asked: &ReassignablePartition,
+        requested: &ReassignablePartition,
         allow_replication_factor_change: bool,
     ) -> Result<Option<MetadataRecord>, Refusal> {
         let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic =
             self.state.topic(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
-        let index = asked.partition_index;
+        let index = requested.partition_index;
         let partition = topic
             .partitions
             .get(&index)
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
         let change = PartitionChange::new(self.state, name, topic.id, index, partition);
-        match &asked.replicas {
+        match &requested.replicas {
             None => self.cancel(name, index, partition, change),
             Some(replicas) => {
                 let target: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
@@ -119,10 +119,10 @@ impl ReassignmentControl<'_> {
                     topics.extend(moving(topic, topic.partitions.keys().copied()));
                 }
             }
-            Some(asked) => {
-                for asked in asked {
-                    if let Some(topic) = self.state.topic(&asked.name) {
-                        topics.extend(moving(topic, asked.partition_indexes.iter().copied()));
+            Some(requested) => {
+                for requested in requested {
+                    if let Some(topic) = self.state.topic(&requested.name) {
+                        topics.extend(moving(topic, requested.partition_indexes.iter().copied()));
                     }
                 }
             }
@@ -131,7 +131,7 @@ impl ReassignmentControl<'_> {
     }
 }
 
-/// Of a reassignment that is under way, the replication factor that it leads to counts.
+/// Fails if `target` changes the replication factor. During a reassignment, it is compared with that one's target.
 fn check_same_size(partition: &PartitionRegistration, target: &[NodeId]) -> Result<(), Refusal> {
     let current = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id)).count();
     if current == target.len() {
@@ -141,9 +141,9 @@ fn check_same_size(partition: &PartitionRegistration, target: &[NodeId]) -> Resu
     Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
 }
 
-/// The new replicas lead the list; those that are to go follow until all new ones are in sync. What an earlier
-/// reassignment was adding is new still; where nothing else is added, also if it is to go: a cancellation on the way
-/// back finds what there was before both.
+/// Starts a reassignment. The target replicas come first, and the replicas to remove follow until all new ones are in
+/// sync. Replicas that an earlier reassignment was adding still count as adding. If nothing else is added, this holds
+/// even for those to be removed, so that cancelling a rollback restores the state before both reassignments.
 fn start<'a>(
     partition: &PartitionRegistration,
     target: Vec<NodeId>,

@@ -1,5 +1,4 @@
-//! Leaders and in-sync replicas: what follows from brokers coming and going, from leaders' reports and from
-//! requests to elect.
+//! Leaders and ISRs: the changes that follow from brokers joining and leaving, AlterPartition and election requests.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +21,7 @@ pub(crate) struct ReplicationControl<'a> {
     pub state: State<'a>,
 }
 
-/// Why a broker's partitions are looked at.
+/// The change of a broker that requires its partitions to be re-evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BrokerChange {
     /// Fenced, shutting down, or back as a new incarnation after a clean stop.
@@ -72,7 +71,7 @@ impl ReplicationControl<'_> {
             1 => Election::Unclean,
             unknown => return Outcome::answer(unknown_election(request, unknown)),
         };
-        let asked: Vec<(Str, Vec<i32>)> = match &request.topic_partitions {
+        let requested: Vec<(Str, Vec<i32>)> = match &request.topic_partitions {
             None => {
                 let all = |topic: &TopicImage| topic.partitions.keys().copied().collect();
                 self.state.topics().map(|topic| (Str::from(&*topic.name), all(topic))).collect()
@@ -82,15 +81,15 @@ impl ReplicationControl<'_> {
             }
         };
         let mut records = Vec::new();
-        let mut results = Vec::with_capacity(asked.len());
+        let mut results = Vec::with_capacity(requested.len());
         let mut changed = BTreeSet::new();
-        for (topic, partitions) in asked {
+        for (topic, partitions) in requested {
             let mut partition_results = Vec::new();
             for index in partitions {
                 let elected = self.elect(&topic, index, election);
                 let not_needed =
                     matches!(&elected, Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded);
-                // Who asks for all hears of those where there was something to do.
+                // A request for all partitions reports only those that needed an election.
                 if request.topic_partitions.is_some() || !not_needed {
                     partition_results.push(partition_result(index, &elected));
                 }
@@ -166,23 +165,23 @@ impl ReplicationControl<'_> {
         elected.take(limit).collect()
     }
 
-    /// A leader reports who is in sync. The caller has checked the broker's epoch.
+    /// Applies a leader's proposed ISRs. The caller has checked the broker's epoch.
     pub fn alter_partition(&self, request: &AlterPartitionRequest) -> Outcome<AlterPartitionResponse> {
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
-        for asked in &request.topics {
-            let mut partitions = Vec::with_capacity(asked.partitions.len());
-            for partition in &asked.partitions {
+        for requested in &request.topics {
+            let mut partitions = Vec::with_capacity(requested.partitions.len());
+            for partition in &requested.partitions {
                 let index = partition.partition_index;
                 let altered =
-                    self.alter_one(NodeId(request.broker_id), asked.topic_id, partition, &mut records);
+                    self.alter_one(NodeId(request.broker_id), requested.topic_id, partition, &mut records);
                 partitions.push(altered.unwrap_or_else(|code| alter::AlterPartitionResponsePartitionData {
                     partition_index: index,
                     error_code: code.code(),
                     ..Default::default()
                 }));
             }
-            topics.push(alter::AlterPartitionResponseTopicData { topic_id: asked.topic_id, partitions });
+            topics.push(alter::AlterPartitionResponseTopicData { topic_id: requested.topic_id, partitions });
         }
         Outcome::new(records, AlterPartitionResponse { topics, ..Default::default() })
     }
@@ -191,23 +190,23 @@ impl ReplicationControl<'_> {
         &self,
         broker: NodeId,
         topic_id: Uuid,
-        asked: &alter::AlterPartitionRequestPartitionData,
+        requested: &alter::AlterPartitionRequestPartitionData,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<alter::AlterPartitionResponsePartitionData, ErrorCode> {
         let topic = self.state.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-        let index = asked.partition_index;
+        let index = requested.partition_index;
         let partition = topic.partitions.get(&index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let simple = |&broker_id: &i32| BrokerState { broker_id, broker_epoch: -1 };
-        let isr: Vec<BrokerState> = match asked.new_isr_with_epochs.is_empty() {
-            true => asked.new_isr.iter().map(simple).collect(),
-            false => asked.new_isr_with_epochs.clone(),
+        let isr: Vec<BrokerState> = match requested.new_isr_with_epochs.is_empty() {
+            true => requested.new_isr.iter().map(simple).collect(),
+            false => requested.new_isr_with_epochs.clone(),
         };
-        self.check_alteration(broker, partition, asked, &isr)?;
+        self.check_alteration(broker, partition, requested, &isr)?;
         let builder = PartitionChange::new(self.state, &topic.name, topic.id, index, partition);
         let mut builder = builder.with_topics_election();
         builder.isr = isr.iter().map(|state| NodeId(state.broker_id)).collect();
-        builder.recovery_state =
-            LeaderRecoveryState::from_number(asked.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+        builder.recovery_state = LeaderRecoveryState::from_number(requested.leader_recovery_state)
+            .ok_or(ErrorCode::InvalidRequest)?;
         let mut after = PartitionRegistration::clone(partition);
         if let Some(MetadataRecord::PartitionChange(record)) = builder.build() {
             after = partition.merge(&record).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -232,10 +231,11 @@ impl ReplicationControl<'_> {
         &self,
         broker: NodeId,
         partition: &PartitionRegistration,
-        asked: &alter::AlterPartitionRequestPartitionData,
+        requested: &alter::AlterPartitionRequestPartitionData,
         isr: &[BrokerState],
     ) -> Result<(), ErrorCode> {
-        let (leader_epoch, epoch) = (LeaderEpoch(asked.leader_epoch), PartitionEpoch(asked.partition_epoch));
+        let (leader_epoch, epoch) =
+            (LeaderEpoch(requested.leader_epoch), PartitionEpoch(requested.partition_epoch));
         if leader_epoch > partition.leader_epoch || epoch > partition.partition_epoch {
             return Err(ErrorCode::NotController);
         }
@@ -252,7 +252,7 @@ impl ReplicationControl<'_> {
         members.sort_unstable();
         let distinct = members.windows(2).all(|pair| pair[0] != pair[1]);
         let replicas = members.iter().all(|id| partition.replicas.contains(id));
-        let state = LeaderRecoveryState::from_number(asked.leader_recovery_state);
+        let state = LeaderRecoveryState::from_number(requested.leader_recovery_state);
         let recovering = state == Some(LeaderRecoveryState::Recovering);
         if !distinct
             || !replicas
@@ -279,14 +279,14 @@ fn partition_result(index: i32, result: &Result<MetadataRecord, Refusal>) -> Par
     PartitionResult { partition_id: index, error_code, error_message }
 }
 
-/// Kafka answers both at the top and per partition.
+/// Kafka reports this error both at the top level and per partition.
 fn unknown_election(request: &ElectLeadersRequest, election_type: i8) -> ElectLeadersResponse {
     let refusal = Refusal::new(ErrorCode::InvalidRequest, format!("Unknown election type {election_type}"));
-    let refused = Err(refusal);
+    let rejected = Err(refusal);
     let topics = request.topic_partitions.as_deref().unwrap_or_default().iter();
     let results = topics.map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
-        partition_result: topic.partitions.iter().map(|&index| partition_result(index, &refused)).collect(),
+        partition_result: topic.partitions.iter().map(|&index| partition_result(index, &rejected)).collect(),
     });
     ElectLeadersResponse {
         error_code: ErrorCode::InvalidRequest.code(),

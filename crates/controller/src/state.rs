@@ -1,4 +1,4 @@
-//! What the controls look at: the image with everything decided so far, and the controller's own settings.
+//! The state that the controls read: the image with all decisions so far, and the controller's own config.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 
 use crate::placement::UsableBroker;
 
-/// The settings of the node that a controller decides by.
+/// The node's configs that affect the controller's decisions.
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
     pub node_id: NodeId,
@@ -33,7 +33,7 @@ pub struct ControllerConfig {
 
 /// The directory of a replica that no broker has placed yet.
 const UNASSIGNED: Uuid = Uuid::ONE;
-/// The directory of a replica whose broker does not tell directories.
+/// The directory of a replica whose broker does not report directories.
 const MIGRATING: Uuid = Uuid::ZERO;
 
 #[derive(Clone, Copy)]
@@ -109,7 +109,7 @@ impl State<'_> {
         partition.directory(id).is_none_or(|directory| broker.has_online_directory(directory))
     }
 
-    /// Where a new replica lies as far as the controller can tell: there is a choice only with one directory.
+    /// Returns the directory for a new replica. The controller can choose only if the broker has exactly one.
     pub fn default_directory(&self, id: NodeId) -> Uuid {
         match self.broker(id).map(|broker| &broker.directories[..]) {
             Some([only]) => *only,
@@ -118,7 +118,7 @@ impl State<'_> {
         }
     }
 
-    /// The node's static settings below the cluster's dynamic defaults and its own.
+    /// Returns the node's static config, overridden by the cluster's dynamic defaults and its own dynamic config.
     pub fn layers(&self) -> Layers {
         self.image.configs.layers(self.config.node_id, self.config.static_broker.clone())
     }

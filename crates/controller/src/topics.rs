@@ -28,7 +28,7 @@ pub(crate) struct TopicControl<'a> {
 }
 
 impl TopicControl<'_> {
-    /// All topics that can be created are, atomically; the others are answered with why not.
+    /// Creates all valid topics atomically, and returns an error for each of the others.
     pub fn create(
         &self,
         request: &CreateTopicsRequest,
@@ -39,7 +39,7 @@ impl TopicControl<'_> {
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
             );
-            let topics = request.topics.iter().map(|topic| refused(&topic.name, &refusal)).collect();
+            let topics = request.topics.iter().map(|topic| rejected(&topic.name, &refusal)).collect();
             return Outcome::answer(CreateTopicsResponse { topics, ..Default::default() });
         }
         let collisions = self.collisions(&request.topics);
@@ -47,7 +47,7 @@ impl TopicControl<'_> {
         let mut topics = Vec::with_capacity(request.topics.len());
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
             let result = is_once.and_then(|()| self.create_one(topic, &collisions, &mut records, random));
-            topics.push(result.unwrap_or_else(|refusal| refused(&topic.name, &refusal)));
+            topics.push(result.unwrap_or_else(|refusal| rejected(&topic.name, &refusal)));
         }
         if request.validate_only {
             records.clear();
@@ -138,7 +138,7 @@ impl TopicControl<'_> {
         Ok(())
     }
 
-    /// The overrides as a map; of a key given twice the last counts.
+    /// Returns the overrides as a map. If a key is given twice, the last value wins.
     fn check_configs(&self, topic: &CreatableTopic) -> Result<BTreeMap<String, String>, Refusal> {
         let mut overrides = BTreeMap::new();
         let mut nulls: Vec<&str> = Vec::new();
@@ -186,12 +186,12 @@ impl TopicControl<'_> {
         replication_factor: i16,
         random: &mut Random,
     ) -> Result<Vec<NewPartition>, Refusal> {
-        let refuse = |why: &str| Refusal::new(ErrorCode::InvalidReplicationFactor, why);
+        let reject = |why: &str| Refusal::new(ErrorCode::InvalidReplicationFactor, why);
         let placed = placement::place(self.state.usable_brokers(), partitions, replication_factor, random)
-            .map_err(|error| refuse(&error.to_string()))?;
+            .map_err(|error| reject(&error.to_string()))?;
         let partition = |replicas| {
             self.new_partition(replicas)
-                .ok_or_else(|| refuse("All brokers are currently fenced or in controlled shutdown."))
+                .ok_or_else(|| reject("All brokers are currently fenced or in controlled shutdown."))
         };
         placed.into_iter().map(partition).collect()
     }
@@ -276,10 +276,10 @@ impl TopicControl<'_> {
         if !self.state.config.delete_topic_enable {
             let disabled = Err(Refusal::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."));
             for name in &request.topic_names {
-                deletion.answer(Some(name.clone()), Uuid::ZERO, &disabled);
+                deletion.respond(Some(name.clone()), Uuid::ZERO, &disabled);
             }
             for topic in &request.topics {
-                deletion.answer(topic.name.clone(), topic.topic_id, &disabled);
+                deletion.respond(topic.name.clone(), topic.topic_id, &disabled);
             }
             return deletion.outcome();
         }
@@ -289,29 +289,29 @@ impl TopicControl<'_> {
         for topic in &request.topics {
             match &topic.name {
                 None if topic.topic_id.is_zero() => {
-                    deletion.answer(None, Uuid::ZERO, &invalid("Neither topic name nor id were specified."));
+                    deletion.respond(None, Uuid::ZERO, &invalid("Neither topic name nor id were specified."));
                 }
                 None => by_id.push(topic.topic_id),
                 Some(name) if topic.topic_id.is_zero() => names.push(name.clone()),
                 Some(name) => {
                     let both = invalid("You may not specify both topic name and topic id.");
-                    deletion.answer(Some(name.clone()), topic.topic_id, &both);
+                    deletion.respond(Some(name.clone()), topic.topic_id, &both);
                 }
             }
         }
         let twice = duplicates(names.iter());
         for name in &twice {
-            deletion.answer(Some(name.clone()), Uuid::ZERO, &invalid("Duplicate topic name."));
+            deletion.respond(Some(name.clone()), Uuid::ZERO, &invalid("Duplicate topic name."));
         }
         let ids_twice = duplicates(by_id.iter());
         for id in &ids_twice {
-            deletion.answer(None, *id, &invalid("Duplicate topic id."));
+            deletion.respond(None, *id, &invalid("Duplicate topic id."));
         }
         let mut to_delete: BTreeMap<Uuid, Str> = BTreeMap::new();
         for id in by_id.into_iter().filter(|id| !ids_twice.contains(id)) {
             match self.state.topic_by_id(id) {
                 Some(topic) => drop(to_delete.insert(id, Str::from(&*topic.name))),
-                None => deletion.answer(None, id, &Err(Refusal::of(ErrorCode::UnknownTopicId))),
+                None => deletion.respond(None, id, &Err(Refusal::of(ErrorCode::UnknownTopicId))),
             }
         }
         for name in names.into_iter().filter(|name| !twice.contains(name)) {
@@ -319,18 +319,18 @@ impl TopicControl<'_> {
                 Some(topic) if to_delete.contains_key(&topic.id) || ids_twice.contains(&topic.id) => {
                     to_delete.remove(&topic.id);
                     let again = invalid("The provided topic name maps to an ID that was already supplied.");
-                    deletion.answer(Some(name), topic.id, &again);
+                    deletion.respond(Some(name), topic.id, &again);
                 }
                 Some(topic) => drop(to_delete.insert(topic.id, name)),
                 None => {
                     let unknown = Err(Refusal::of(ErrorCode::UnknownTopicOrPartition));
-                    deletion.answer(Some(name), Uuid::ZERO, &unknown);
+                    deletion.respond(Some(name), Uuid::ZERO, &unknown);
                 }
             }
         }
         for (topic_id, name) in to_delete {
             deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
-            deletion.answer(Some(name), topic_id, &Ok(()));
+            deletion.respond(Some(name), topic_id, &Ok(()));
         }
         deletion.outcome()
     }
@@ -379,7 +379,7 @@ impl TopicControl<'_> {
             let message = "Excessively large number of additional partitions per request.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
-        // While it moves, it has those that go as well.
+        // During a reassignment the replica list also contains the replicas being removed.
         let replication_factor = topic.partitions.values().next().map_or(1, |partition| {
             partition.replicas.len().saturating_sub(partition.removing_replicas.len()).max(1)
         });
@@ -416,32 +416,32 @@ pub(crate) fn check_assignment(
     replicas: &[NodeId],
     replication_factor: Option<usize>,
 ) -> Result<(), Refusal> {
-    let refuse = |why: String| {
+    let reject = |why: String| {
         Err(Refusal::new(
             ErrorCode::InvalidReplicaAssignment,
             format!("The manual partition assignment includes {why}"),
         ))
     };
     if replicas.is_empty() {
-        return refuse("an empty replica list.".into());
+        return reject("an empty replica list.".into());
     }
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
     let mut previous = None;
     for id in sorted {
         match state.broker(id) {
-            None => return refuse(format!("broker {id}, but no such broker is registered.")),
+            None => return reject(format!("broker {id}, but no such broker is registered.")),
             Some(broker) if State::is_cordoned(broker) => {
-                return refuse(format!("broker {id}, but all its log directories are cordoned."));
+                return reject(format!("broker {id}, but all its log directories are cordoned."));
             }
             Some(_) => {}
         }
         if previous.replace(id) == Some(id) {
-            return refuse(format!("the broker {id} more than once."));
+            return reject(format!("the broker {id} more than once."));
         }
     }
     match replication_factor {
-        Some(expected) if expected != replicas.len() => refuse(format!(
+        Some(expected) if expected != replicas.len() => reject(format!(
             "a partition with {} replica(s), but this is not consistent with previous partitions, which have \
              {expected} replica(s).",
             replicas.len()
@@ -450,7 +450,7 @@ pub(crate) fn check_assignment(
     }
 }
 
-fn refused(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
+fn rejected(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
         error_code: refusal.code.code(),
@@ -473,7 +473,7 @@ struct Deletion {
 }
 
 impl Deletion {
-    fn answer(&mut self, name: Option<Str>, topic_id: Uuid, result: &Result<(), Refusal>) {
+    fn respond(&mut self, name: Option<Str>, topic_id: Uuid, result: &Result<(), Refusal>) {
         let (error_code, error_message) = code_and_message(result);
         self.responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
     }

@@ -26,14 +26,14 @@ pub struct MetadataDelta {
     transaction: Option<Box<(MetadataImage, MetadataChanges)>>,
 }
 
-/// What differs from the image before, for those who act on it.
+/// The differences from the previous image, for the components that act on them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetadataChanges {
     /// Names of features.
     pub features: BTreeSet<Arc<str>>,
-    /// Brokers that registered, changed or are gone.
+    /// Brokers that registered, changed or were unregistered.
     pub brokers: BTreeSet<NodeId>,
-    /// Controllers that registered or are gone.
+    /// Controllers that registered or were unregistered.
     pub controllers: BTreeSet<NodeId>,
     pub topics: BTreeMap<Uuid, TopicChange>,
     pub configs: BTreeSet<ConfigResource>,
@@ -64,12 +64,13 @@ pub enum TopicChangeKind {
 
 /// A record that cannot be true after what came before it, or that this software does not understand.
 ///
-/// On a controller this is fatal. A broker fails its start with it, and later logs it, counts it and goes on.
+/// A record that cannot be replayed. This is fatal on a controller and during a broker's startup. A running broker logs
+/// it, counts it and continues.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    #[error("level {level} of feature {name} is outside the supported {min} to {max}")]
+    #[error("level {level} of feature {name} is outside the supported range {min} to {max}")]
     UnsupportedFeatureLevel { name: String, level: i16, min: i16, max: i16 },
-    #[error("{record}: {value} is not a value of {field}")]
+    #[error("{record}: {value} is not a valid value for {field}")]
     BadValue { record: &'static str, field: &'static str, value: i64 },
     #[error("broker {0} is not registered")]
     UnknownBroker(i32),
@@ -77,7 +78,7 @@ pub enum ReplayError {
     BrokerEpoch { id: i32, epoch: i64, registered: i64 },
     #[error("controller {0} is not registered")]
     UnknownController(i32),
-    #[error("topic {0} is there already")]
+    #[error("topic {0} already exists")]
     TopicExists(String),
     #[error("there is no topic with id {0}")]
     UnknownTopic(Uuid),
@@ -89,9 +90,9 @@ pub enum ReplayError {
     UnknownAcl(Uuid),
     #[error("user {0} has no such SCRAM credential")]
     UnknownScramCredential(String),
-    #[error("a metadata transaction begins inside another")]
+    #[error("a metadata transaction begins while another is open")]
     TransactionInTransaction,
-    #[error("a metadata transaction ends that did not begin")]
+    #[error("a metadata transaction ends, but none is open")]
     NoTransaction,
 }
 
@@ -107,8 +108,8 @@ impl MetadataDelta {
         }
     }
 
-    /// Starts a snapshot that takes the place of `image`: what the snapshot does not tell is gone.
-    /// Call [`MetadataDelta::finish_snapshot`] after its last record.
+    /// Starts loading a snapshot that replaces `image`: anything not in the snapshot is removed. Call
+    /// [`MetadataDelta::finish_snapshot`] after its last record.
     pub fn from_snapshot(image: &MetadataImage) -> Self {
         Self { image: MetadataImage::default(), in_snapshot: true, ..Self::new(image) }
     }
@@ -244,8 +245,8 @@ impl MetadataDelta {
         Ok(())
     }
 
-    /// After the last record of a snapshot: what the old image had and the snapshot has not is gone.
-    /// Fails if two of its topics have one name.
+    /// Finishes a snapshot by removing everything that only the old image had. Fails if two of its topics have the same
+    /// name.
     pub fn finish_snapshot(&mut self) -> Result<(), ReplayError> {
         self.image.topics.add_names()?;
         let (old, new) = (&self.base, &self.image);

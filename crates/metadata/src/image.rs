@@ -82,8 +82,8 @@ impl MetadataImage {
         self.features.metadata_version().unwrap_or(MetadataVersion::MIN)
     }
 
-    /// The records of a snapshot, in Kafka's order; [`MetadataVersion::record_version`] tells their versions. What
-    /// those of this level cannot hold is left out.
+    /// Returns the records of a snapshot, in Kafka's order. [`MetadataVersion::record_version`] gives their versions.
+    /// Data that the records of this level cannot hold is left out.
     pub fn write(&self, version: MetadataVersion) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         self.features.write(version, &mut records);

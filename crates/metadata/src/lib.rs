@@ -1,7 +1,8 @@
-//! What the cluster knows about itself: metadata records become a delta, a delta and an image the next image.
+//! The cluster's metadata: records are replayed into a delta, and a delta applied to an image gives the next image.
 //!
-//! Also the table of feature levels and the table of configs, as both are facts that records are checked
-//! against. Pure: no I/O, clock or randomness. Must not know who decides (controller) or who acts (server).
+//! This crate also has the tables of feature levels and configs, because records are checked against both. It is pure:
+//! no I/O, clock or randomness. It knows nothing of the controller that writes the records or the server that acts on
+//! them.
 
 mod delta;
 mod image;

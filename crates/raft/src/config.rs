@@ -1,8 +1,8 @@
-//! Who a node is and how patient it is.
+//! A node's identity and timeouts.
 
 use crate::{Endpoint, ReplicaKey, VersionRange};
 
-/// Who this node is.
+/// The identity of this node.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub key: ReplicaKey,
@@ -11,10 +11,11 @@ pub struct Identity {
     pub kraft_version: VersionRange,
 }
 
-/// What a node may become.
+/// The role that a node is configured for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// A controller: votes while it is in the voter set. Its fetches promise that what lies below them is synced.
+    /// A controller. It votes while it is in the voter set. Its fetches promise that everything below the fetch offset
+    /// is synced.
     Controller,
     /// A broker: observes, and need not sync before it fetches on.
     Broker,
@@ -27,14 +28,14 @@ pub struct Address {
     pub port: u16,
 }
 
-/// Everything that does not change while a node runs. Times are Kafka's `controller.quorum.…` settings.
+/// The configuration of a node, constant while it runs. Times are Kafka's `controller.quorum.…` configs.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
     pub me: Identity,
     pub part: Part,
     /// `controller.listener.names[0]`: the listener that requests to other nodes go to.
     pub listener: String,
-    /// `bootstrap.servers`; where it is empty the configured voters are asked instead.
+    /// `bootstrap.servers`. If it is empty, the configured voters are queried instead.
     pub bootstrap: Vec<Address>,
     pub election_timeout_ms: i64,
     pub fetch_timeout_ms: i64,
@@ -47,17 +48,17 @@ pub struct RaftConfig {
     /// Of all random choices: election timeouts, bootstrap servers. Another one for every node and start.
     pub seed: u64,
     #[cfg(test)]
-    pub(crate) sabotage: Option<Sabotage>,
+    pub(crate) planted_bug: Option<PlantedBug>,
 }
 
-/// Deliberate faults, each of which the tests must notice.
+/// Planted bugs, each of which the tests must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sabotage {
-    /// Grants a vote to whoever asks.
+pub(crate) enum PlantedBug {
+    /// Grants a vote to every candidate.
     VoteTwice,
-    /// Grants it to those who lack what is committed.
+    /// Grants a vote to candidates that lack committed records.
     VoteForShortLogs,
-    /// Answers before its vote and epoch are stored.
+    /// Responds before its vote and epoch are stored.
     AnswerBeforeStored,
     /// Fetches on before what it has is synced.
     FetchBeforeFlushed,
@@ -65,13 +66,13 @@ pub(crate) enum Sabotage {
     CommitAlone,
     /// Lets the high watermark move over what earlier leaders left.
     CommitOldEpochs,
-    /// Counts replicas whose logs part from its own.
+    /// Counts replicas whose logs diverge from its own.
     SkipPositionCheck,
     /// Keeps what the leader does not have.
     KeepDiverged,
     /// Changes voters while the last change is not committed.
     ChangeVotersAtOnce,
-    /// Takes up its epoch again after a restart.
+    /// Resumes leading its epoch after a restart.
     LeadAgain,
 }
 
@@ -93,18 +94,18 @@ impl RaftConfig {
             auto_join: false,
             seed: 0,
             #[cfg(test)]
-            sabotage: None,
+            planted_bug: None,
         }
     }
 
-    /// Always false but in tests.
+    /// Returns whether this bug is planted. Always false outside tests.
     #[cfg(not(test))]
-    pub(crate) fn is_sabotaged(&self, _: Sabotage) -> bool {
+    pub(crate) fn has_bug(&self, _: PlantedBug) -> bool {
         false
     }
 
     #[cfg(test)]
-    pub(crate) fn is_sabotaged(&self, sabotage: Sabotage) -> bool {
-        self.sabotage == Some(sabotage)
+    pub(crate) fn has_bug(&self, planted_bug: PlantedBug) -> bool {
+        self.planted_bug == Some(planted_bug)
     }
 }

@@ -4,11 +4,11 @@ use ottla_model::{LeaderEpoch, Offset};
 
 use crate::{ControlRecord, Destination, Failure, LogPosition, QuorumState, Request, Response};
 
-/// Names a request that came in, until it is answered. The shell chooses it, a new one each time.
+/// Identifies an incoming request until its response is sent. The driver chooses a new one for each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
 
-/// Names a request that went out, until its answer comes.
+/// Identifies an outgoing request until its response arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
@@ -27,7 +27,7 @@ pub enum Event {
     Flushed { end: Offset },
     /// The node's own service wants this many records appended as one batch.
     Propose { records: u32 },
-    /// Another node, or a tool, asks. Answered exactly once, maybe much later.
+    /// A request from another node or a tool. It gets exactly one response, possibly much later.
     Request { token: Token, request: Request },
     /// What became of a request. Comes exactly once for each of [`Actions::requests`].
     Answered { id: RequestId, result: Result<Response, Failure> },
@@ -79,7 +79,7 @@ pub struct Append {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
     Control(Vec<ControlRecord>),
-    /// The records of the [`Event::Propose`] that is being answered.
+    /// The records of the [`Event::Propose`] that is being handled.
     Proposed {
         records: u32,
     },
@@ -89,7 +89,7 @@ pub enum Body {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotPiece {
     pub snapshot: LogPosition,
-    /// 0: begin the file anew.
+    /// At 0, the file is started from scratch.
     pub position: i64,
     pub progress: SnapshotProgress,
 }
@@ -97,7 +97,7 @@ pub struct SnapshotPiece {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotProgress {
     More,
-    /// Sync the file, give it its name, begin the log anew at its end; then [`Event::SnapshotInstalled`].
+    /// Sync the file, rename it, restart the log at the snapshot's end, and then report [`Event::SnapshotInstalled`].
     Complete,
 }
 
@@ -109,7 +109,7 @@ pub struct Outgoing {
     pub request: Request,
 }
 
-/// Why a node cannot go on.
+/// An error that forces the node to stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     #[error("epoch {epoch} has two leaders, {known} and {other}")]
@@ -119,8 +119,10 @@ pub enum Fault {
          directory was emptied while it led"
     )]
     LeadsElsewhere { epoch: LeaderEpoch, me: ottla_model::NodeId },
-    #[error("the leader's log parts from this one at {at}, below what is committed, {high_watermark}")]
+    #[error(
+        "the leader's log diverges from this one at offset {at}, below the high watermark {high_watermark}"
+    )]
     CommittedLost { at: Offset, high_watermark: Offset },
-    #[error("a peer found a request invalid: {0}")]
+    #[error("a peer rejected a request as invalid: {0}")]
     Refused(&'static str),
 }

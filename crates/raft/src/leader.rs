@@ -39,10 +39,10 @@ pub(crate) struct Parked {
     pub until: Millis,
 }
 
-/// A voter set that is on its way.
+/// A voter change in progress.
 #[derive(Debug)]
 pub(crate) struct VoterChange {
-    /// Who asked, until answered.
+    /// The pending request for the change.
     pub token: Token,
     pub stage: ChangeStage,
     pub until: Millis,
@@ -50,7 +50,7 @@ pub(crate) struct VoterChange {
 
 #[derive(Debug)]
 pub(crate) enum ChangeStage {
-    /// The new voter is asked what it supports.
+    /// The new voter's supported versions are being queried.
     AskVersions { voter: Voter, answer: AnswerWhen },
     /// An added voter's set is in the log at this offset.
     Added(Offset),
@@ -68,12 +68,12 @@ pub(crate) struct Leader {
     observers: BTreeMap<ReplicaKey, Progress>,
     /// Waits for data, in the order of arrival.
     pub parked: Vec<Parked>,
-    /// Voters heard of since [`Self::check_quorum_at`] was moved last.
+    /// Voters that have fetched since [`Self::check_quorum_at`] was last moved.
     heard: BTreeSet<NodeId>,
-    /// When the leader gives up unless enough voters are heard of.
+    /// When the leader resigns unless enough voters have fetched.
     pub check_quorum_at: Millis,
-    /// Voters that are to be told of this epoch, and when to look for those that do not fetch.
-    pub untold: BTreeSet<NodeId>,
+    /// Voters that must be notified of this epoch, and when to check for voters that do not fetch.
+    pub unnotified: BTreeSet<NodeId>,
     pub tell_at: Millis,
     pub change: Option<VoterChange>,
     /// What voters say of themselves while kraft.version is 0.
@@ -92,7 +92,7 @@ impl Leader {
             parked: Vec::new(),
             heard: BTreeSet::new(),
             check_quorum_at,
-            untold: BTreeSet::new(),
+            unnotified: BTreeSet::new(),
             tell_at: now,
             change: None,
             introduced: BTreeMap::new(),
@@ -130,7 +130,8 @@ impl Leader {
                 self.observers.entry(replica).or_insert(NEVER)
             }
         };
-        // A log that always grows is never fetched to its end: who has what there was at the last fetch had it then.
+        // A constantly growing log is never fetched to its end. A replica that has reached the log end as of its
+        // previous fetch was caught up at that time.
         if end >= log_end {
             progress.last_caught_up = now;
         } else if end >= progress.leaders_end {
@@ -150,7 +151,7 @@ impl Leader {
         }
     }
 
-    /// Notes that a voter follows; whether with it enough have been heard of to begin a new period.
+    /// Records that a voter follows this leader. Returns whether enough voters now do to begin a new period.
     pub fn hear(&mut self, voter: NodeId, enough: usize) -> bool {
         self.heard.insert(voter);
         let is_enough = self.heard.len() >= enough;

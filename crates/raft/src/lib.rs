@@ -7,11 +7,11 @@
 //! Must not know the wire protocol, record encoding, disks, or what the records mean.
 //!
 //! Invariants:
-//! - An epoch is stored before anything is appended or answered in it.
+//! - An epoch is stored before anything is appended or any response is sent in it.
 //! - A node leads an epoch at most once: every start takes a new one.
 //! - The high watermark never decreases, and moves only over what is synced on a majority of the voters and only
 //!   once a record of the leader's own epoch is among it.
-//! - The latest voter set counts as soon as it is appended, committed or not; truncating the log rolls it back.
+//! - The latest voter set takes effect as soon as it is appended, committed or not; truncating the log rolls it back.
 //!
 //! # How a driver uses it
 //!
@@ -24,26 +24,27 @@
 //! }
 //! ```
 //!
-//! `perform` does what [`Actions`] say, in the order of their fields, and may do it while it goes on with other events,
-//! as long as each kind stays in order: appends and truncations reach the log as ordered, requests to one destination
-//! leave as ordered. The machine itself holds back whatever promises something that is not yet [`Event::Stored`] or
-//! [`Event::Flushed`], so a driver never has to know what waits for what. A driver that writes at once says `Stored`
-//! in the next call; it syncs the log when it likes, and says `Flushed` then.
+//! `perform` carries out the [`Actions`] in the order of their fields. It may do so while handling further events, as
+//! long as each kind stays in order: appends and truncations reach the log in order, and requests to one destination
+//! leave in order. The machine itself holds back any message that promises something not yet [`Event::Stored`] or
+//! [`Event::Flushed`], so a driver never has to track dependencies. A driver that writes at once reports `Stored` in
+//! the next call; it may sync the log at any time, and then reports `Flushed`.
 //!
 //! *Requests to other nodes* ([`Actions::requests`]) carry a [`RequestId`] and a [`Destination`]: a node at its
-//! address, or a bootstrap server, of which only the address is known. There is at most one under way to a
-//! destination. Each is answered by exactly one [`Event::Answered`], with the [`Response`] or why there is none; a
-//! request is given up after `controller.quorum.request.timeout.ms`. The machine itself waits and tries again.
+//! address, or a bootstrap server, of which only the address is known. At most one is in flight per destination. Each
+//! results in exactly one [`Event::Answered`], with the [`Response`] or the reason why there is none; a request times
+//! out after `controller.quorum.request.timeout.ms`. The machine itself backs off and retries.
 //!
-//! *Requests from other nodes* come as [`Event::Request`] with a [`Token`] that the answer carries in
-//! [`Actions::answers`], at once or later: a fetch waits for data, a voter change until it is committed. An answer
-//! whose connection is gone is dropped. After the node has stopped there are none.
+//! *Requests from other nodes* arrive as [`Event::Request`] with a [`Token`], which the response carries in
+//! [`Actions::answers`]. The response may come later: a fetch waits for data, and a voter change waits until it is
+//! committed. A response whose connection has closed is dropped. A stopped node sends no responses.
 //!
-//! *Records* never pass through. A follower's driver parses what a fetch brought into [`FetchedBatch`]es, calls `step`
-//! and writes as many of them as [`Actions::take`] says. A leader's driver fills [`Content::Read`] from its log when
-//! it encodes the answer. Snapshots likewise: [`FetchedSnapshot`] says which bytes, the driver reads or writes them.
+//! *Records* never pass through the machine. A follower's driver parses a fetch response into [`FetchedBatch`]es, calls
+//! `step` and writes as many of them as [`Actions::take`] says. A leader's driver fills [`Content::Read`] from its log
+//! when it encodes the response. Snapshots work the same way: [`FetchedSnapshot`] identifies the bytes, and the driver
+//! reads or writes them.
 //!
-//! After each step a driver looks at [`Raft::role`], [`Raft::epoch`] and [`Raft::leader`] to see whether leadership has
+//! After each step a driver checks [`Raft::role`], [`Raft::epoch`] and [`Raft::leader`] to see whether leadership has
 //! moved. A new leader's own service may start to propose once it has seen everything below [`Raft::epoch_start`]
 //! committed.
 

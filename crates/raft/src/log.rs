@@ -34,7 +34,7 @@ pub struct LogShape {
     pub snapshots: Vec<LogPosition>,
 }
 
-/// What a replica that wants to go on from a position is told.
+/// The result of checking a replica's fetch position against this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
     Valid,
@@ -47,7 +47,7 @@ impl LogShape {
         self.snapshots.last().copied()
     }
 
-    /// Where `epoch` ends here: the largest epoch not above it that is known, and the offset behind its last record.
+    /// Returns where `epoch` ends here: the largest known epoch not above it, and the offset after its last record.
     fn end_of(&self, epoch: LeaderEpoch) -> LogPosition {
         let higher = self.epochs.iter().find(|(known, _)| *known > epoch);
         let floor = self.epochs.iter().rev().find(|(known, _)| *known <= epoch);
@@ -87,7 +87,7 @@ impl LogShape {
         }
     }
 
-    /// Where to cut this log when the leader's ends its part in common at `leaders`.
+    /// Returns the offset to truncate this log to, given that the leader's common prefix ends at `leaders`.
     pub(crate) fn truncation_point(&self, leaders: LogPosition) -> Offset {
         if leaders.epoch == LeaderEpoch(0) {
             return leaders.offset.min(self.end.offset);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_cut_where_it_parts_from_the_leaders() {
+    fn a_log_is_truncated_where_it_diverges_from_the_leaders() {
         let mut log = shape();
         assert_eq!(log.truncation_point(at(0, 0)), Offset(0));
         assert_eq!(log.truncation_point(at(15, 2)), Offset(15));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_model::random::Random;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::leader::Leader;
 use crate::peers::{NotReady, Peers, Purpose};
 use crate::{
@@ -42,7 +42,7 @@ pub struct Replicas {
 pub enum Role {
     /// Knows no leader of its epoch.
     Unattached,
-    /// Asks whether it would be elected, in the old epoch still.
+    /// Requests pre-votes, without leaving the old epoch.
     Prospective,
     /// Voted for itself.
     Candidate,
@@ -73,12 +73,12 @@ enum State {
     Follower(Follower),
     Resigned {
         election_at: Millis,
-        untold: BTreeSet<NodeId>,
+        unnotified: BTreeSet<NodeId>,
         successors: Vec<ReplicaKey>,
     },
 }
 
-/// What was answered to a candidate.
+/// The votes that a candidate has been granted or denied.
 #[derive(Debug, Default)]
 struct Ballots {
     granted: BTreeSet<NodeId>,
@@ -92,28 +92,28 @@ pub struct Raft {
     history: VoterHistory,
     log: LogShape,
     epoch: LeaderEpoch,
-    /// Whom this node voted for in this epoch.
+    /// The replica that this node voted for in this epoch.
     voted: Option<ReplicaKey>,
-    /// Who leads this epoch, once known; this node itself also after it has resigned.
+    /// The leader of this epoch, once known. It stays this node after this node has resigned.
     leader: Option<NodeId>,
     leader_endpoints: Arc<[Endpoint]>,
     state: State,
     high_watermark: Option<Offset>,
     /// A snapshot whose bytes have all arrived.
     installing: bool,
-    /// The fetch that is under way. Another one may be, whose answer no longer counts.
+    /// The current fetch. An earlier one may still be in flight, but its response is ignored.
     fetch: Option<RequestId>,
     peers: Peers,
     random: Random,
     stopping: bool,
-    /// Voters that could not be reached when last asked, since this node led or heard of a leader.
+    /// Voters whose last request failed as unreachable, since this node last led or learned of a leader.
     unreached: BTreeSet<NodeId>,
-    /// While this node was about to stop, nobody wanted to be elected for an election timeout.
+    /// Whether no other voter stood for election within an election timeout while this node was stopping.
     left_alone: bool,
     /// What was last ordered to be stored, and how many orders are not done.
     stored: QuorumState,
     storing: usize,
-    /// What is said when the stores are done.
+    /// The messages to send once the pending stores are done.
     held_answers: Vec<(Token, Response)>,
     held_requests: Vec<Outgoing>,
     deadline: Millis,
@@ -256,8 +256,8 @@ impl Raft {
         &self.history
     }
 
-    /// The voter that has this node's id with another directory, which leaves this node without a vote until somebody
-    /// changes the voters.
+    /// Returns the voter that has this node's id but a different directory id. Such a voter leaves this node without a
+    /// vote until an operator changes the voter set.
     pub fn namesake(&self) -> Option<ReplicaKey> {
         let voter = self.voters().get(self.me().id)?;
         (!self.voters().contains(self.me()) && !self.config.auto_join).then_some(voter.key)
@@ -268,8 +268,8 @@ impl Raft {
         self.deadline
     }
 
-    /// Whether the node may end after [`Event::Shutdown`]: nobody waits for it to see a successor elected, or there is
-    /// nobody left who could be.
+    /// Returns whether the node may exit after [`Event::Shutdown`]: it is no longer needed to elect a successor, or no
+    /// remaining voter could be elected.
     pub fn may_stop(&self) -> bool {
         !self.is_voter()
             || self.voters().is_only_voter(self.me())
@@ -313,20 +313,20 @@ impl Raft {
     }
 
     fn start(&mut self, now: Millis) {
-        assert_eq!(self.storing, 0, "started twice");
+        assert_eq!(self.storing, 0, "the Start event was delivered twice");
         let election_at = self.election_time(now);
         let log_epoch = self.log.end.epoch;
         if self.epoch < log_epoch {
             (self.epoch, self.voted, self.leader) = (log_epoch, None, None);
         }
-        if self.leader == Some(self.me().id) && self.config.is_sabotaged(Sabotage::LeadAgain) {
+        if self.leader == Some(self.me().id) && self.config.has_bug(PlantedBug::LeadAgain) {
             let granting = self.voters().ids().collect();
             self.state = State::Elected { granting };
         } else if self.leader == Some(self.me().id) {
-            let untold = self.other_voters();
-            // Whoever asks who leads this epoch is told where that is.
+            let unnotified = self.other_voters();
+            // Responses that name this epoch's leader also include its endpoints.
             self.leader_endpoints = self.config.me.endpoints.clone().into();
-            self.state = State::Resigned { election_at, untold, successors: Vec::new() };
+            self.state = State::Resigned { election_at, unnotified, successors: Vec::new() };
         } else if let Some(leader) = self.leader
             && let Some(voter) = self.voters().get(leader)
             && !voter.endpoints.is_empty()
@@ -334,7 +334,8 @@ impl Raft {
             let endpoints = voter.endpoints.clone().into();
             self.follow(now, self.epoch, leader, endpoints);
         } else {
-            // Who stood in this epoch may have lost the end of the log that he stood with: he stands again in the next.
+            // A candidate of this epoch may have lost the log end that it campaigned with, so it stands again in the
+            // next epoch.
             self.state = State::Unattached { election_at };
         }
         if self.voters().is_only_voter(self.me()) && self.may_stand() {
@@ -358,7 +359,7 @@ impl Raft {
         now + timeout + self.random.below(timeout as u64) as i64
     }
 
-    /// Leaves the state for another; what waited for a leader is told that it is none any more.
+    /// Moves to another state. Requests that were waiting on this leader get an error response.
     fn enter(&mut self, state: State) {
         if let State::Leader(leader) = std::mem::replace(&mut self.state, state) {
             for parked in leader.parked {
@@ -404,14 +405,14 @@ impl Raft {
         self.enter(State::Follower(Follower::new(now + self.config.fetch_timeout_ms)));
     }
 
-    /// Whether an epoch that another node names may be entered. No message uses up more than half of those that are
-    /// left: behind the last one nobody could be elected.
+    /// Returns whether an epoch named by another node may be entered. No message may use up more than half of the
+    /// remaining epochs, because no leader could be elected after the last one.
     fn leaves_room(&self, epoch: LeaderEpoch) -> bool {
         epoch.0 <= self.epoch.0.midpoint(i32::MAX)
     }
 
-    /// Takes note of who leads, as another node says. An epoch has one leader: false if this says otherwise, or if the
-    /// epoch cannot be true.
+    /// Records the leader that another node reports. Returns false if this contradicts the epoch's known leader, or if
+    /// the epoch is implausible.
     fn adopt(&mut self, now: Millis, heard: &Leadership) -> bool {
         let Leadership { epoch, leader, .. } = *heard;
         if epoch < self.epoch {
@@ -434,7 +435,7 @@ impl Raft {
                 true
             }
             Some(leader) => {
-                // One who asks for votes because this leader is silent goes on asking.
+                // A node that requests votes because this leader is silent continues to do so.
                 let is_known = epoch == self.epoch && self.leader == Some(leader);
                 if !is_known || endpoints.len() > self.leader_endpoints.len() {
                     self.follow(now, epoch, leader, endpoints);
@@ -476,7 +477,7 @@ impl Raft {
         }
     }
 
-    /// What all answers have in common, then what each is for.
+    /// Handles the parts common to all responses, then dispatches on the request's purpose.
     fn answered(&mut self, now: Millis, id: RequestId, result: Result<Response, Failure>) {
         let Some((to, purpose)) = self.peers.answered(id) else { return };
         let is_fetch = self.fetch == Some(id);
@@ -484,7 +485,7 @@ impl Raft {
             self.fetch = None;
         }
         let failed = !matches!(&result, Ok(response) if response.error == ErrorCode::None);
-        // A fetch that was given up for something else, such as an election, holds that back no more.
+        // A fetch that was abandoned for something else, such as an election, must no longer delay it.
         let is_given_up = matches!(purpose, Purpose::Fetch { .. }) && !is_fetch;
         if failed && !is_given_up {
             self.peers.pause(to.clone(), now + self.config.request_backoff_ms);
@@ -494,7 +495,7 @@ impl Raft {
             Err(Failure::UnsupportedVersion) => return self.unsupported(now, purpose),
             Err(Failure::Unreachable) => {
                 if self.leader_destination() == Some(to) {
-                    self.lose_patience(now);
+                    self.shorten_fetch_timeout(now);
                 }
                 return self.unreachable(now, purpose);
             }
@@ -507,7 +508,7 @@ impl Raft {
                 return self.fault(Fault::Refused(purpose.name()));
             }
             let Leadership { epoch, .. } = response.leadership;
-            // Apache Kafka 4.4.0 names none when it refuses a piece of a snapshot.
+            // Apache Kafka 4.4.0 sends no epoch when it rejects a FetchSnapshot request.
             let names_epoch = epoch.is_some() || response.error != ErrorCode::SnapshotNotFound;
             let is_stale =
                 epoch < self.epoch && names_epoch || response.error == ErrorCode::UnknownLeaderEpoch;
@@ -535,14 +536,14 @@ impl Raft {
                 if epoch == self.epoch
                     && let State::Leader(leader) = &mut self.state
                 {
-                    leader.untold.remove(&voter);
+                    leader.unnotified.remove(&voter);
                 }
             }
             (Purpose::End { epoch, voter }, _) if !failed => {
                 if epoch == self.epoch
-                    && let State::Resigned { untold, .. } = &mut self.state
+                    && let State::Resigned { unnotified, .. } = &mut self.state
                 {
-                    untold.remove(&voter);
+                    unnotified.remove(&voter);
                 }
             }
             (Purpose::Fetch { epoch, position }, ResponseBody::Fetch(fetched))
@@ -566,7 +567,7 @@ impl Raft {
 
     fn unsupported(&mut self, now: Millis, purpose: Purpose) {
         match purpose {
-            // A peer that cannot be asked beforehand is asked right away (KIP-996).
+            // A peer that does not support pre-votes is sent a real vote request right away (KIP-996).
             Purpose::Vote { kind: crate::Ballot::PreVote, epoch, .. } if epoch == self.epoch => {
                 if matches!(self.state, State::Prospective { .. }) {
                     self.stand(now);
@@ -589,13 +590,17 @@ impl Raft {
     }
 
     fn flushed_to(&mut self, now: Millis, end: Offset) {
-        assert!(end <= self.log.end.offset, "{end} of a log that ends at {} was synced", self.log.end);
+        assert!(
+            end <= self.log.end.offset,
+            "flushed offset {end} is past the log end offset {}",
+            self.log.end
+        );
         self.log.flushed = self.log.flushed.max(end);
         if let State::Leader(leader) = &mut self.state
             && self.history.latest().contains(self.config.me.key)
         {
             leader.progressed(now, self.config.me.key, self.log.flushed, self.log.end.offset);
-            if self.config.is_sabotaged(Sabotage::CommitAlone) {
+            if self.config.has_bug(PlantedBug::CommitAlone) {
                 self.committed(self.log.end.offset);
             }
             self.advance(now);
@@ -611,20 +616,20 @@ impl Raft {
     /// Appends as leader; returns the offset of the batch's last record.
     fn append(&mut self, now: Millis, body: Body) -> Offset {
         let check_quorum_at = self.check_quorum_time(now);
-        let State::Leader(leader) = &mut self.state else { unreachable!("only a leader appends") };
+        let State::Leader(leader) = &mut self.state else { unreachable!("only a leader can append") };
         let base = self.log.end.offset;
         let count = match &body {
             Body::Control(records) => records.len() as i64,
             Body::Proposed { records } => i64::from(*records),
         };
-        assert!(count > 0, "an empty batch takes no offset");
+        assert!(count > 0, "cannot append an empty batch");
         self.log.append(self.epoch, base + count);
         if let Body::Control(records) = &body {
             for (offset, record) in (base.0..).zip(records) {
                 self.history.observe(Offset(offset), record);
             }
             leader.set_voters(self.history.latest());
-            // Those who vote now have a whole period to be heard of: one who was alone has listened to nobody.
+            // The new voters get a full period to fetch, because a sole voter has not been tracking any.
             leader.check_quorum_at = check_quorum_at;
         }
         self.out.append.push(Append { base, epoch: self.epoch, body });
@@ -744,7 +749,7 @@ impl Raft {
         let mut out = std::mem::take(&mut self.out);
         self.held_answers.append(&mut out.answers);
         self.held_requests.append(&mut out.requests);
-        if self.storing == 0 || self.config.is_sabotaged(Sabotage::AnswerBeforeStored) {
+        if self.storing == 0 || self.config.has_bug(PlantedBug::AnswerBeforeStored) {
             out.answers = std::mem::take(&mut self.held_answers);
             out.requests = std::mem::take(&mut self.held_requests);
         }

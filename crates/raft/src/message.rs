@@ -1,5 +1,5 @@
-//! What nodes say to each other. Plain values: the shell maps them to and from Kafka's requests, checks cluster id and
-//! shape (one topic, one partition) before it hands one in, and fills in bytes of records and snapshots.
+//! The messages between nodes, as plain values. The driver maps them to and from Kafka's requests, checks the cluster
+//! id and the shape (one topic, one partition) of incoming ones, and fills in the bytes of records and snapshots.
 
 use std::sync::Arc;
 
@@ -42,17 +42,17 @@ pub enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vote {
     pub kind: Ballot,
-    /// The candidate's epoch: bumped already by a candidate, not by one who asks beforehand.
+    /// The candidate's epoch. It is already incremented in a vote, but not in a pre-vote.
     pub epoch: LeaderEpoch,
     pub candidate: ReplicaKey,
-    /// Whom the candidate believes it asks; `None` where the version cannot say.
+    /// The voter that the candidate intends to address. `None` if the request version has no such field.
     pub voter: Option<ReplicaKey>,
     pub log_end: LogPosition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ballot {
-    /// Would you vote for me? (KIP-996). A peer that cannot be asked is [`Failure::UnsupportedVersion`].
+    /// A pre-vote (KIP-996). A peer that does not support it gives [`Failure::UnsupportedVersion`].
     PreVote,
     Vote,
 }
@@ -116,7 +116,7 @@ pub struct UpdateVoter {
     pub voter: Voter,
 }
 
-/// Who leads, as far as the answering node knows.
+/// The leader, as far as the responding node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
     pub epoch: LeaderEpoch,
@@ -126,7 +126,7 @@ pub struct Leadership {
     pub endpoints: Arc<[Endpoint]>,
 }
 
-/// The answer to a request. With an error the body is the request's own with nothing in it.
+/// The response to a request. With an error, the body is the empty body for that request type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     pub error: ErrorCode,
@@ -165,7 +165,7 @@ pub enum Content {
     Read { from: Offset, bytes_max: u32 },
     /// Coming in: the batches that arrived, checksums verified, in order.
     Batches(Vec<FetchedBatch>),
-    /// The logs part here.
+    /// The logs diverge here.
     Diverging(LogPosition),
     /// The log begins later: fetch this snapshot.
     Snapshot(LogPosition),
@@ -194,10 +194,10 @@ pub struct FetchedSnapshot {
     pub size: i64,
 }
 
-/// Why a request has no answer.
+/// The reason why a request has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// No connection, a lost one, or no answer within `controller.quorum.request.timeout.ms`.
+    /// No connection, a lost connection, or no response within `controller.quorum.request.timeout.ms`.
     Unreachable,
     /// The peer knows no version of the request that can say it.
     UnsupportedVersion,

@@ -1,4 +1,4 @@
-//! Requests to other nodes: at most one under way to each destination, and a pause after one that failed.
+//! Requests to other nodes: at most one in flight per destination, and a back-off after a failure.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ottla_model::{LeaderEpoch, Millis, NodeId};
 
 use crate::{Ballot, Destination, LogPosition, RequestId};
 
-/// What a request that is under way was for.
+/// The purpose of a request in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Vote {
@@ -35,14 +35,14 @@ pub(crate) enum Purpose {
         epoch: LeaderEpoch,
     },
     Join,
-    /// Of who is to become a voter.
+    /// Queries the versions of a node that is to become a voter.
     Versions {
         voter: NodeId,
     },
 }
 
 impl Purpose {
-    /// The voter that is asked as such.
+    /// Returns the voter that the request is addressed to, if it is addressed to a voter.
     pub fn voter(self) -> Option<NodeId> {
         match self {
             Self::Vote { voter, .. } | Self::Begin { voter, .. } | Self::End { voter, .. } => Some(voter),
@@ -97,7 +97,7 @@ impl Peers {
         id
     }
 
-    /// `None`: answered before, or never sent.
+    /// Completes a request. Returns `None` if it was already completed or never sent.
     pub fn answered(&mut self, id: RequestId) -> Option<(Destination, Purpose)> {
         self.under_way.remove(&id)
     }

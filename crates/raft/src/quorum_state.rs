@@ -9,6 +9,7 @@ use crate::ReplicaKey;
 pub struct QuorumState {
     pub epoch: LeaderEpoch,
     pub leader: Option<NodeId>,
-    /// Whom this node voted for in `epoch`; kept when that node becomes the leader, absent on the leader itself.
+    /// The replica that this node voted for in `epoch`. It is kept when that replica becomes the leader, and absent on
+    /// the leader itself.
     pub voted: Option<ReplicaKey>,
 }

@@ -1,4 +1,4 @@
-//! Who votes: replica keys, voter sets, and how they changed along the log.
+//! Voters: replica keys, voter sets, and their history in the log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,8 +7,8 @@ use ottla_model::{NodeId, Offset, Uuid};
 
 use crate::ControlRecord;
 
-/// A replica of the metadata log: a node and the directory its log lies in. A zero directory means "not known",
-/// which is how voters from static configuration appear.
+/// A replica of the metadata log: a node and the directory that stores its log. A zero directory means "unknown", which
+/// is the case for voters from static configuration.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaKey {
     pub id: NodeId,
@@ -117,14 +117,14 @@ impl VoterSet {
         self.len() == 1 && self.contains(replica)
     }
 
-    /// This set with `voter` in place of whoever had its id.
+    /// Returns this set with `voter` added, replacing any voter with the same id.
     pub fn with(&self, voter: Voter) -> Self {
         let mut voters = self.0.clone();
         voters.insert(voter.key.id, voter);
         Self(voters)
     }
 
-    /// This set without whoever has this id.
+    /// Returns this set without the voter that has this id.
     pub fn without(&self, id: NodeId) -> Self {
         let mut voters = self.0.clone();
         voters.remove(&id);
@@ -141,7 +141,7 @@ impl FromIterator<Voter> for VoterSet {
 /// The voter sets and `kraft.version`s along the log, uncommitted ones included.
 #[derive(Clone, Debug, Default)]
 pub struct VoterHistory {
-    /// From `controller.quorum.voters`; counts only while the log holds no voter set.
+    /// From `controller.quorum.voters`. It applies only while the log holds no voter set.
     configured: VoterSet,
     sets: BTreeMap<Offset, VoterSet>,
     versions: BTreeMap<Offset, i16>,

@@ -1,7 +1,7 @@
-//! A partition's follower: where it fetches next, and what its leader's answers make it do.
+//! A partition's follower: its next fetch position, and its reaction to the leader's responses.
 //!
-//! Owns the fetch position and the state of truncation. The log's offsets are told; what to do with the log is
-//! returned.
+//! This module owns the fetch position and the truncation state. The caller passes the log's offsets and applies the
+//! returned steps to the log.
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 
@@ -13,9 +13,9 @@ pub struct FollowerState {
     /// The epoch of the record before `offset`; -1 if the log knows none.
     last_epoch: LeaderEpoch,
     phase: Phase,
-    /// Not to be fetched before.
+    /// The earliest time of the next fetch.
     delayed_until: Millis,
-    /// Delays in a row without anything taken over in between.
+    /// The number of consecutive failures without progress.
     failures: u32,
 }
 
@@ -26,11 +26,11 @@ const BACKOFF_MS_MIN: i64 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Fetching,
-    /// What it has is not on the disk yet, as it must be before the leader hears of it; nothing is fetched meanwhile.
+    /// The log must be synced before the next fetch reports its end to the leader. Nothing is fetched until then.
     Syncing,
-    /// Its offset is not in the leader's log; the leader is asked what is.
+    /// The fetch offset is outside the leader's log, and the leader's offsets are being queried.
     OutOfRange,
-    /// Nothing, until the metadata names a newer leader epoch.
+    /// Nothing is fetched until the metadata has a newer leader epoch.
     Stopped,
 }
 
@@ -41,7 +41,7 @@ pub struct EpochEnd {
     pub end: Offset,
 }
 
-/// A leader's answer to a fetch of one partition.
+/// A leader's response to a fetch of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// Records, perhaps none.
@@ -56,13 +56,13 @@ pub enum Answer {
 pub enum Step {
     /// Append what came, then [`FollowerState::advance`].
     Append,
-    /// Cut the log at [`truncation_offset`], then [`FollowerState::advance`].
+    /// Truncate the log to [`truncation_offset`], then call [`FollowerState::advance`].
     Truncate(EpochEnd),
-    /// Ask the leader where its log ends: if before this one's end, an unclean election took records away and the log
-    /// is cut there. Else ask where it begins: behind this one's end, the log restarts there. Then
-    /// [`FollowerState::advance`], or [`FollowerState::fail`] if the leader does not answer.
+    /// Query the leader's log end offset. If it is below the follower's, an unclean election lost records: truncate to
+    /// it. Otherwise query the leader's log start offset, and restart the log there if it is past the follower's end.
+    /// Then call [`FollowerState::advance`], or [`FollowerState::fail`] if the leader does not respond.
     AskForEnds,
-    /// Ask again later; the error is worth a line.
+    /// Log the error and fetch again later.
     Retry(ErrorCode),
     /// Wait for the metadata.
     Stop,
@@ -109,8 +109,7 @@ impl FollowerState {
         self.phase == Phase::Fetching && self.delayed_until <= now
     }
 
-    /// Takes a leader's answer to the fetch that asked in `epoch` from `offset`. `None`: the answer is to a question
-    /// that nobody asks any more.
+    /// Handles the leader's response to the fetch sent in `epoch` from `offset`. Returns `None` if that fetch is stale.
     pub fn answered(
         &mut self,
         (epoch, offset): (LeaderEpoch, Offset),
@@ -149,7 +148,7 @@ impl FollowerState {
         }
     }
 
-    /// What it has must be synced before it is fetched again: the fetch says that it has it.
+    /// Pauses fetching until the log is synced, because the next fetch reports the records as stored.
     pub fn await_sync(&mut self) {
         if self.phase == Phase::Fetching {
             self.phase = Phase::Syncing;
@@ -163,8 +162,8 @@ impl FollowerState {
         }
     }
 
-    /// Not fetched for a while, the longer the more often it failed, but for `backoff_ms` at most: after a change of
-    /// leaders the new one often hears of it a moment later than its followers.
+    /// Delays the next fetch with exponential back-off, up to `backoff_ms`. The first delays are short because a new
+    /// leader often learns of its election just after its followers do.
     pub fn fail(&mut self, now: Millis, backoff_ms: i64) {
         self.hold(now + (BACKOFF_MS_MIN << self.failures.min(20)).min(backoff_ms));
         self.failures += 1;
@@ -184,15 +183,15 @@ impl FollowerState {
     }
 }
 
-/// Where to cut a log whose leader says that `leader` is where the follower's last epoch ends, when `local` is where
-/// that epoch (or the largest below it) ends in the follower's log.
+/// Returns the offset to truncate to. `leader` is where the follower's last epoch ends in the leader's log, and `local`
+/// is where that epoch (or the largest one below it) ends in the follower's log.
 ///
-/// The next fetch tells whether the logs agree then; if not, this goes another round.
+/// The next fetch shows whether the logs agree. If they do not, the follower truncates again.
 pub fn truncation_offset(leader: EpochEnd, local: Option<EpochEnd>, log_end: Offset) -> Offset {
     let offset = match (leader.end, local) {
-        // The leader knows nothing of the epoch, nor of any below: nothing says that anything is wrong.
+        // The leader knows neither this epoch nor an earlier one, so there is no evidence of divergence.
         (Offset::NONE, _) => log_end,
-        // Nothing below is known here: the leader's word alone.
+        // The follower knows no such epoch, so it relies on the leader's offset.
         (end, None) => end,
         (end, Some(local)) if local.epoch == leader.epoch => end.min(local.end),
         (_, Some(local)) => local.end,

@@ -1,22 +1,21 @@
-//! A partition's leader: what it knows of its followers, who is in sync, and how far records are committed.
+//! A partition's leader: its followers' progress, the ISR and the high watermark.
 //!
-//! Owns the followers' progress, the in-sync set with the change that the controller has been asked for, and the high
-//! watermark. Driven by registrations, appends, followers' fetches, the controller's answers and the clock; tells what
-//! moved. Must not know who holds the log.
+//! This module also owns the pending ISR change. It is driven by registrations, appends, follower fetches, the
+//! controller's responses and the clock, and returns what changed. It has no access to the log.
 
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 
 use crate::{LogOffsets, Registration};
 
-/// Settings of a leader.
+/// The config of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderConfig {
     /// `min.insync.replicas`; the number of replicas bounds it.
     pub min_insync_replicas: usize,
     /// `replica.lag.time.max.ms`
     pub lag_ms_max: i64,
-    /// What this replica has counts once it is synced (`acks.durability=fsync`); its followers do the same for
-    /// themselves, by asking only for what comes behind synced records.
+    /// Whether records count towards the high watermark only once synced (`acks.durability=fsync`). Followers apply the
+    /// same rule by fetching only from the end of their synced records.
     pub durable: bool,
 }
 
@@ -43,7 +42,7 @@ pub struct Leader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerProgress {
     pub replica: NodeId,
-    /// Its incarnation as its last fetch said; -1 if it told none.
+    /// The broker epoch in its last fetch, or -1 if it sent none.
     pub broker_epoch: BrokerEpoch,
     /// -1 before its first fetch in this epoch.
     pub log_start: Offset,
@@ -54,16 +53,16 @@ pub struct FollowerProgress {
     last_fetch: Millis,
     /// The leader's log end at that fetch.
     leader_end_at_last_fetch: Offset,
-    /// Whether its broker, as of its last fetch, may be in the in-sync set.
+    /// Whether its broker was eligible for the ISR at its last fetch.
     eligible: bool,
 }
 
-/// A change of the in-sync set that the controller has not confirmed yet.
+/// An ISR change that the controller has not confirmed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Pending {
-    /// The replica counts already: the controller may have let it in.
+    /// The replica already holds back the high watermark, because the controller may have added it.
     Expand(NodeId),
-    /// Those to be removed count still: the controller may not have agreed.
+    /// The replicas still hold back the high watermark, because the controller may not have removed them.
     Shrink(Vec<NodeId>),
 }
 
@@ -77,7 +76,7 @@ pub struct FollowerFetch {
     pub log_start: Offset,
 }
 
-/// What to ask the controller for. The leader's own broker epoch is the caller's to fill in.
+/// An ISR change to request from the controller. The caller fills in the leader's own broker epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterIsr {
     pub leader_epoch: LeaderEpoch,
@@ -86,27 +85,27 @@ pub struct AlterIsr {
     pub isr: Vec<(NodeId, BrokerEpoch)>,
 }
 
-/// What the controller said to an [`AlterIsr`].
+/// The controller's response to an [`AlterIsr`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterAnswer {
     Accepted { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch, isr: Vec<NodeId> },
     Refused(ErrorCode),
 }
 
-/// What an event moved.
+/// The changes that an event caused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Moved {
     /// The new high watermark.
     pub high_watermark: Option<Offset>,
-    /// To be sent to the controller, instead of anything asked before.
+    /// A request to send to the controller. It replaces any earlier one.
     pub alter: Option<AlterIsr>,
     /// A follower's log start has moved: deletions of records may be complete.
     pub log_starts: bool,
 }
 
-/// A fetch of somebody who is no replica of the partition: UNKNOWN_LEADER_EPOCH if he named one, else
-/// NOT_LEADER_OR_FOLLOWER, as his metadata may be newer than ours.
+/// A fetch from a node that is not a replica of the partition. The error is UNKNOWN_LEADER_EPOCH if the fetch has a
+/// leader epoch, since the sender's metadata may be newer, and NOT_LEADER_OR_FOLLOWER otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRefused;
 
@@ -138,7 +137,7 @@ impl Leader {
         (leader, moved)
     }
 
-    /// Takes over a newer registration of the same leader epoch. What was asked of the controller is settled by it.
+    /// Applies a newer registration of the same leader epoch, which resolves any pending ISR change.
     pub fn update(&mut self, registration: &Registration, now: Millis) -> Moved {
         debug_assert_eq!(registration.leader_epoch, self.leader_epoch, "a new epoch is a new leader");
         if registration.partition_epoch <= self.partition_epoch {
@@ -150,8 +149,8 @@ impl Leader {
         self.moved(now)
     }
 
-    /// Takes over changed settings. With a lower `min.insync.replicas` what waited for another replica may be
-    /// committed.
+    /// Applies a changed config. A lower `min.insync.replicas` may commit records that were waiting for another
+    /// replica.
     pub fn set_config(&mut self, config: LeaderConfig, now: Millis) -> Moved {
         self.config = config;
         self.moved(now)
@@ -167,7 +166,7 @@ impl Leader {
                     broker_epoch: BrokerEpoch::NONE,
                     log_start: Offset::NONE,
                     log_end: Offset::NONE,
-                    // Who was in sync has its full time to come and fetch.
+                    // A follower in the ISR gets the full lag time for its first fetch.
                     last_caught_up: if in_sync { now } else { Millis(0) },
                     last_fetch: Millis(0),
                     leader_end_at_last_fetch: Offset::NONE,
@@ -179,7 +178,7 @@ impl Leader {
 
     fn commit_isr(&mut self, isr: &[NodeId]) {
         for follower in &mut self.followers {
-            // The controller removes brokers that it fences; until one fetches again nobody waits for it.
+            // The controller removes fenced brokers. The high watermark does not wait for one until it fetches again.
             follower.eligible &= isr.contains(&follower.replica) || !self.isr.contains(&follower.replica);
         }
         self.isr = isr.to_vec();
@@ -189,7 +188,7 @@ impl Leader {
     /// The log has grown to `log_end`.
     pub fn appended(&mut self, log_end: Offset, now: Millis) -> Option<Offset> {
         for follower in &mut self.followers {
-            // It had everything until now. Followers that idle are not heard of one by one.
+            // The follower was caught up until now. Idle followers do not report each partition individually.
             if follower.log_end == self.log_end && follower.last_fetch > Millis(0) {
                 follower.last_caught_up = now;
                 follower.leader_end_at_last_fetch = self.log_end;
@@ -211,9 +210,10 @@ impl Leader {
         self.high_watermark = self.high_watermark.max(log_start);
     }
 
-    /// A follower asks for what comes at `fetch.offset`, so it has everything before. `eligible`: its broker is neither
-    /// fenced nor shutting down, and `fetch.broker_epoch` is the one it is registered with (or -1). To be judged by
-    /// metadata no older than the last registration: nobody waits for who has gone.
+    /// Records a follower's fetch at `fetch.offset`, which shows that it has all earlier records. `eligible` means that
+    /// its broker is neither fenced nor shutting down, and that `fetch.broker_epoch` is its registered epoch (or -1).
+    /// Determine this from metadata no older than the last registration, or the high watermark would wait for a broker
+    /// that has left.
     pub fn fetched(
         &mut self,
         fetch: FollowerFetch,
@@ -232,7 +232,7 @@ impl Leader {
             follower.last_caught_up = follower.last_caught_up.max(follower.last_fetch);
         }
         let log_starts = follower.log_start != fetch.log_start;
-        let counts_anew = follower.log_end != fetch.offset || follower.eligible != eligible;
+        let has_changed = follower.log_end != fetch.offset || follower.eligible != eligible;
         follower.log_start = fetch.log_start;
         follower.log_end = fetch.offset;
         follower.broker_epoch = fetch.broker_epoch;
@@ -240,13 +240,14 @@ impl Leader {
         follower.last_fetch = now;
         follower.leader_end_at_last_fetch = log_end;
         let mut moved = Moved { alter: self.expand(fetch.replica), log_starts, ..Moved::default() };
-        if counts_anew {
+        if has_changed {
             moved.high_watermark = self.advance(now);
         }
         Ok(moved)
     }
 
-    /// Brokers were fenced, or registered anew: outside the in-sync set nobody waits for who is `eligible` no more.
+    /// Re-evaluates the followers after brokers were fenced or re-registered. Outside the ISR, the high watermark stops
+    /// waiting for followers that are no longer `eligible`.
     pub fn judge(&mut self, eligible: impl Fn(NodeId, BrokerEpoch) -> bool, now: Millis) -> Moved {
         for follower in &mut self.followers {
             follower.eligible &= eligible(follower.replica, follower.broker_epoch);
@@ -254,7 +255,7 @@ impl Leader {
         self.moved(now)
     }
 
-    /// Asks for a follower to be let in if it has what an in-sync replica must have.
+    /// Requests adding a follower to the ISR if it has all the records that an ISR member must have.
     fn expand(&mut self, replica: NodeId) -> Option<AlterIsr> {
         if self.pending.is_some() || self.isr.contains(&replica) {
             return None;
@@ -268,7 +269,7 @@ impl Leader {
         self.wanted()
     }
 
-    /// Asks for followers to be removed that have lagged for too long. To be called every half of
+    /// Requests removing followers that have lagged for too long from the ISR. Call it at intervals of half of
     /// `replica.lag.time.max.ms`.
     pub fn shrink(&mut self, now: Millis) -> Option<AlterIsr> {
         if self.pending.is_some() {
@@ -286,16 +287,16 @@ impl Leader {
         self.wanted()
     }
 
-    /// The controller has answered the last [`AlterIsr`] of `leader_epoch`.
-    pub fn answered(&mut self, asked: &AlterIsr, answer: AlterAnswer, now: Millis) -> Moved {
+    /// Handles the controller's response to the [`AlterIsr`] request `sent`.
+    pub fn answered(&mut self, sent: &AlterIsr, response: AlterAnswer, now: Millis) -> Moved {
         if self.pending.is_none()
-            || asked.leader_epoch != self.leader_epoch
-            || asked.partition_epoch != self.partition_epoch
+            || sent.leader_epoch != self.leader_epoch
+            || sent.partition_epoch != self.partition_epoch
         {
-            // Settled by the metadata log meanwhile.
+            // The metadata log has resolved the change in the meantime.
             return Moved::default();
         }
-        match answer {
+        match response {
             AlterAnswer::Accepted { leader_epoch, partition_epoch, isr }
                 if leader_epoch == self.leader_epoch && partition_epoch >= self.partition_epoch =>
             {
@@ -306,7 +307,7 @@ impl Leader {
             AlterAnswer::Accepted { .. } => Moved::default(),
             AlterAnswer::Refused(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
                 self.pending = None;
-                // Not asked again before it fetches again.
+                // The change is not requested again until the follower's next fetch.
                 Moved { high_watermark: self.advance(now), ..Moved::default() }
             }
             AlterAnswer::Refused(
@@ -339,9 +340,10 @@ impl Leader {
         Moved { high_watermark: self.advance(now), ..Moved::default() }
     }
 
-    /// Moves the high watermark to what every replica has that is in sync, may be by now, or is about to be.
+    /// Advances the high watermark to the lowest log end of the replicas that are, may be, or are about to be in the
+    /// ISR.
     fn advance(&mut self, now: Millis) -> Option<Offset> {
-        // Records beyond it are not safe yet, whoever has them (KIP-966).
+        // With too few replicas in the ISR, later records are not safe, whichever replicas have them (KIP-966).
         if !self.has_enough_replicas() {
             return None;
         }
@@ -388,7 +390,7 @@ impl Leader {
         self.high_watermark
     }
 
-    /// The committed in-sync set.
+    /// Returns the committed ISR.
     pub fn isr(&self) -> &[NodeId] {
         &self.isr
     }

@@ -1,12 +1,12 @@
-//! What a replica of a partition knows of the others: the leader's view of its followers, and a follower's of its
-//! leader.
+//! Replication state of a partition: the leader's view of its followers, and a follower's view of its leader.
 //!
-//! Owns the rules: who is in sync, how far records are committed, where a follower has to cut its log, who waits for
-//! what. Must not know logs, protocol, sockets or clocks: offsets and times are told, what is to be done is returned.
+//! This crate owns the rules: which replicas are in the ISR, how far records are committed, where a follower must
+//! truncate, and which requests wait for which offset. It knows nothing of logs, the protocol, sockets or clocks: the
+//! caller passes offsets and times, and performs the returned actions.
 //!
-//! Invariants: while a leader's in-sync set is being changed the high watermark satisfies both the old set and the new
-//! one; the high watermark never goes down while a leader leads; only the registration of the metadata log makes a
-//! replica leader or follower.
+//! Invariants: while an ISR change is pending, the high watermark holds for both the old and the new ISR; a leader's
+//! high watermark never decreases and never passes its log end offset; only a registration from the metadata log makes
+//! a replica leader or follower.
 //!
 //! In reading order: [`Registration`], [`Leader`], [`Purgatory`], [`FollowerState`].
 
@@ -22,23 +22,23 @@ pub use leader::{
 };
 pub use purgatory::Purgatory;
 
-/// What the metadata log says of a partition, as far as replication is concerned.
+/// The part of a partition's metadata that replication uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
-    /// [`NodeId::NONE`] while nobody leads.
+    /// [`NodeId::NONE`] if the partition has no leader.
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,
 }
 
-/// The ends of a replica's log.
+/// The offsets of a replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOffsets {
     pub start: Offset,
     pub high_watermark: Offset,
-    /// Behind the last record.
+    /// The offset after the last record.
     pub end: Offset,
     /// Everything below is on the disk.
     pub synced: Offset,

@@ -26,9 +26,9 @@ impl<T> Default for Purgatory<T> {
 impl<T> Purgatory<T> {
     /// Holds `ticket` until `last_offset` is below the high watermark, or `deadline` is past.
     pub fn push(&mut self, last_offset: Offset, deadline: Millis, ticket: T) {
-        // Appends come in order; only a producer's repetition of an older batch belongs further ahead.
-        let behind = self.waiting.iter().rev().take_while(|known| known.last_offset > last_offset).count();
-        self.waiting.insert(self.waiting.len() - behind, Waiting { last_offset, deadline, ticket });
+        // Appends arrive in order. Only a producer's retry of an older batch belongs earlier in the queue.
+        let later = self.waiting.iter().rev().take_while(|known| known.last_offset > last_offset).count();
+        self.waiting.insert(self.waiting.len() - later, Waiting { last_offset, deadline, ticket });
     }
 
     /// Takes the next ticket that `high_watermark` satisfies.
@@ -50,12 +50,12 @@ impl<T> Purgatory<T> {
         expired
     }
 
-    /// Takes all tickets: nobody leads here any more.
+    /// Takes all tickets, when this replica stops being the leader.
     pub fn take_all(&mut self) -> impl Iterator<Item = T> + '_ {
         self.waiting.drain(..).map(|waiting| waiting.ticket)
     }
 
-    /// When the first ticket expires; `None` if nobody waits.
+    /// Returns the earliest deadline, or `None` if there are no tickets.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.waiting.iter().map(|waiting| waiting.deadline).min()
     }

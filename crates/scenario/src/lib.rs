@@ -14,8 +14,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Plays every `*.txt` of the folder `testdata` beside `manifest_dir`'s Cargo.toml, each in a world of its own, whose
-/// commands `begin` gives; panics with the first line that differs in each file.
+/// Runs every `*.txt` in the folder `testdata` of `manifest_dir`. Each file gets a fresh command handler from `begin`.
+/// Panics with the first differing line of each file.
 pub fn play_all<World: FnMut(&str) -> String>(manifest_dir: &str, begin: impl Fn() -> World) {
     let files = files(&Path::new(manifest_dir).join("testdata"));
     assert!(!files.is_empty(), "no scenario in {manifest_dir}/testdata");
@@ -30,7 +30,11 @@ pub fn play_all<World: FnMut(&str) -> String>(manifest_dir: &str, begin: impl Fn
             differences.push(format!("{}:{difference}", path.display()));
         }
     }
-    assert!(differences.is_empty(), "run with UPDATE_EXPECT=1 if this is meant:\n{}", differences.join("\n"));
+    assert!(
+        differences.is_empty(),
+        "run with UPDATE_EXPECT=1 if this change is intended:\n{}",
+        differences.join("\n")
+    );
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -41,7 +45,7 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The scenario `text` with what its commands print now.
+/// Runs the scenario `text` and returns it with the current output of its commands.
 pub fn play(text: &str, mut world: impl FnMut(&str) -> String) -> String {
     let blocks = text.trim().split("\n\n").map(|block| {
         let (commands, _) = block.split_once("\n----").unwrap_or((block, ""));
@@ -56,7 +60,7 @@ pub fn play(text: &str, mut world: impl FnMut(&str) -> String) -> String {
     blocks.collect::<Vec<_>>().join("\n\n") + "\n"
 }
 
-/// The first line in which they differ: its number, what was expected, what came.
+/// Describes the first differing line: its number, the expected text and the actual text.
 fn difference(expected: &str, printed: &str) -> Option<String> {
     if expected == printed {
         return None;
@@ -130,13 +134,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_stands_below_the_commands() {
+    fn output_is_placed_below_its_commands() {
         assert_eq!(play(TEXT, world()), TEXT);
         assert_eq!(play(&TEXT.replace("a\nb\n\n", "other\n\n"), world()), TEXT);
     }
 
     #[test]
-    fn the_first_line_that_differs_is_told() {
+    fn difference_reports_the_first_differing_line() {
         assert_eq!(difference("a\nb\n", "a\nb\n"), None);
         assert_eq!(difference("a\nb\n", "a\nc\n").unwrap(), "2\n  expected: b\n  printed:  c");
         assert_eq!(difference("a\n", "a\nc\n").unwrap(), "2\n  expected: (the end)\n  printed:  c");

@@ -11,13 +11,14 @@ use super::{CheckpointError, malformed};
 pub struct MetaProperties {
     pub cluster_id: String,
     pub node_id: NodeId,
-    /// Absent in directories formatted before directories had ids: whoever starts on it writes one.
+    /// Absent in directories formatted before directory ids existed. The node writes one at startup.
     pub directory_id: Option<Uuid>,
 }
 
 impl MetaProperties {
     pub fn parse(text: &str) -> Result<Self, CheckpointError> {
-        let properties = properties::parse(text).or_else(|error| malformed(error.line, "broken escape"))?;
+        let properties =
+            properties::parse(text).or_else(|error| malformed(error.line, "invalid \\u escape"))?;
         let properties: BTreeMap<_, _> =
             properties.into_iter().map(|property| (property.name, property.value)).collect();
         let version: i32 = match properties.get("version") {
@@ -33,12 +34,12 @@ impl MetaProperties {
             return malformed(0, "cluster.id is missing");
         };
         let Some(Ok(node_id)) = properties.get(node_key).map(|id| id.trim().parse()) else {
-            return malformed(0, "the node's id is missing");
+            return malformed(0, "the node id is missing or not a number");
         };
         let directory_id = match properties.get("directory.id").map(|id| id.trim().parse::<Uuid>()) {
             None => None,
             Some(Ok(id)) if !id.is_reserved() => Some(id),
-            Some(_) => return malformed(0, "directory.id is not a usable id"),
+            Some(_) => return malformed(0, "directory.id is malformed or a reserved id"),
         };
         Ok(Self { cluster_id, node_id: NodeId(node_id), directory_id })
     }

@@ -1,7 +1,7 @@
 //! The latest offset of each key in the dirty part of a log.
 //!
-//! Keys are remembered by 128 bits of a keyed hash: who chooses keys cannot make two of them collide. The memory is
-//! taken once, and never more than `log.cleaner.dedupe.buffer.size` grants: a table that grows needs a multiple of it.
+//! Keys are stored as 128 bits of a keyed hash, so a producer cannot choose keys that collide. The memory is allocated
+//! once and never exceeds `log.cleaner.dedupe.buffer.size`; a growing table would need a multiple of that.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use crate::index::AbortedTxn;
 use crate::scan::Walk;
 use crate::segment::{Segment, holder};
 
-/// A key's hash, and the offset behind its latest record: 0 in an empty slot. As large as Kafka's.
+/// A key's hash, and the offset after its latest record (0 in an empty slot). The same size as in Kafka.
 type Slot = [u64; 3];
 
 /// Keys and their latest offsets.
 #[derive(Debug)]
 pub(super) struct OffsetMap {
-    /// A key lies in the slot that its hash names, or in the next one that was free. There is always an empty one.
+    /// An open-addressing table with linear probing. At least one slot is always empty.
     slots: Vec<Slot>,
     entries: usize,
     entries_max: usize,
     hashers: [RandomState; 2],
-    /// The last offset that was looked at, -1 for none.
+    /// The last offset that was scanned, or -1.
     latest_offset: Offset,
 }
 
@@ -46,7 +46,7 @@ impl OffsetMap {
         }
     }
 
-    /// The last offset that was looked at.
+    /// Returns the last offset that was scanned.
     pub(super) fn latest_offset(&self) -> Offset {
         self.latest_offset
     }
@@ -56,7 +56,7 @@ impl OffsetMap {
         self.latest_offset + 1
     }
 
-    /// Where a key lies, or would, and what is to be there.
+    /// Returns the index of the slot that holds or would hold `key`, and the contents for that slot.
     fn find(&self, key: &[u8]) -> (usize, Slot) {
         let [high, low] = [0, 1].map(|at| self.hashers[at].hash_one(key));
         let mut at = ((u128::from(high) * self.slots.len() as u128) >> 64) as usize;
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_offset_counts_until_it_is_full() {
+    fn map_keeps_latest_offsets_and_rejects_new_keys_when_full() {
         let mut map = OffsetMap::new(24 * 10, 0.5, 100);
         for offset in 0..5 {
             assert!(map.put(&[offset as u8], Offset(offset)));

@@ -1,4 +1,4 @@
-//! The second pass: what of a group of segments stays, as a new segment.
+//! The second pass: writes the retained records of a group of segments to a new segment.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,8 +33,8 @@ enum Retention {
     RetainEmpty,
 }
 
-/// Writes what stays of `group` into `.cleaned` files, durably. `all`: the log's segments. The files lie where the
-/// group lies now: where it lay when the cleaning began there may be a new log of the same name.
+/// Writes the retained records of `group` to `.cleaned` files and syncs them. `all` are the log's segments. The files
+/// go into the group's current directory, because its original path may now belong to a new log of the same name.
 pub(super) fn rewrite_group(
     files: &Arc<FileCache>,
     all: &[Arc<Segment>],
@@ -52,7 +52,7 @@ pub(super) fn rewrite_group(
     let mut pass = Pass { map, rules, transactions, meter };
     let cleaned = pass.group(all, group, new());
     if cleaned.is_err() {
-        // The disk may be full: the first error counts.
+        // The disk may be full. Report the first error, not one from the cleanup.
         let _ = new().remove_files();
     }
     cleaned
@@ -81,7 +81,7 @@ impl Pass<'_, '_> {
                 Some(next) => next.base_offset,
                 None => crate::log::next_offset(segment)?,
             };
-            // The marker, and with it the entry, may lie in a later segment.
+            // The marker, and therefore its index entry, may be in a later segment.
             self.transactions.add(aborted_between(all, segment.base_offset, next)?);
             self.segment(segment, &mut output)?;
         }
@@ -129,7 +129,7 @@ impl Pass<'_, '_> {
         }
         let batch = parse(at.bytes, path)?;
         let corrupt = |error: ottla_record::BatchError| StorageError::corrupt(path(), error.to_string());
-        // Looked at twice, as a batch may hold far more records than bytes.
+        // Iterate twice instead of collecting, because a batch may hold far more records than bytes.
         let records = match discard {
             true => None,
             false => Some(batch.records_within(self.rules.batch_bytes_max).map_err(corrupt)?),

@@ -1,4 +1,4 @@
-//! Which transactions a cleaning has met: data of aborted ones goes at once, markers when no data is left.
+//! Tracks transactions during a cleaning. Aborted data is removed at once, and a marker once none of its data is left.
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,10 @@
 //! A disk in memory that knows what a crash may take away.
 //!
-//! Each file keeps what is durable beside what was written since; names likewise. [`SimDisk::crash`] makes the disk a
-//! process would find afterwards. Model: unsynced writes of a file survive in any subset and may be torn at sectors;
-//! names survive as a prefix of their changes (a journalling file system), and `sync_dir` makes every name change up
-//! to the last one in that directory durable. Everything is deterministic: the same calls and seed, the same image.
+//! Each file keeps its durable contents separately from later writes, and so does the set of names. [`SimDisk::crash`]
+//! returns the disk that a process would find after a crash. In this model, any subset of a file's unsynced writes
+//! survives, possibly torn at sector boundaries. A prefix of the name changes survives (as on a journalling file
+//! system), and `sync_dir` makes every name change up to the last one in that directory durable. Everything is
+//! deterministic: the same calls and seed give the same image.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
@@ -132,7 +133,7 @@ impl SimDisk {
         self.state.lock().sick_dir = Some(dir.to_owned());
     }
 
-    /// Whether an operation was refused because of [`SimFault::StopAt`].
+    /// Returns whether an operation failed because of [`SimFault::StopAt`].
     pub fn stopped(&self) -> bool {
         let state = self.state.lock();
         state.stop_at.is_some_and(|stop_at| state.operations > stop_at)
@@ -295,7 +296,7 @@ impl Disk for SimDisk {
             (Ok(id), OpenMode::CreateEmpty) => {
                 state.operate(path)?;
                 let clock_ms = state.clock_ms;
-                let inode = state.inodes.get_mut(&id).expect("a name has its inode");
+                let inode = state.inodes.get_mut(&id).expect("every name has an inode");
                 inode.data.clear();
                 inode.unsynced.push(Change::SetLen(0));
                 inode.modified_ms = clock_ms;
@@ -431,7 +432,7 @@ impl Disk for SimDisk {
     fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
         let mut state = self.state.lock();
         let id = state.file_id(path)?;
-        state.inodes.get_mut(&id).expect("a name has its inode").modified_ms = ms;
+        state.inodes.get_mut(&id).expect("every name has an inode").modified_ms = ms;
         Ok(())
     }
 
@@ -476,7 +477,7 @@ impl Drop for SimFile {
 impl SimFile {
     fn change(&self, state: &mut State, change: Change) {
         let clock_ms = state.clock_ms;
-        let inode = state.inodes.get_mut(&self.id).expect("an open file has its inode");
+        let inode = state.inodes.get_mut(&self.id).expect("every open file has an inode");
         apply(&mut inode.data, &change);
         inode.unsynced.push(change);
         inode.modified_ms = clock_ms;
@@ -545,7 +546,7 @@ impl DiskFile for SimFile {
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let fails = strikes(&mut state.fail_sync);
-        let inode = state.inodes.get_mut(&self.id).expect("an open file has its inode");
+        let inode = state.inodes.get_mut(&self.id).expect("every open file has an inode");
         let unsynced = std::mem::take(&mut inode.unsynced);
         if fails {
             return Err(io::Error::other("injected sync error"));

@@ -23,21 +23,21 @@ const ALLOCATE_FOR_BYTES_MIN: u64 = 8 << 10;
 /// How far ahead; without `preallocate` never more than a quarter of what the segment holds.
 const ALLOCATE_AHEAD_BYTES_MAX: u64 = 4 << 20;
 
-/// A batch that was accepted: where it will lie.
+/// The position that an accepted batch will have in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Staged {
     pub base_offset: Offset,
     pub last_offset: Offset,
     /// With `LogAppendTime`: that time; of a duplicate: its batch's largest timestamp; else -1.
     pub log_append_time: Millis,
-    /// The batch is in the log already (an idempotent producer repeats itself); nothing was added.
+    /// Whether the batch is already in the log because an idempotent producer retried it. Nothing was added.
     pub duplicate: bool,
 }
 
-/// What one write has done.
+/// The result of one write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AppendInfo {
-    /// Behind the last batch.
+    /// The offset after the last batch.
     pub log_end_offset: Offset,
     pub written_bytes: u64,
 }
@@ -87,8 +87,9 @@ impl Log {
     /// Accepts a batch as the leader wrote it: offsets, epoch and timestamps stay. Nothing is visible until
     /// [`Self::write_staged`]. The caller has verified its checksum.
     ///
-    /// Errors: [`AppendError::UnexpectedOffset`] if it lies below the log end. An empty log restarts at a first batch
-    /// that begins below its end.
+    /// Errors: [`AppendError::UnexpectedOffset`] if the batch starts below the log end offset, and
+    /// [`AppendError::Corrupt`] if its last offset delta is negative. An empty log restarts at a first batch that
+    /// begins below its end.
     pub fn stage_verbatim(&mut self, batch: Batch, now: Millis) -> Result<Staged, AppendError> {
         self.check_online()?;
         self.check_verbatim(&batch, self.next_offset)?;
@@ -123,7 +124,8 @@ impl Log {
         })
     }
 
-    /// [`Self::stage_verbatim`] of each batch, then [`Self::write_staged`]. If one is refused, none is appended.
+    /// Calls [`Self::stage_verbatim`] for each batch, then [`Self::write_staged`]. If any batch is rejected, none is
+    /// appended.
     pub fn append_as_follower(
         &mut self,
         batches: impl AsRef<[Batch]> + IntoIterator<Item = Batch>,
@@ -146,7 +148,7 @@ impl Log {
         if size > limit { Err(AppendError::BatchTooLarge { size, limit }) } else { Ok(()) }
     }
 
-    /// The marker, if it is one.
+    /// Checks the batch's producer. Returns the transaction marker if the batch is one.
     fn check_producer(
         &self,
         stamped: &StampedBatch,
@@ -245,7 +247,7 @@ impl Log {
     }
 
     fn is_index_full(&self) -> bool {
-        // A staged entry counts; asking the index is only needed when it may be close to full.
+        // Staged entries count too. The index only needs to be queried when it may be nearly full.
         let entries_max = self.config.segment_index_bytes as usize / 12;
         let possible = self.active.size / u64::from(self.config.index_interval_bytes.max(1));
         (possible + 2 >= entries_max as u64)
@@ -254,7 +256,7 @@ impl Log {
             )
     }
 
-    /// Rolls to a segment that begins at the next batch (which may lie behind the log end in a compacted log).
+    /// Rolls to a segment that begins at the next batch, which may be past the log end in a compacted log.
     fn roll_at(&mut self, base_offset: Offset, now: Millis) -> Result<(), StorageError> {
         if base_offset > self.next_offset {
             self.dir.note_gap(&self.shared.partition, self.log_start_offset())?;

@@ -1,9 +1,9 @@
 //! Opening a log: cleaning up after a crash, finding its end, recovering what may not have been synced.
 //!
-//! After a clean stop nothing is scanned. After a crash every batch from the recovery point on is checked; what is
-//! below was synced together with its indexes, so it is trusted (the index of the segment that holds the recovery point
-//! is looked over first, and rebuilt with the whole segment if it is not plausible). Indexes that somebody has removed
-//! are made anew.
+//! After a clean shutdown nothing is scanned. After a crash every batch from the recovery point on is checked. Earlier
+//! batches were synced together with their indexes, so they are trusted. The index of the segment that holds the
+//! recovery point is checked first, and rebuilt from the whole segment if it is not plausible. Missing indexes are
+//! rebuilt.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// An existing log of which nothing is known: all of it is checked. So does `__cluster_metadata` start.
+    /// Options for an existing log with no known state: all of it is checked. `__cluster_metadata` is loaded this way.
     pub fn unknown(now: Millis) -> Self {
         Self {
             clean: false,
@@ -56,12 +56,12 @@ impl LoadOptions {
     }
 }
 
-/// What loading a log took.
+/// Statistics of loading a log.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct LoadReport {
     pub segments_recovered: usize,
     pub bytes_scanned: u64,
-    /// Bytes cut off because they were no whole batch.
+    /// Bytes that were truncated because they were not a complete, valid batch.
     pub bytes_truncated: u64,
 }
 
@@ -113,7 +113,7 @@ impl Log {
         Ok(self.new_sync_job(super::SyncKind::Checkpoint, !untouched))
     }
 
-    /// Lets the descriptors go.
+    /// Closes the file descriptors.
     pub(crate) fn close_files(&self) {
         for segment in &self.segments {
             segment.handles().into_iter().for_each(|handle| handle.close());
@@ -131,7 +131,7 @@ impl Log {
         self.remove_stray_snapshots()
     }
 
-    /// Rebuilds the producer states up to the log end: newest usable snapshot, then the batches behind it.
+    /// Rebuilds the producer states up to the log end, from the newest usable snapshot and the batches after it.
     pub(super) fn rebuild_producers(&mut self, now: Millis) -> Result<(), StorageError> {
         let disk = self.dir.context.files.disk();
         let end = self.log_end_offset();
@@ -143,7 +143,7 @@ impl Log {
     }
 }
 
-/// A log on its way to being open.
+/// The state of a log while it is being loaded.
 pub(super) struct Loader {
     pub(super) dir: Arc<DirShared>,
     pub(super) path: PathBuf,
@@ -173,15 +173,15 @@ impl Loader {
         self.epochs_before = self.epochs.clone();
         let without_index = self.open_segments(&entries)?;
         self.recover(&without_index, &partition)?;
-        // Damaged after a clean stop, the log is not opened: the broker has registered as one that has everything. The
-        // next start is one after a crash.
+        // A log that is damaged after a clean shutdown is not opened, because the broker has registered as having all
+        // its data. The next start recovers it as after a crash.
         let mut end = match self.segments.last() {
             Some(last) => next_offset(last)?,
             None => self.options.log_start,
         };
         if end < self.options.log_start {
             tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
-                "the log ends below its start: it begins anew");
+                "log end offset is below the log start offset; restarting the log empty");
             self.remove_segments_from(0)?;
             self.epochs.clear();
             end = self.options.log_start;
@@ -246,7 +246,7 @@ impl Loader {
             generation: 0,
             deleted: Vec::new(),
             last_append: self.options.now,
-            producers_looked_at: self.options.now,
+            producers_checked_at: self.options.now,
             allocated_to: 0,
             dir: self.dir,
         };
@@ -255,8 +255,8 @@ impl Loader {
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
         match producers {
             Some(producers) => log.producers = producers,
-            // A clean stop leaves a snapshot, unless there was never a producer to remember. Who has removed the
-            // indexes may have removed it too.
+            // A clean shutdown leaves a snapshot unless there never was a producer. If the indexes were deleted, the
+            // snapshot may have been deleted too.
             None if self.options.clean && log.snapshots.is_empty() && report.segments_recovered == 0 => {}
             None => log.rebuild_producers(self.options.now)?,
         }
@@ -331,7 +331,7 @@ impl Loader {
         self.list()
     }
 
-    /// Opens the segments that are there; says which of them lack an index, or have one that cannot be whole.
+    /// Opens the existing segments. Returns the positions of those with a missing or incomplete index.
     fn open_segments(&mut self, entries: &[DirEntry]) -> Result<Vec<usize>, StorageError> {
         let mut without_index = Vec::new();
         let size_of = |name: &str| {
@@ -377,11 +377,11 @@ impl Loader {
         Ok(())
     }
 
-    fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
-        for offset in self.snapshots.iter().filter(|offset| gone(**offset)) {
+    fn remove_snapshots(&mut self, should_remove: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+        for offset in self.snapshots.iter().filter(|offset| should_remove(**offset)) {
             remove_if_there(self.disk(), &self.path.join(offset_file(*offset, names::SNAPSHOT)))?;
         }
-        self.snapshots.retain(|offset| !gone(*offset));
+        self.snapshots.retain(|offset| !should_remove(*offset));
         Ok(())
     }
 
@@ -398,7 +398,7 @@ impl Loader {
 }
 
 impl Log {
-    /// Snapshots that no segment begins with are left-overs, but for the newest.
+    /// Removes the snapshots at which no segment begins, except the newest.
     fn remove_stray_snapshots(&mut self) -> Result<(), StorageError> {
         let Some(newest) = self.snapshots.last().copied() else { return Ok(()) };
         let bases: Vec<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
@@ -410,7 +410,7 @@ impl Log {
     }
 }
 
-/// The offset behind a segment's last batch.
+/// Returns the offset after a segment's last batch.
 pub(crate) fn next_offset(segment: &Segment) -> Result<Offset, StorageError> {
     let last = segment.index.last().during("read", || segment.index.file().path())?;
     let mut scan = segment.scan(last.map_or(0, |entry| u64::from(entry.position)), Walk::Headers)?;

@@ -1,8 +1,9 @@
-//! Checking what may not have been synced: every batch from the recovery point on, and indexes made anew from there.
+//! Recovery: checks every batch from the recovery point on, since those may not have been synced, and rebuilds the
+//! indexes from there.
 //!
-//! What is below the recovery point is trusted if the index of its segment is plausible; else the segment is checked as
-//! a whole. Segments below that one, and all of them after a clean stop, are never cut: damage there is for readers to
-//! find.
+//! Data below the recovery point is trusted if its segment's index is plausible; otherwise the whole segment is
+//! checked. Earlier segments, and all segments after a clean shutdown, are never truncated: readers detect damage
+//! there.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -10,18 +11,18 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset, TopicPartition};
 
 use super::load::Loader;
-use super::replay::{load_snapshot, replay, take_over};
+use super::replay::{load_snapshot, replay, replay_batch};
 use crate::error::{IoContext, StorageError};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::producer_state::ProducerStates;
 use crate::scan::{BatchAt, Walk};
 use crate::segment::{Segment, holder, remove_if_there};
 
-/// Larger batches make a segment be checked as a whole when its index has few entries; nothing worse.
+/// Larger batches only cause a segment to be checked in full when its index has few entries.
 const PLAUSIBLE_BATCH_BYTES: u64 = 1 << 20;
 
 impl Loader {
-    /// Checks what may not have been synced, and makes the indexes anew that segments lack.
+    /// Checks the batches that may not have been synced, and rebuilds missing indexes.
     pub(super) fn recover(
         &mut self,
         without_index: &[usize],
@@ -33,8 +34,8 @@ impl Loader {
             // The end of a segment that was closed there need not have been synced.
             false => holder(&self.segments, recovery_point + -1),
         };
-        // The producers in front of a segment: they come from the one before where no snapshot tells them, or each
-        // segment would have everything read that is in front of it.
+        // Without a snapshot, a segment's initial producer state is carried over from the previous segment. Otherwise
+        // each segment would require reading all earlier ones.
         let mut known = None;
         for at in without_index.iter().copied().filter(|at| *at < first) {
             let base_offset = self.segments[at].base_offset;
@@ -58,21 +59,21 @@ impl Loader {
                 self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
             let complete = sound_bytes == segment.size_bytes();
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
-            // The end of a segment may be lost though what came later is there. Only compaction leaves such a hole
-            // (and a follower of a compacted log).
+            // The end of a segment can be lost even though a later segment survived. A gap between segments is
+            // legitimate only in a compacted log or a follower's copy of one.
             let hole = next_base.is_some_and(|next_base| next_base != end) && !self.may_have_gaps(partition);
             if hole {
                 tracing::warn!(path = %segment.log.path().display(), %end, ?next_base,
-                    "the next segment does not follow: it was written, but not what is before it");
+                    "next segment does not start where this one ends; deleting the later segments");
             }
             if !complete || hole {
-                // First what is behind the damage: who is interrupted in between finds the damage again.
+                // Remove the later segments first, so that an interrupted recovery finds the damage again.
                 self.remove_segments_from(at + 1)?;
                 if !complete {
                     if next_base.is_some() {
                         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
                     }
-                    self.cut(&segment, sound_bytes)?;
+                    self.truncate_segment(&segment, sound_bytes)?;
                 }
                 break;
             }
@@ -99,12 +100,12 @@ impl Loader {
         Ok(producers)
     }
 
-    /// Makes the indexes of a segment anew whose batches are not in doubt.
+    /// Rebuilds the indexes of a segment whose batches are trusted.
     fn rebuild_indexes(&mut self, at: usize, producers: &mut ProducerStates) -> Result<(), StorageError> {
         let segment = self.segments[at].clone();
         let path = segment.index.file().path();
-        tracing::warn!(path = %path.display(), "an index is missing or damaged: making it anew");
-        // It is missing until the others are durable: after a crash in between the next start begins again.
+        tracing::warn!(path = %path.display(), "rebuilding a missing or damaged index");
+        // The offset index stays missing until the others are durable, so that a crash in between repeats the rebuild.
         remove_if_there(self.disk(), &path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
         let interval = self.config.index_interval_bytes;
@@ -118,7 +119,7 @@ impl Loader {
         segment.sync_indexes()
     }
 
-    /// Makes the indexes of a segment anew, as far as its batches are good.
+    /// Rebuilds the indexes of a segment up to its first invalid batch.
     fn recover_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -142,9 +143,10 @@ impl Loader {
         Ok(indexed)
     }
 
-    fn cut(&mut self, segment: &Segment, end: u64) -> Result<(), StorageError> {
+    fn truncate_segment(&mut self, segment: &Segment, end: u64) -> Result<(), StorageError> {
         let bytes = segment.size_bytes() - end;
-        tracing::warn!(path = %segment.log.path().display(), from = end, bytes, "cut off what is no whole batch");
+        tracing::warn!(path = %segment.log.path().display(), from = end, bytes,
+            "truncating segment at an incomplete or corrupt batch");
         self.report.bytes_truncated += bytes;
         segment.set_size(end);
         segment.file()?.set_len(end).during("truncate", || segment.log.path())
@@ -153,14 +155,14 @@ impl Loader {
 
 /// How far a segment was indexed.
 struct Indexed {
-    /// Behind the last good batch: its position in the file, and the offset.
+    /// The file position and the offset after the last valid batch.
     end: u64,
     next_offset: Offset,
-    /// Of the offset index, to be written when it may be there.
+    /// The entries of the offset index, which the caller writes once that file may exist.
     entries: Vec<OffsetEntry>,
 }
 
-/// Makes the indexes of a segment anew behind what is kept, up to the first batch that is not `sound`.
+/// Rebuilds the indexes of a segment after the `kept` part, up to the first batch that is not `sound`.
 fn index_batches(
     segment: &Segment,
     kept: Kept,
@@ -205,7 +207,7 @@ fn index_batches(
         since_entry += batch.size() as u64;
         indexed.next_offset = last_offset + 1;
         indexed.end = batch.position + batch.size() as u64;
-        if let Some(aborted) = take_over(&batch, producers) {
+        if let Some(aborted) = replay_batch(&batch, producers) {
             segment.txn_index.push(aborted).during("write", context)?;
         }
     }
@@ -277,7 +279,7 @@ fn trusted_end(
     let mut scan = segment.scan(start, Walk::Headers)?.until_damage();
     let mut position = scan.position();
     let walked_from = position;
-    // A restart counts the interval anew, and a batch may be large.
+    // The index interval restarts with the process, and a batch may be large.
     let gap_max = 2 * u64::from(index_interval_bytes) + 2 * PLAUSIBLE_BATCH_BYTES;
     let mut max = last_time.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset });
     let mut next_offset = None;

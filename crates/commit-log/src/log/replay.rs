@@ -1,4 +1,4 @@
-//! Producer states from what is on the disk: the newest usable snapshot, then the batches behind it.
+//! Rebuilds producer states from disk: the newest usable snapshot, then the batches after it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use crate::scan::{BatchAt, Walk};
 use crate::segment::{Located, Segment, holder, remove_if_there};
 
 /// Feeds one batch to the producer states; the aborted transaction it ends, if any.
-pub(super) fn take_over(batch: &BatchAt<'_>, producers: &mut ProducerStates) -> Option<AbortedTxn> {
+pub(super) fn replay_batch(batch: &BatchAt<'_>, producers: &mut ProducerStates) -> Option<AbortedTxn> {
     let header = &batch.header;
     if batch.magic < 2 || !header.has_producer_id() {
         return None;
     }
     let payload = Bytes::copy_from_slice(batch.bytes.get(HEADER_BYTES..)?);
-    take_over_parts(header, &payload, producers)
+    replay_batch_parts(header, &payload, producers)
 }
 
-fn take_over_parts(
+fn replay_batch_parts(
     header: &BatchHeader,
     payload: &Bytes,
     producers: &mut ProducerStates,
@@ -50,7 +50,7 @@ pub(super) fn replay(
     }
     let first = holder(segments, from);
     for segment in segments.iter().skip(first).take_while(|segment| segment.base_offset < to) {
-        // What is damaged is for readers to find: a log that lacks it can still be opened.
+        // Damage ends the replay of this segment but does not prevent opening the log. Readers detect it.
         let mut scan = segment.scan_from(from, Walk::Headers)?.until_damage();
         while let Some(batch) = scan.next()? {
             if batch.header.base_offset >= to {
@@ -68,9 +68,9 @@ pub(super) fn replay(
                     max_timestamp: batch.header.max_timestamp,
                 };
                 let batch = segment.read_batch(located)?;
-                take_over_parts(&batch.header, &batch.payload(), producers);
+                replay_batch_parts(&batch.header, &batch.payload(), producers);
             } else if batch.header.is_control() {
-                take_over(&batch, producers);
+                replay_batch(&batch, producers);
             } else {
                 producers.append_data(&batch.header);
             }
@@ -95,7 +95,7 @@ pub(super) fn load_snapshot(
         match decode_snapshot(&bytes) {
             Ok(entries) => return Ok((ProducerStates::from_snapshot(&entries, now, expiration_ms), offset)),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "removing a producer snapshot that cannot be used");
+                tracing::warn!(path = %path.display(), %error, "deleting an invalid producer snapshot");
                 remove_if_there(disk, &path)?;
                 snapshots.remove(at);
             }

@@ -1,4 +1,4 @@
-//! Losing old segments: by time, by size, by log start; and removing files later.
+//! Retention: deletes old segments by time, size or log start offset, and removes their files after a delay.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use crate::error::{ReadError, StorageError};
 use crate::names;
 use crate::segment::Segment;
 
-/// Files whose time has come. Removing large files takes long: run it anywhere.
+/// Segment files that are due for removal. Removing large files is slow, so the job can run on any thread.
 #[derive(Debug)]
 #[must_use]
 pub struct DeleteJob {
@@ -59,7 +59,8 @@ impl Log {
         Ok(removed)
     }
 
-    /// How many segments from the first on are to go by `due`, which is told a segment and the next one's base.
+    /// Returns how many leading segments are deletable according to `due`, which receives a segment and the next
+    /// segment's base offset.
     fn deletable(
         &self,
         mut due: impl FnMut(&Segment, Option<Offset>) -> Result<bool, StorageError>,
@@ -94,8 +95,8 @@ impl Log {
         if new_base > self.log_start_offset() {
             self.raise_log_start(new_base);
         }
-        // A snapshot at or below the first segment is never needed: every batch it covers is gone, but it is what the
-        // first segment starts from, so that one stays.
+        // Snapshots below the first segment are no longer needed. The snapshot at its base offset stays, because replay
+        // of the first segment starts from it.
         self.drop_snapshots(|snapshot| snapshot < new_base)?;
         Ok(removed_count)
     }
@@ -113,7 +114,7 @@ impl Log {
         Ok(())
     }
 
-    /// A follower learns its leader's log start. Never goes down, never goes beyond the high watermark.
+    /// Raises the log start offset to the leader's. It never decreases and never passes the high watermark.
     pub fn increment_log_start(&mut self, offset: Offset) {
         let offset = offset.min(self.high_watermark());
         if offset > self.log_start_offset() {
@@ -132,7 +133,7 @@ impl Log {
         self.update_last_stable_offset();
     }
 
-    /// Takes a segment's files out of the way, to be removed later.
+    /// Renames a segment's files to `.deleted` and schedules their removal.
     pub(super) fn schedule_removal(
         &mut self,
         segment: Arc<Segment>,

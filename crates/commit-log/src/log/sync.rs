@@ -1,4 +1,4 @@
-//! Making a log durable, on somebody else's thread.
+//! Sync jobs, which make a log durable on another thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::segment::{Segment, holder, remove_if_there};
 pub enum SyncKind {
     /// The batches: moves [`Log::synced_offset`], which acknowledgements wait for. Indexes are not touched.
     Commit,
-    /// Batches, indexes, leader epochs and producer state: moves the recovery point, behind which a restart after a
-    /// crash has to look at every batch.
+    /// Batches, indexes, leader epochs and producer state. Advances the recovery point, after which a restart following
+    /// a crash has to check every batch.
     Checkpoint,
 }
 
-/// From how many logs on the whole file system is synced at once.
+/// The number of logs from which the whole file system is synced at once.
 const WHOLE_DISK_FROM: usize = 64;
 /// How many syncs run at the same time.
 const SYNCS_AT_ONCE: usize = 16;
@@ -34,7 +34,7 @@ const SYNCS_AT_ONCE: usize = 16;
 #[derive(Debug)]
 pub(super) struct NameChanges {
     made: u64,
-    /// A job was made for them.
+    /// The changes that a job has been created for.
     taken: u64,
     synced: u64,
 }
@@ -52,7 +52,8 @@ impl NameChanges {
         self.made > self.taken
     }
 
-    /// What a job is to sync, although another that is under way may do so, too: whose end is first is not known.
+    /// Returns the change count that a new job must sync. A job in progress may cover the same changes, but either job
+    /// can finish first.
     fn take(&mut self) -> Option<u64> {
         self.taken = self.made;
         (self.made > self.synced).then_some(self.made)
@@ -68,7 +69,7 @@ impl NameChanges {
 #[must_use]
 pub struct SyncJob {
     kind: SyncKind,
-    /// The last step before a clean stop: nothing will be looked over at the next start.
+    /// Whether this is the last sync of a clean shutdown, after which the next start checks nothing.
     closing: bool,
     generation: u64,
     up_to: Offset,
@@ -157,7 +158,8 @@ impl SyncJob {
                 let others = jobs.by_ref().take(SYNCS_AT_ONCE - 1);
                 let others: Vec<_> = others.map(|job| scope.spawn(|| job.run())).collect();
                 outcomes.push(first.run());
-                outcomes.extend(others.into_iter().map(|other| other.join().expect("a sync does not panic")));
+                outcomes
+                    .extend(others.into_iter().map(|other| other.join().expect("a sync thread panicked")));
             });
         }
         outcomes
@@ -210,7 +212,7 @@ impl SyncJob {
     fn sync_files(&self) -> Result<(), StorageError> {
         for (at, segment) in self.segments.iter().enumerate() {
             let file = match segment.log.get() {
-                // Deleted meanwhile: nothing to keep.
+                // The segment was deleted in the meantime and needs no sync.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
                 result => result.during("open", || segment.log.path())?,
             };
@@ -288,7 +290,7 @@ impl Log {
         if !dirty {
             return None;
         }
-        // The one that ends there may have been cut, or have got its closing entry, since.
+        // The segment that ends at `from` may have been truncated or received its closing index entry since.
         let first = holder(&self.segments, from + -1);
         let mut job = SyncJob {
             kind,
@@ -344,15 +346,15 @@ impl Log {
         self.snapshots.retain(is_base);
     }
 
-    /// Takes over how a sync went. After an error the log is offline: what was not synced may be gone, and trying
-    /// again would hide it.
+    /// Applies the outcome of a sync job. After an error the log is offline: unsynced data may be lost, and a retry
+    /// would hide the loss.
     pub fn complete_sync(&mut self, outcome: SyncOutcome) -> Result<(), StorageError> {
         self.or_offline(outcome.result)?;
         let [names, own_name] = outcome.names;
         self.names.synced(names);
         self.own_name.synced(own_name);
         if outcome.generation != self.generation {
-            // The job may have written a snapshot of producers whose batches were cut off.
+            // The job may have written a snapshot of producers whose batches were truncated.
             let stale = outcome.snapshot && !self.snapshots.contains(&outcome.up_to);
             let path = self.path.join(names::offset_file(outcome.up_to, names::SNAPSHOT));
             let removed = if stale { remove_if_there(self.dir.context.files.disk(), &path) } else { Ok(()) };
@@ -363,7 +365,7 @@ impl Log {
             if outcome.snapshot && self.snapshots.last().is_none_or(|last| *last < outcome.up_to) {
                 self.snapshots.push(outcome.up_to);
             } else if outcome.snapshot && !self.snapshots.contains(&outcome.up_to) {
-                // A segment has begun meanwhile, with a later one.
+                // The log has rolled in the meantime and has a later snapshot.
                 let path = self.path.join(names::offset_file(outcome.up_to, names::SNAPSHOT));
                 let removed = remove_if_there(self.dir.context.files.disk(), &path);
                 self.or_offline(removed)?;

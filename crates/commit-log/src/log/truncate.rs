@@ -1,4 +1,4 @@
-//! Cutting a log: at its end (a follower gives up what its leader does not have), or altogether.
+//! Truncation: of the end of a log, when a follower drops records that its leader does not have, or of the whole log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,14 +14,14 @@ use crate::scan::Walk;
 use crate::segment::{Segment, remove_if_there};
 
 impl Log {
-    /// Removes all batches from the one that holds `offset` on; the log then ends at `offset`. Nothing happens at or
-    /// behind the log end. Below the log start the log restarts empty at `offset`.
+    /// Removes the batch that holds `offset` and all later ones, so that the log ends at `offset`. Removes nothing if
+    /// `offset` is at or past the log end. If it is below the log start, the log restarts empty at `offset`.
     ///
     /// When it returns the recovery point on the disk is not above `offset`, so that nothing appended later is
     /// believed to be durable.
     ///
-    /// Errors: [`StorageError::Corrupt`] if nobody can tell where to cut, as the log is damaged in front of it; nothing
-    /// has changed then. After any other the log is offline.
+    /// Errors: [`StorageError::Corrupt`] if damage before `offset` hides the truncation point; the log is then
+    /// unchanged. After any other error the log is offline.
     pub fn truncate_to(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         self.write_staged()?;
         if offset >= self.log_end_offset() {
@@ -34,11 +34,11 @@ impl Log {
         let Some(segment) = self.segments[..keep].last().cloned() else {
             return self.truncate_fully_and_start_at(offset, now);
         };
-        let Some(position) = self.or_offline(find_cut(&segment, offset))? else {
-            let reason = format!("damaged in front of offset {offset}, where it is to be cut");
+        let Some(position) = self.or_offline(truncation_position(&segment, offset))? else {
+            let reason = format!("cannot truncate to offset {offset}: an earlier batch is damaged");
             return Err(StorageError::corrupt(segment.log.path(), reason));
         };
-        let result = self.cut_to(offset, segment, position, now);
+        let result = self.truncate_within(offset, segment, position, now);
         self.or_offline(result)
     }
 
@@ -49,8 +49,8 @@ impl Log {
         self.or_offline(result)
     }
 
-    /// `segment` is the last one that stays, `position` where it is cut.
-    fn cut_to(
+    /// Truncates `segment` at `position` and removes all later segments.
+    fn truncate_within(
         &mut self,
         offset: Offset,
         segment: Arc<Segment>,
@@ -64,7 +64,7 @@ impl Log {
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
-        cut_segment(&segment, offset, position)?;
+        truncate_segment(&segment, offset, position)?;
         self.publish_segments();
         self.activate(segment, offset)?;
         if self.epochs.truncate_from_end(offset) {
@@ -104,7 +104,7 @@ impl Log {
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
     }
 
-    /// The recovery point goes down on the disk before the bytes do.
+    /// Lowers the recovery point on disk. This must happen before any bytes are removed.
     fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.generation += 1;
         self.synced_offset = self.synced_offset.min(offset);
@@ -116,19 +116,23 @@ impl Log {
     }
 
     /// Removes producer snapshots by offset.
-    pub(super) fn drop_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+    pub(super) fn drop_snapshots(
+        &mut self,
+        should_remove: impl Fn(Offset) -> bool,
+    ) -> Result<(), StorageError> {
         let disk = self.dir.context.files.disk();
-        for offset in self.snapshots.iter().filter(|offset| gone(**offset)) {
+        for offset in self.snapshots.iter().filter(|offset| should_remove(**offset)) {
             remove_if_there(disk, &self.path.join(names::offset_file(*offset, names::SNAPSHOT)))?;
         }
-        self.snapshots.retain(|offset| !gone(*offset));
+        self.snapshots.retain(|offset| !should_remove(*offset));
         self.names.changed();
         Ok(())
     }
 }
 
-/// Where the batch begins that holds `offset`, or would; it need not be whole. `None` if what is before it is damaged.
-fn find_cut(segment: &Segment, offset: Offset) -> Result<Option<u64>, StorageError> {
+/// Returns the position of the batch that holds or would hold `offset`; that batch may be incomplete. Returns `None` if
+/// the segment is damaged before that position.
+fn truncation_position(segment: &Segment, offset: Offset) -> Result<Option<u64>, StorageError> {
     let mut scan = segment.scan_from(offset + -1, Walk::Headers)?.until_damage();
     let mut next_offset = segment.base_offset;
     while let Some(batch) = scan.next()? {
@@ -141,8 +145,8 @@ fn find_cut(segment: &Segment, offset: Offset) -> Result<Option<u64>, StorageErr
     Ok((next_offset >= offset || position == segment.size_bytes()).then_some(position))
 }
 
-/// Cuts the files of one segment at `position`, so that they hold only batches below `offset`.
-fn cut_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), StorageError> {
+/// Truncates the files of one segment at `position`, so that they hold only batches below `offset`.
+fn truncate_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), StorageError> {
     let file = segment.file()?;
     segment.set_size(position);
     let index = segment.index.partition_point(|entry| entry.offset < offset);
@@ -150,13 +154,13 @@ fn cut_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), S
     let txn_index = segment.txn_index.partition_point(|txn| txn.last_offset < offset);
     let searched = |result: std::io::Result<usize>| result.during("search", || segment.log.path());
     let (index, time_index, txn_index) = (searched(index)?, searched(time_index)?, searched(txn_index)?);
-    let cut = || {
+    let truncate = || {
         segment.index.truncate(index)?;
         segment.time_index.truncate(time_index)?;
         segment.txn_index.truncate(txn_index)?;
         file.set_len(position)
     };
-    cut().during("truncate", || segment.log.path())?;
+    truncate().during("truncate", || segment.log.path())?;
     segment.set_max_timestamp(largest_timestamp_by_scan(segment)?);
     if position == 0 {
         segment.set_first_timestamp(Millis::NONE);
@@ -164,7 +168,7 @@ fn cut_segment(segment: &Segment, offset: Offset, position: u64) -> Result<(), S
     Ok(())
 }
 
-/// The largest timestamp: what the time index says, and the batches behind its last entry.
+/// Returns the largest timestamp, from the time index and the batches after its last entry.
 fn largest_timestamp_by_scan(segment: &Segment) -> Result<TimeEntry, StorageError> {
     let last = segment.time_index.last().during("read", || segment.time_index.file().path())?;
     let mut max = last.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset });

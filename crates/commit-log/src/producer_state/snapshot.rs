@@ -52,7 +52,7 @@ impl From<&ProducerState> for SnapshotEntry {
 /// A snapshot that cannot be used; an older one is tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum SnapshotError {
-    #[error("the snapshot's size does not fit its count")]
+    #[error("the snapshot's size does not match its entry count")]
     Size,
     #[error("unknown snapshot version {0}")]
     Version(i16),

@@ -116,7 +116,7 @@ fn only_the_latest_of_each_key_stays() {
         let dir = open_dir(disk, DIR);
         let mut log = load_dir(&dir, &settings()).logs.pop().unwrap();
         assert_eq!(read_all(&log.view(), Offset(0), 1000), after);
-        // The next round takes up where the last one ended.
+        // The next round continues where the last one ended.
         for n in 0..60 {
             append(&mut log, keyed(&format!("k{}", n % 3), Some("later"), codec));
         }
@@ -171,7 +171,7 @@ fn aborted_data_goes_and_markers_follow() {
     };
     txn(&mut log, 0, TransactionResult::Abort);
     txn(&mut log, 2, TransactionResult::Commit);
-    // The producer goes on elsewhere in the log, so that it does not hold its batches here.
+    // The producer writes again later in the log, so these batches are no longer its last.
     append(&mut log, producer_batch(7, 0, 4, 1, false));
     fill(&mut log);
     let of_producer = |log: &Log| {
@@ -181,7 +181,7 @@ fn aborted_data_goes_and_markers_follow() {
     };
     assert_eq!(of_producer(&log), [(0, 2), (2, 1), (3, 2), (5, 1), (6, 1)]);
     clean(&dir, &mut log, CleanerLimits::default(), NOW).unwrap();
-    // Aborted data is gone, its marker stays and is still in the index: consumers may have read before.
+    // Aborted data is removed. Its marker stays, also in the index, because consumers may have read the data earlier.
     assert_eq!(of_producer(&log), [(2, 1), (3, 1), (5, 1), (6, 1)]);
     let aborted = log.view().aborted_transactions(Offset(0), log.log_end_offset()).unwrap();
     assert_eq!(
@@ -235,7 +235,7 @@ fn an_active_producers_last_batch_stays_even_empty() {
 }
 
 #[test]
-fn what_does_not_fit_into_the_map_waits() {
+fn keys_beyond_the_map_capacity_wait_for_the_next_round() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut log = create(&dir, &settings());
     for n in 0..300 {
@@ -278,7 +278,7 @@ fn open_transactions_and_young_segments_are_left_alone() {
 }
 
 #[test]
-fn what_is_cut_off_and_written_again_is_dirty() {
+fn records_rewritten_after_truncation_are_dirty() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut log = create(&dir, &settings());
     let put = |log: &mut Log| {
@@ -298,7 +298,7 @@ fn what_is_cut_off_and_written_again_is_dirty() {
 }
 
 #[test]
-fn a_log_that_was_cut_meanwhile_stays_as_it_is() {
+fn cleaning_is_discarded_after_a_concurrent_truncation() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut log = create(&dir, &settings());
     for n in 0..60 {
@@ -315,7 +315,7 @@ fn a_log_that_was_cut_meanwhile_stays_as_it_is() {
     assert_eq!(read_all(&log.view(), Offset(0), 1000), left);
 }
 
-/// The topic is deleted and created anew while its old log is cleaned.
+/// The topic is deleted and recreated while its old log is being cleaned.
 #[test]
 fn a_new_log_of_the_same_name_gets_nothing_of_a_cleaning() {
     let disk = SimDisk::new();
@@ -335,7 +335,7 @@ fn a_new_log_of_the_same_name_gets_nothing_of_a_cleaning() {
     assert!(cleaned(&deleted) && !cleaned("/data/t-0".as_ref()));
 }
 
-/// As when somebody compacts a topic whose records have no keys by mistake.
+/// For example, an operator enables compaction by mistake on a topic whose records have no keys.
 #[test]
 fn a_log_that_is_not_compacted_any_more_keeps_what_it_has() {
     let dir = open_dir(SimDisk::new(), DIR);
@@ -353,7 +353,7 @@ fn a_log_that_is_not_compacted_any_more_keeps_what_it_has() {
 }
 
 #[test]
-fn what_is_cleaned_stays_so_when_retention_takes_segments_and_the_disk_gets_full() {
+fn cleaned_segments_survive_concurrent_retention_and_a_full_disk() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let mut log = create(&dir, &settings());
@@ -392,7 +392,7 @@ fn what_is_cleaned_stays_so_when_retention_takes_segments_and_the_disk_gets_full
     assert_eq!(latest(&read_all(&log.view(), log.log_start_offset(), 1000)), expected);
 }
 
-/// A damaged header hides every batch behind it in its segment: whoever took it for the end would lose them.
+/// A damaged header hides all later batches of its segment. Treating it as the end would lose them.
 #[test]
 fn damage_is_not_taken_for_the_end_of_a_segment() {
     let disk = SimDisk::new();
@@ -412,7 +412,7 @@ fn damage_is_not_taken_for_the_end_of_a_segment() {
     file.write_all_at(&[9], 16).unwrap();
     let read = log.view().read(Offset(0), log.log_end_offset(), 1, ottla_commit_log::FirstBatch::Whole);
     assert_eq!(read.unwrap_err().error_code(), ErrorCode::CorruptMessage);
-    // Neither pass of the cleaner goes on without them.
+    // Both passes of the cleaner fail instead of skipping them.
     let job = |from| {
         let cleanable = log.cleanable(from, NOW).unwrap().unwrap();
         log.clean_job(cleanable, CleanerLimits::default(), NOW).start(&mut |_| ())

@@ -1,6 +1,6 @@
-//! Crash images: a workload is stopped at every operation that changes the disk; whatever could be on the disk then is
-//! opened again. Everything acknowledged under the policy must be there, nothing may be served that was not written,
-//! and the log must go on.
+//! Crash images: a workload is stopped at every operation that changes the disk, and each possible disk state is
+//! reopened. Everything acknowledged under the policy must be present, nothing unwritten may be served, and the log
+//! must accept further appends.
 
 use ottla_commit_log::disk::{CrashImage, SimDisk, SimFault};
 use ottla_commit_log::{AppendOrigin, Disk, Disposition, Log, LogConfig, StorageError, SyncKind};
@@ -17,9 +17,9 @@ fn settings() -> LogConfig {
 /// What the workload knows when it is stopped.
 #[derive(Default)]
 struct Ledger {
-    /// Every batch ever given to the log, in the order of offsets, cut where the log was cut.
+    /// Every batch given to the log, in offset order, with truncations applied.
     written: Vec<Batch>,
-    /// Batches of earlier lives of an offset that were cut off since the last sync: they may come back.
+    /// Batches truncated since the last sync. They may reappear after a crash.
     cut: Vec<Batch>,
     /// Everything below was acknowledged as durable.
     synced: Offset,
@@ -118,7 +118,7 @@ fn check(disk: SimDisk, ledger: &Ledger, what: &str) {
     let dir = open_dir(disk.clone(), DIR);
     let mut loaded = load_dir(&dir, &settings());
     let Some(mut log) = loaded.logs.pop() else {
-        assert!(!ledger.created, "{what}: the log is gone");
+        assert!(!ledger.created, "{what}: the log is missing");
         return;
     };
     let view = log.view();
@@ -166,7 +166,7 @@ fn check(disk: SimDisk, ledger: &Ledger, what: &str) {
         let timestamp = view.offset_for_timestamp(batch.header.max_timestamp).unwrap();
         assert!(timestamp.is_some_and(|(found, _)| found >= batch.header.max_timestamp), "{what}");
     }
-    // It goes on, and a clean stop brings it back whole.
+    // The log accepts appends, and a clean shutdown preserves all of it.
     let end = log.log_end_offset();
     append(&mut log, crate::support::batch(1, 10, 0));
     log.close().unwrap();
@@ -230,14 +230,13 @@ fn a_batch_with_a_wrong_checksum_ends_the_log() {
     let loaded = load_dir(&dir, &settings());
     let log = &loaded.logs[0];
     assert!(loaded.report.bytes_truncated > 0);
-    assert_eq!(log.view().segment_count(), 2, "what follows damage is gone");
+    assert_eq!(log.view().segment_count(), 2, "batches after the damage are removed");
     let left = read_all(&log.view(), Offset(0), 1 << 20);
     assert!(!left.is_empty() && batches.starts_with(&left));
     let _ = Millis(0);
 }
 
-/// A compacted log may have gaps between its segments, so a segment that was cut must not be followed by what came
-/// later.
+/// A compacted log may have gaps between segments, so later segments must not survive the truncation of an earlier one.
 #[test]
 fn an_interrupted_recovery_leaves_no_hole() {
     let settings = LogConfig { cleanup_compact: true, ..settings() };
@@ -274,7 +273,7 @@ fn an_interrupted_recovery_leaves_no_hole() {
     }
 }
 
-/// Other replicas of a log that was compacted, and copies in other directories, have its gaps without its settings.
+/// Other replicas of a compacted log, and copies in other directories, have its gaps but not its config.
 #[test]
 fn gaps_between_segments_of_a_copied_log_are_no_loss() {
     let disk = SimDisk::new();
@@ -294,7 +293,7 @@ fn gaps_between_segments_of_a_copied_log_are_no_loss() {
     assert_eq!(read_all(&log.view(), Offset(0), 1 << 20), batches);
 }
 
-/// A sync takes a snapshot of the producers along; when it is written their batches may be gone.
+/// A sync job carries a producer snapshot, whose batches may have been truncated by the time it is written.
 #[test]
 fn a_sync_that_a_truncation_overtakes_leaves_no_snapshot() {
     let disk = SimDisk::new();

@@ -17,7 +17,7 @@ fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden")
 }
 
-/// (path below golden/, settings it was written with)
+/// Returns each partition's path below golden/ and the config that it was written with.
 fn partitions() -> Vec<(&'static str, LogConfig)> {
     let with = |segment_bytes, index_interval_bytes| LogConfig {
         segment_bytes,
@@ -176,7 +176,7 @@ fn recovery_rebuilds_indexes_epochs_and_snapshots_to_the_byte() {
             found.remove("00000000000000000007.snapshot");
         }
         if compacted {
-            // The aborted batches are gone, so nothing tells that the marker ended anything.
+            // The aborted batches were removed, so nothing shows that the marker ended a transaction.
             let index = "00000000000000000064.txnindex";
             assert_eq!(
                 found.remove(index).is_some_and(|index| index.is_empty()),

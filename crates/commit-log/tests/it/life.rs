@@ -16,7 +16,7 @@ fn small() -> LogConfig {
 }
 
 #[test]
-fn batches_are_read_back_wherever_they_lie() {
+fn batches_are_read_back_from_every_segment() {
     let temp = tempfile::tempdir().unwrap();
     let dir = open_dir(RealDisk, temp.path());
     let mut log = create(&dir, &small());
@@ -55,7 +55,7 @@ fn batches_are_read_back_wherever_they_lie() {
     }
 }
 
-/// Others may have the records: nobody asks them while this log claims to be well.
+/// Other replicas may have the records, but clients do not turn to them while this log appears healthy.
 #[test]
 fn a_disk_that_cannot_be_read_takes_the_log_offline() {
     let disk = SimDisk::new();
@@ -88,9 +88,9 @@ fn several_batches_are_one_write() {
 }
 
 #[test]
-fn a_read_is_cut_at_its_limits() {
+fn a_read_stops_at_its_limits() {
     let dir = open_dir(SimDisk::new(), DIR);
-    // What is in memory of these batches: their bytes, where they lie, nothing.
+    // The tail holds the bytes of these batches, only their positions, or nothing.
     for kept in 0..3 {
         let mut log = create(&dir, &config());
         let sizes: Vec<usize> = (0..10)
@@ -120,7 +120,7 @@ fn a_read_is_cut_at_its_limits() {
         };
         let whole = |size| (size, size);
         assert_eq!(len(2, 5, 1 << 20, FirstBatch::WithinLimit), whole(sizes[2] + sizes[3] + sizes[4]));
-        // The last batch is cut where nobody knows that it begins there.
+        // The last batch is returned incomplete when its boundaries are not known.
         let limit = sizes[2] + 7;
         let sent = if kept < 2 { sizes[2] } else { limit };
         assert_eq!(len(2, 5, limit, FirstBatch::WithinLimit), (sent, limit));
@@ -182,9 +182,9 @@ fn truncation_forgets_batches_epochs_and_producers() {
     assert_eq!(log.log_start_offset(), Offset(500));
 }
 
-/// What is in front of the cut is for readers to find, who may be told of it; what is behind it goes anyway.
+/// Damage before the truncation point is left for readers to report. Damage after it is removed anyway.
 #[test]
-fn a_damaged_log_is_cut_where_all_before_is_whole() {
+fn truncation_of_a_damaged_log_requires_intact_earlier_batches() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let mut log = create(&dir, &config());
@@ -219,8 +219,8 @@ fn followers_append_verbatim() {
     assert!(refused.to_string().contains("append at offset 6"), "{refused}");
 }
 
-/// What a follower refuses leaves nothing behind: it takes the same batch again, and whatever it leads with later lies
-/// right behind.
+/// A rejected append leaves no trace: the follower accepts the same batch again, and its later appends as leader follow
+/// directly.
 #[test]
 fn a_follower_takes_all_or_nothing() {
     let dir = open_dir(SimDisk::new(), DIR);
@@ -239,7 +239,7 @@ fn a_follower_takes_all_or_nothing() {
 }
 
 #[test]
-fn what_is_staged_is_cut_like_the_rest() {
+fn truncation_also_removes_staged_batches() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut log = create(&dir, &config());
     append(&mut log, batch(2, 30, 0));
@@ -291,7 +291,7 @@ fn aborted_transactions_are_found_and_hold_the_last_stable_offset() {
 }
 
 #[test]
-fn duplicates_are_answered_with_their_first_offsets() {
+fn duplicates_return_their_original_offsets() {
     let dir = open_dir(SimDisk::new(), DIR);
     let mut log = create(&dir, &config());
     append(&mut log, batch(3, 10, 5));
@@ -366,9 +366,9 @@ fn a_new_log_is_not_committed_as_far_as_a_deleted_one_of_its_name() {
     assert_eq!(loaded.logs[0].high_watermark(), Offset(0));
 }
 
-/// What cannot be read is not passed over: somebody would start behind records that are there.
+/// An unreadable batch is not skipped, or a consumer would start after records that exist.
 #[test]
-fn a_lookup_by_time_tells_of_a_damaged_batch() {
+fn a_lookup_by_time_reports_a_damaged_batch() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let mut log = create(&dir, &small());
@@ -560,7 +560,7 @@ fn a_partition_moves_to_another_directory() {
 }
 
 #[test]
-fn a_restart_after_a_crash_looks_only_behind_the_recovery_point() {
+fn recovery_scans_only_after_the_recovery_point() {
     let disk = SimDisk::new();
     let dir = open_dir(disk.clone(), DIR);
     let config = LogConfig { index_interval_bytes: 200, ..config() };
@@ -588,7 +588,7 @@ fn a_restart_after_a_crash_looks_only_behind_the_recovery_point() {
     assert_eq!(found.base_offset, Some(Offset(321)));
 }
 
-/// Whoever appended there would hide it: the log is not opened, and the next start recovers as after a crash.
+/// An append would hide the damage, so the log is not opened, and the next start recovers as after a crash.
 #[test]
 fn damage_at_the_end_is_found_after_a_clean_stop() {
     let disk = SimDisk::new();
@@ -606,7 +606,7 @@ fn damage_at_the_end_is_found_after_a_clean_stop() {
     assert_eq!(load_dir(&dir, &config()).logs[0].log_end_offset(), Offset(1));
 }
 
-/// Whoever removes an index has it made anew. No record is in doubt for that, however the node stopped.
+/// A deleted index is rebuilt. That puts no record in doubt, however the node stopped.
 #[test]
 fn without_its_index_a_segment_keeps_what_follows_damage() {
     for (clean, snapshots_kept) in [(true, 1), (true, 0), (false, usize::MAX)] {
@@ -698,7 +698,7 @@ fn many_logs_close_with_two_syncs() {
     dir.close_logs(loaded.logs).unwrap();
     assert_eq!(after.operations(), before);
     dir.close_clean(BrokerEpoch(1)).unwrap();
-    // A failing disk is told of by every log.
+    // Every log reports the failing disk.
     let dir = open_dir(after.clone(), DIR);
     let mut loaded = load_dir(&dir, &config());
     loaded.logs.iter_mut().for_each(|log| _ = append(log, batch(1, 1, 0)));

@@ -1,4 +1,4 @@
-//! Random lives of a log beside a model of it: a list of batches and a few offsets.
+//! Compares a log under random operations with a model: a list of batches and a few offsets.
 
 use ottla_commit_log::disk::{CrashImage, SimDisk};
 use ottla_commit_log::{FirstBatch, Log, LogConfig, LogDir, SyncKind};

@@ -61,8 +61,8 @@ fn a_lost_leader_is_replaced_from_the_in_sync_replicas() {
     assert_eq!(cluster.register(1, 11, -1), 0);
     assert_eq!(cluster.heartbeat(1, false), (0, false, false));
     assert_eq!(cluster.alter("t", 2, &[1, 2, 3]), 0);
-    let asked = TopicPartitions { topic: Str::from("t"), partitions: vec![0] };
-    let request = ElectLeadersRequest { topic_partitions: Some(vec![asked]), ..Default::default() };
+    let requested = TopicPartitions { topic: Str::from("t"), partitions: vec![0] };
+    let request = ElectLeadersRequest { topic_partitions: Some(vec![requested]), ..Default::default() };
     for expected in [0, 84] {
         let outcome = cluster.controller.elect_leaders(&request);
         let response = cluster.perform(outcome);
@@ -79,7 +79,7 @@ fn the_last_in_sync_replica_stays_without_elr_and_becomes_eligible_with_it() {
         let mut cluster = Cluster::new(features);
         cluster.start(1);
         cluster.create("t", &[&[1]], &[]);
-        // Controlled shutdown of the only broker: nobody else can lead, it may go.
+        // Controlled shutdown of the only broker: no other replica can lead, so it may stop.
         assert_eq!(cluster.heartbeat(1, true), (0, false, false));
         assert_eq!(cluster.state("t"), stopped);
         assert_eq!(cluster.heartbeat(1, true), (0, true, true));
@@ -132,7 +132,7 @@ fn reassignment_adds_first_and_removes_when_the_new_are_in_sync() {
     assert_eq!((ids(&moving.adding_replicas), ids(&moving.removing_replicas)), (vec![3, 4], vec![1, 2]));
     assert_eq!(moving.directories.len(), 4);
     assert_eq!(cluster.alter("t", 1, &[1, 2, 3]), 0);
-    // The report that completes it moves the leader away from whoever made it.
+    // The ISR change that completes the reassignment moves leadership away from its sender.
     assert_eq!(cluster.alter("t", 1, &[1, 2, 3, 4]), 108);
     let done = cluster.partition("t", 0);
     assert_eq!((ids(&done.replicas), ids(&done.isr), done.leader), (vec![3, 4], vec![3, 4], NodeId(3)));

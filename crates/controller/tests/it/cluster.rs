@@ -73,7 +73,7 @@ impl Cluster {
         outcome.response
     }
 
-    /// Answers the error code.
+    /// Returns the error code.
     pub fn register(&mut self, id: i32, incarnation: u128, previous_epoch: i64) -> i16 {
         let feature = |feature: &SupportedFeature| Feature {
             name: Str::from(feature.name),
@@ -99,7 +99,7 @@ impl Cluster {
         response.error_code
     }
 
-    /// Answers error code, whether the broker is fenced, and whether it may stop.
+    /// Returns the error code, whether the broker is fenced, and whether it may stop.
     pub fn heartbeat(&mut self, id: i32, want_shut_down: bool) -> (i16, bool, bool) {
         let request = BrokerHeartbeatRequest {
             broker_id: id,

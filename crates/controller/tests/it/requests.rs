@@ -1,4 +1,4 @@
-//! What clients ask, and the words in which they are refused.
+//! Client requests, and the messages with which they are rejected.
 
 use ottla_protocol::Str;
 use ottla_protocol::api::alter_client_quotas::{
@@ -156,7 +156,7 @@ fn configs_are_checked_and_written() {
 
 /// The log of a cluster that is older than Apache Kafka 4.0 may have them.
 #[test]
-fn settings_that_are_no_more_are_in_nobodys_way() {
+fn removed_configs_do_not_block_config_changes() {
     let mut cluster = Cluster::new(WITHOUT_ELR);
     cluster.start(1);
     cluster.create("t", &[&[1]], &[]);
@@ -173,7 +173,7 @@ fn settings_that_are_no_more_are_in_nobodys_way() {
 }
 
 #[test]
-fn features_speak_kafkas_words() {
+fn feature_errors_use_kafkas_messages() {
     let mut cluster = Cluster::new(WITHOUT_ELR);
     let failed = "The update failed for all features since the following feature had an error:";
     for (level, upgrade_type, message) in [
@@ -210,7 +210,7 @@ fn features_speak_kafkas_words() {
 }
 
 #[test]
-fn topics_are_refused_in_kafkas_words() {
+fn topic_errors_use_kafkas_messages() {
     let mut cluster = Cluster::new(WITH_ELR);
     cluster.start(1);
     for (name, partitions, replicas, code, message) in [
@@ -234,9 +234,9 @@ fn topics_are_refused_in_kafkas_words() {
     }
 }
 
-/// Whoever lowers the minimum to get going again would otherwise leave the partition without anybody to lead it.
+/// Otherwise, lowering the minimum to restore service would leave the partition without an electable replica.
 #[test]
-fn who_may_lead_a_partition_that_nobody_leads_is_not_forgotten() {
+fn elr_of_a_leaderless_partition_survives_a_min_isr_change() {
     for resource in [(TOPIC, "t"), (BROKER, "")] {
         let mut cluster = Cluster::new(WITH_ELR);
         cluster.start(1);

@@ -1,4 +1,4 @@
-//! A controller of many brokers, driven by commands; prints the answers and the records that were written.
+//! A controller with many brokers, driven by commands. It prints the responses and the records that were written.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

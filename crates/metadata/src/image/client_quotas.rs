@@ -11,13 +11,13 @@ pub struct ClientQuotasImage {
     entities: OrdMap<QuotaEntity, OrdMap<Arc<str>, f64>>,
 }
 
-/// Whom a quota is for: entity type (`user`, `client-id`, `ip`) and name, sorted by type. A `None` name is the
-/// default of its type.
+/// The entity that a quota applies to: pairs of type (`user`, `client-id`, `ip`) and name, sorted by type. A `None`
+/// name is the default of its type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity(Vec<(Arc<str>, Option<Arc<str>>)>);
 
 impl QuotaEntity {
-    /// Of a type that is there twice the last counts.
+    /// Creates an entity. If a type occurs twice, the last one wins.
     pub fn new<'a>(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Self {
         let sorted: std::collections::BTreeMap<&str, Option<&str>> = parts.into_iter().collect();
         Self(sorted.into_iter().map(|(kind, name)| (kind.into(), name.map(Arc::from))).collect())

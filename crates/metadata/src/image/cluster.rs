@@ -35,7 +35,7 @@ pub struct BrokerRegistration {
     pub migrating_zk: bool,
     /// Its online log directories, in Kafka's order; empty for brokers that register none.
     pub directories: Vec<Uuid>,
-    /// Directories that get no new replicas; `None` as long as the broker has not told.
+    /// Directories that get no new replicas. `None` until the broker has reported them.
     pub cordoned_directories: Option<Vec<Uuid>>,
 }
 
@@ -48,7 +48,7 @@ pub struct ControllerRegistration {
     pub features: Vec<SupportedRange>,
 }
 
-/// An endpoint that a node tells others.
+/// An endpoint that a node advertises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     pub name: Arc<str>,
@@ -102,7 +102,7 @@ impl ClusterImage {
         self.brokers.values()
     }
 
-    /// The brokers that are not fenced, by id: those that clients are told.
+    /// Returns the unfenced brokers, by id. These are the brokers reported to clients.
     pub fn alive_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> {
         self.brokers.values().filter(|broker| !broker.fenced)
     }

@@ -9,13 +9,13 @@ use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord};
 use crate::ReplayError;
 use crate::configs::{self, BrokerTarget, ConfigMap, Layers};
 
-/// What is set, by resource; a resource without settings is not there.
+/// The dynamic configs, by resource. Resources without any are absent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     resources: OrdMap<ConfigResource, ConfigMap>,
 }
 
-/// What a setting belongs to. A BROKER with an empty name is every broker.
+/// A resource that has configs. A BROKER with an empty name means all brokers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
     pub kind: ConfigResourceType,
@@ -51,12 +51,12 @@ impl ConfigsImage {
         self.of(&ConfigResource::topic(name))
     }
 
-    /// All resources with settings, by type and name.
+    /// Returns all resources that have configs, by type and name.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
         self.resources.iter()
     }
 
-    /// A broker's settings: its file's and what it heeds of what is set for it and for all brokers.
+    /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
         let heeded = |target, resource| configs::heeded(target, self.of(&resource));
         Layers {
@@ -76,7 +76,8 @@ impl ConfigsImage {
         let resource = ConfigResource::new(kind, &record.resource_name);
         let mut settings = self.of(&resource);
         match &record.value {
-            // Kafka 4.0 removed settings that older logs have: no change of the resource would be valid with them.
+            // Older logs contain configs that Kafka 4.0 removed. Keeping them would make every change of the resource
+            // invalid.
             Some(value) if configs::is_known(kind, &record.name) => {
                 drop(settings.insert(Arc::from(&*record.name), Arc::from(&**value)));
             }

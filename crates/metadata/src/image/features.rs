@@ -15,7 +15,7 @@ pub struct FeaturesImage {
 }
 
 impl FeaturesImage {
-    /// `None` as long as the log has not told one.
+    /// Returns `None` until the log has set a version.
     pub fn metadata_version(&self) -> Option<MetadataVersion> {
         self.finalized.get(METADATA_VERSION).copied().map(MetadataVersion)
     }

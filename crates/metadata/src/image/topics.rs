@@ -31,7 +31,7 @@ pub struct TopicImage {
 pub struct PartitionRegistration {
     /// All replicas; the first is the preferred leader.
     pub replicas: Vec<NodeId>,
-    /// Where each of `replicas` lies, in the same order.
+    /// The log directory of each of `replicas`, in the same order.
     pub directories: Vec<Uuid>,
     pub isr: Vec<NodeId>,
     /// Replicas that a reassignment takes away.
@@ -40,7 +40,7 @@ pub struct PartitionRegistration {
     pub adding_replicas: Vec<NodeId>,
     pub elr: Vec<NodeId>,
     pub last_known_elr: Vec<NodeId>,
-    /// [`NodeId::NONE`] when nobody leads.
+    /// [`NodeId::NONE`] if the partition has no leader.
     pub leader: NodeId,
     pub leader_recovery_state: LeaderRecoveryState,
     pub leader_epoch: LeaderEpoch,
@@ -65,7 +65,7 @@ impl LeaderRecoveryState {
     }
 }
 
-/// A replica whose directory nobody has told: it comes from before directories were recorded.
+/// The directory of a replica that was created before directories were recorded.
 const MIGRATING: Uuid = Uuid::ZERO;
 
 impl PartitionRegistration {
@@ -77,7 +77,7 @@ impl PartitionRegistration {
         !self.removing_replicas.is_empty() || !self.adding_replicas.is_empty()
     }
 
-    /// Where the replica of this broker lies.
+    /// Returns the log directory of this broker's replica.
     pub fn directory(&self, broker: NodeId) -> Option<Uuid> {
         let at = self.replicas.iter().position(|replica| *replica == broker)?;
         Some(self.directories.get(at).copied().unwrap_or(MIGRATING))
@@ -202,7 +202,7 @@ impl TopicsImage {
         Ok(name)
     }
 
-    /// After a clash the topic of that id is gone again.
+    /// Indexes a topic by name. If the name is taken, the topic with this id is removed again.
     pub(crate) fn add_name(&mut self, name: &Arc<str>, id: Uuid) -> Result<(), ReplayError> {
         if let Some(known) = self.by_name.insert(name.clone(), id) {
             self.by_name.insert(name.clone(), known);
@@ -244,7 +244,8 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// Forgets the eligible leader replicas of a topic: a change of each partition that had some. Tells which.
+    /// Clears the eligible leader replicas of a topic, which changes each partition that had any. Returns those
+    /// partitions.
     pub(crate) fn clear_elr(&mut self, topic: Uuid) -> Vec<i32> {
         let has_elr = |p: &PartitionRegistration| !p.elr.is_empty() || !p.last_known_elr.is_empty();
         let partitions = self.by_id(topic).into_iter().flat_map(|topic| topic.partitions.iter());

@@ -1,9 +1,9 @@
-//! Values are taken and refused as Apache Kafka does, with the same words (testdata/config-values.tsv).
+//! Values are accepted and rejected as in Apache Kafka, with the same messages (testdata/config-values.tsv).
 
 use ottla_metadata::configs;
 
 #[test]
-fn values_are_taken_and_refused_as_kafka_does() {
+fn values_are_accepted_and_rejected_as_in_kafka() {
     let mut checked = 0;
     for line in include_str!("../../testdata/config-values.tsv").lines().filter(|line| !line.starts_with('#'))
     {

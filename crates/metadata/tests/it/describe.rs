@@ -1,4 +1,4 @@
-//! Settings are described as Apache Kafka does (testdata/describe.txt): value, source, synonyms, flags, type.
+//! Configs are described as in Apache Kafka (testdata/describe.txt): value, source, synonyms, flags and type.
 
 use std::sync::Arc;
 
@@ -75,7 +75,7 @@ const DYNAMIC_DEFAULT: &str = "min.insync.replicas=1
     leader.replication.throttled.rate=6000";
 
 #[test]
-fn settings_are_described_as_kafka_does() {
+fn configs_are_described_as_in_kafka() {
     let before = Layers {
         static_broker: map(STATIC),
         dynamic_default: map("min.insync.replicas=1"),
@@ -108,7 +108,7 @@ fn settings_are_described_as_kafka_does() {
             "after DESCRIBE CLIENT_METRICS 's1'" => Layers::describe_client_metrics(&metrics),
             other => panic!("{other}"),
         };
-        // Our own settings are no news of Kafka's.
+        // Kafka does not have Ottla's own configs.
         let mut ours: Vec<String> = ours.iter().filter(|d| d.name != "acks.durability").map(line).collect();
         let mut theirs: Vec<String> = Vec::new();
         while let Some(line) = expected.next_if(|line| !line.contains(" DESCRIBE ")) {

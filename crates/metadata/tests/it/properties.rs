@@ -11,7 +11,7 @@ fn topic_id(n: u8) -> Uuid {
     Uuid::from_u128(1000 + u128::from(n))
 }
 
-/// Records over a few ids, so that many of them meet; some are refused, which is part of the property.
+/// Generates records over a few ids, so that many of them interact. Some are rejected, which is part of the property.
 fn record() -> impl Strategy<Value = MetadataRecord> {
     let small = 0u8..4;
     prop_oneof![
@@ -102,7 +102,7 @@ proptest! {
             if outcome.is_err() {
                 prop_assert_eq!(&before, all.image());
             }
-            // Cut where the bits of `cut` say so, but never inside a transaction.
+            // Split where the bits of `cut` are set, but never inside a transaction.
             if !step.in_transaction() && cut >> (at % 64) & 1 == 1 {
                 let next = step.apply(Provenance::NONE);
                 check_changes(&image, &next, &step)?;
@@ -202,7 +202,7 @@ fn a_partition_that_loses_its_eligible_leaders_has_changed() {
 }
 
 #[test]
-fn two_topics_of_one_name_are_refused_in_a_snapshot_too() {
+fn duplicate_topic_names_are_rejected_in_a_snapshot_too() {
     let topic = |n| MetadataRecord::from(TopicRecord { name: "t".into(), topic_id: topic_id(n) });
     let mut delta = MetadataDelta::new(&MetadataImage::default());
     delta.replay(&topic(1)).unwrap();

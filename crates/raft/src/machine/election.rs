@@ -1,11 +1,11 @@
-//! How leaders come and go: asking for votes, granting them, taking over, resigning.
+//! Elections: requesting and granting votes, becoming leader, and resigning.
 
 use std::collections::BTreeSet;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 
 use super::{Ballots, Raft, State};
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::leader::Leader;
 use crate::peers::Purpose;
 use crate::{
@@ -41,7 +41,7 @@ impl Raft {
         votes && !self.installing && !self.stopping
     }
 
-    /// Becomes prospective: asks whether it would be elected, at once, whatever else has failed just now.
+    /// Becomes prospective and requests pre-votes at once, regardless of any recent failures.
     pub(super) fn canvass(&mut self, now: Millis) {
         let election_at = self.election_time(now);
         self.fetch = None;
@@ -76,7 +76,7 @@ impl Raft {
         }
     }
 
-    /// Nobody wants this node as leader: back to the one it knows, or to waiting.
+    /// Ends a failed election: returns to the known leader, or to waiting.
     fn give_up(&mut self, now: Millis) {
         match self.leader {
             Some(leader) if !self.leader_endpoints.is_empty() => {
@@ -153,8 +153,8 @@ impl Raft {
         let granting: Vec<NodeId> = std::mem::take(granting).into_iter().collect();
         let voters = self.history.latest();
         let mut leader = Leader::new(now, self.log.end.offset, self.check_quorum_time(now), voters);
-        leader.untold = self.other_voters();
-        leader.commits_old_epochs = self.config.is_sabotaged(Sabotage::CommitOldEpochs);
+        leader.unnotified = self.other_voters();
+        leader.commits_old_epochs = self.config.has_bug(PlantedBug::CommitOldEpochs);
         self.log.begin_epoch(self.epoch);
         let mut records = vec![ControlRecord::LeaderChange {
             leader: self.me().id,
@@ -198,7 +198,7 @@ impl Raft {
     pub(super) fn poll_leader(&mut self, now: Millis) {
         let State::Leader(leader) = &self.state else { return };
         if self.stopping {
-            // Elected after all, by votes that it had asked for before.
+            // This node was elected after all, by votes that it had requested earlier.
             return self.resign(now);
         }
         let (check_quorum_at, tell_at) = (leader.check_quorum_at, leader.tell_at);
@@ -215,7 +215,7 @@ impl Raft {
             let State::Leader(leader) = &mut self.state else { return };
             leader.tell_at = now + period;
             let silent: Vec<NodeId> = leader.silent_voters(me, now + -period).collect();
-            leader.untold.extend(silent);
+            leader.unnotified.extend(silent);
             self.is_due(now, now + period);
         }
         self.tell_of_epoch(now);
@@ -225,7 +225,7 @@ impl Raft {
 
     fn tell_of_epoch(&mut self, now: Millis) {
         let State::Leader(leader) = &self.state else { return };
-        for voter in leader.untold.clone() {
+        for voter in leader.unnotified.clone() {
             let Some(to) = self.voter_destination(voter) else { continue };
             self.send(now, to, Purpose::Begin { epoch: self.epoch, voter }, |raft| {
                 Request::BeginQuorumEpoch(BeginQuorumEpoch {
@@ -241,17 +241,17 @@ impl Raft {
     /// Stops leading, in this epoch for good.
     pub(super) fn resign(&mut self, now: Millis) {
         let State::Leader(leader) = &self.state else { return };
-        let (successors, untold) = (leader.successors(self.me().id), self.other_voters());
+        let (successors, unnotified) = (leader.successors(self.me().id), self.other_voters());
         let election_at = self.election_time(now);
-        self.enter(State::Resigned { election_at, untold, successors });
+        self.enter(State::Resigned { election_at, unnotified, successors });
     }
 
     pub(super) fn poll_resigned(&mut self, now: Millis, election_at: Millis) {
         if !self.stopping && self.is_due(now, election_at) {
             return self.detach(now, LeaderEpoch(self.epoch.0 + 1), None);
         }
-        let State::Resigned { untold, .. } = &self.state else { return };
-        for voter in untold.clone() {
+        let State::Resigned { unnotified, .. } = &self.state else { return };
+        for voter in unnotified.clone() {
             let Some(to) = self.voter_destination(voter) else { continue };
             self.send(now, to, Purpose::End { epoch: self.epoch, voter }, |raft| {
                 let State::Resigned { successors, .. } = &raft.state else { unreachable!("checked above") };
@@ -307,9 +307,8 @@ impl Raft {
     }
 
     fn grants(&self, vote: &Vote) -> bool {
-        let is_up_to_date =
-            vote.log_end >= self.log.end || self.config.is_sabotaged(Sabotage::VoteForShortLogs);
-        if self.config.is_sabotaged(Sabotage::VoteTwice) && !self.is_leader() {
+        let is_up_to_date = vote.log_end >= self.log.end || self.config.has_bug(PlantedBug::VoteForShortLogs);
+        if self.config.has_bug(PlantedBug::VoteTwice) && !self.is_leader() {
             return is_up_to_date;
         }
         match (&self.state, vote.kind) {
@@ -353,7 +352,7 @@ impl Raft {
         let wait = self.successor_wait(&end.preferred);
         if let State::Follower(follower) = &mut self.state {
             follower.fetch_by = now + wait;
-            // That leader is no reason any more to refuse a successor.
+            // That leader is no longer a reason to reject a successor.
             follower.has_fetched = false;
         }
         self.answer(token, ErrorCode::None, body);

@@ -1,9 +1,9 @@
-//! Following: fetching from the leader, or from whoever may know it.
+//! Following: fetching from the leader, or from any node that may know the leader.
 
 use ottla_model::{ErrorCode, Millis, Offset};
 
 use super::{Raft, State};
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::peers::{NotReady, Purpose};
 use crate::{
     Content, ControlRecord, Destination, Fault, Fetch, FetchSnapshot, Fetched, FetchedBatch, FetchedSnapshot,
@@ -15,12 +15,12 @@ const FETCH_WAIT_MS_MAX: i64 = 500;
 
 #[derive(Debug)]
 pub(super) struct Follower {
-    /// When a voter loses patience with the leader.
+    /// When a voter's fetch timeout expires.
     pub fetch_by: Millis,
-    /// Whether this leader has answered a fetch.
+    /// Whether this leader has responded to a fetch.
     pub has_fetched: bool,
     snapshot: Option<Snapshot>,
-    /// When to look whether the leader knows this node as it is.
+    /// When to check whether the leader has this node's current endpoints and versions.
     pub update_at: Millis,
     /// It does, as far as kraft.version 0 goes.
     pub has_updated: bool,
@@ -49,7 +49,7 @@ impl Raft {
         if self.poll_update(now) || !self.may_fetch() {
             return;
         }
-        // An observer that hears nothing from the leader asks around, between its attempts.
+        // An observer that gets no response from the leader queries other nodes between its attempts.
         if !self.is_voter() && now >= fetch_by {
             let State::Follower(follower) = &mut self.state else { return };
             follower.fetch_by = now + self.config.fetch_timeout_ms;
@@ -75,9 +75,10 @@ impl Raft {
         self.destination(self.leader?, &self.leader_endpoints)
     }
 
-    /// The leader cannot be reached, which is known at once when its process has ended. A voter that cannot fetch from
-    /// it for a moment more asks whether it would be elected; whoever still follows the leader says no (KIP-996).
-    pub(super) fn lose_patience(&mut self, now: Millis) {
+    /// Shortens the fetch timeout because the leader is unreachable, which is known at once when its process has
+    /// exited. If fetches keep failing briefly, a voter requests pre-votes; voters that still follow the leader reject
+    /// them (KIP-996).
+    pub(super) fn shorten_fetch_timeout(&mut self, now: Millis) {
         if !self.is_voter() {
             return;
         }
@@ -88,15 +89,15 @@ impl Raft {
         }
     }
 
-    /// One fetch at a time. A controller's says that what lies below is synced.
+    /// Allows one fetch at a time. A controller's fetch promises that everything below its offset is synced.
     fn may_fetch(&self) -> bool {
         let is_synced = self.log.flushed >= self.log.end.offset
             || self.config.part == Part::Broker
-            || self.config.is_sabotaged(Sabotage::FetchBeforeFlushed);
+            || self.config.has_bug(PlantedBug::FetchBeforeFlushed);
         self.fetch.is_none() && !self.installing && is_synced
     }
 
-    /// Asks any server that may know the leader.
+    /// Fetches from any server that may know the leader.
     pub(super) fn fetch_from_bootstrap(&mut self, now: Millis) {
         if !self.may_fetch() {
             return;
@@ -167,7 +168,7 @@ impl Raft {
         });
     }
 
-    /// An answer of the leader of this epoch to a fetch from `position`.
+    /// Handles a response from this epoch's leader to a fetch from `position`.
     pub(super) fn fetched(&mut self, now: Millis, position: LogPosition, fetched: Fetched) {
         if position != self.log.end || self.installing {
             return;
@@ -178,7 +179,7 @@ impl Raft {
         follower.has_fetched = true;
         follower.snapshot = None;
         match fetched.content {
-            Content::Diverging(_) if self.config.is_sabotaged(Sabotage::KeepDiverged) => {}
+            Content::Diverging(_) if self.config.has_bug(PlantedBug::KeepDiverged) => {}
             Content::Diverging(leaders) => self.truncate(self.log.truncation_point(leaders)),
             Content::Snapshot(id) => {
                 if !self.log.snapshots.contains(&id) && id.offset > self.log.start {

@@ -1,9 +1,10 @@
-//! Changes of the voter set (KIP-853): one voter at a time, appended alone, in force at once, answered when committed.
+//! Changes of the voter set (KIP-853). One voter changes at a time, in a batch of its own. The change takes effect at
+//! once, and the response is sent when it is committed.
 
 use ottla_model::{ErrorCode, Millis, NodeId, Offset};
 
 use super::{Raft, State};
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::leader::{ChangeStage, VoterChange};
 use crate::peers::Purpose;
 use crate::{
@@ -14,10 +15,10 @@ use crate::{
 /// How recently a new voter must have fetched.
 const CAUGHT_UP_WITHIN_MS: i64 = 3_600_000;
 
-/// Why a change is not made.
-type Refusal = (ErrorCode, Option<String>);
+/// The error code and message of a rejected change.
+type Rejection = (ErrorCode, Option<String>);
 
-fn refusal<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+fn refusal<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Rejection> {
     Err((error, Some(message.into())))
 }
 
@@ -65,10 +66,11 @@ impl Raft {
         }
     }
 
-    /// What every change needs: no other under way, and everything of this epoch's beginning committed.
-    fn may_change(&self, doing: &str) -> Result<(), Refusal> {
+    /// Checks the preconditions of every change: no other change is in progress, and the start of this epoch is
+    /// committed.
+    fn may_change(&self, doing: &str) -> Result<(), Rejection> {
         let State::Leader(leader) = &self.state else { return Err((ErrorCode::NotLeaderOrFollower, None)) };
-        if self.config.is_sabotaged(Sabotage::ChangeVotersAtOnce) {
+        if self.config.has_bug(PlantedBug::ChangeVotersAtOnce) {
             return Ok(());
         }
         let late = ErrorCode::RequestTimedOut;
@@ -106,7 +108,7 @@ impl Raft {
         }
     }
 
-    fn answer_with(&mut self, token: Token, body: ResponseBody, (error, message): Refusal) {
+    fn answer_with(&mut self, token: Token, body: ResponseBody, (error, message): Rejection) {
         self.out.answers.push((token, Response { error, message, leadership: self.leadership(), body }));
     }
 
@@ -149,7 +151,7 @@ impl Raft {
         }
     }
 
-    fn check_add(&self, add: &AddVoter) -> Result<(), Refusal> {
+    fn check_add(&self, add: &AddVoter) -> Result<(), Rejection> {
         if !self.is_leader() {
             return Err((ErrorCode::NotLeaderOrFollower, None));
         }
@@ -166,7 +168,7 @@ impl Raft {
         Ok(())
     }
 
-    fn check_endpoints(&self, verb: &str, endpoints: &[Endpoint]) -> Result<(), Refusal> {
+    fn check_endpoints(&self, verb: &str, endpoints: &[Endpoint]) -> Result<(), Rejection> {
         let listener = &self.config.listener;
         if endpoints.iter().any(|endpoint| endpoint.listener == *listener) {
             return Ok(());
@@ -265,7 +267,7 @@ impl Raft {
         }
     }
 
-    fn check_remove(&self, key: ReplicaKey) -> Result<(), Refusal> {
+    fn check_remove(&self, key: ReplicaKey) -> Result<(), Rejection> {
         if !self.is_leader() {
             return Err((ErrorCode::NotLeaderOrFollower, None));
         }
@@ -299,7 +301,7 @@ impl Raft {
         self.answer_with(token, ResponseBody::UpdateVoter, result);
     }
 
-    fn try_update(&mut self, now: Millis, update: UpdateVoter) -> Result<(), Refusal> {
+    fn try_update(&mut self, now: Millis, update: UpdateVoter) -> Result<(), Rejection> {
         if let Some(error) = self.not_leader_of(update.epoch) {
             return Err((error, None));
         }
@@ -328,7 +330,8 @@ impl Raft {
         Ok(())
     }
 
-    /// Tells the leader what this node is like, or asks it to let it in, if it is time. Whether a request is under way.
+    /// Sends UpdateRaftVoter or AddRaftVoter for this node to the leader, if one is due. Returns whether a request is
+    /// in flight.
     pub(super) fn poll_update(&mut self, now: Millis) -> bool {
         let State::Follower(follower) = &self.state else { return false };
         let (update_at, has_updated) = (follower.update_at, follower.has_updated);

@@ -1,15 +1,15 @@
-//! Serving fetches: what a leader answers to those who follow.
+//! Serving fetches: the leader's responses to followers and observers.
 
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use super::{Raft, State};
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::leader::Parked;
 use crate::log::Position;
 use crate::{Content, Fetch, FetchSnapshot, Fetched, FetchedSnapshot, ResponseBody, Token};
 
 impl Raft {
-    /// The body of a refused fetch.
+    /// Returns the body of a rejected fetch.
     pub(super) fn empty_fetch(&self) -> ResponseBody {
         ResponseBody::Fetch(Fetched {
             high_watermark: Offset::NONE,
@@ -47,10 +47,10 @@ impl Raft {
         }
     }
 
-    /// Answers a fetch, or returns it if it may wait and there is nothing to say.
+    /// Responds to a fetch, or returns it if it may wait and there is nothing to send.
     fn try_fetch(&mut self, now: Millis, token: Token, fetch: Fetch, may_wait: bool) -> Option<Fetch> {
         let position = fetch.position;
-        let is_at_ease = self.config.is_sabotaged(Sabotage::SkipPositionCheck);
+        let is_at_ease = self.config.has_bug(PlantedBug::SkipPositionCheck);
         let content = match self.log.check(position) {
             Position::Diverging(end) if is_at_ease && position.offset <= self.log.end.offset => {
                 self.replica_at(now, &fetch);
@@ -93,7 +93,7 @@ impl Raft {
         }
     }
 
-    /// Something was appended or committed: whoever waited for that is answered.
+    /// Responds to the waiting fetches after an append or a commit.
     pub(super) fn wake_fetches(&mut self, now: Millis) {
         let State::Leader(leader) = &mut self.state else { return };
         for parked in std::mem::take(&mut leader.parked) {

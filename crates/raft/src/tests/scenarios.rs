@@ -1,7 +1,7 @@
 //! Scenarios as text: `testdata/*.txt`.
 //!
 //! Commands: `nodes 3` (voters in the log; `static`: in the configuration; `observers=2`, `brokers=1` on top;
-//! `join`: observers ask to be let in; `apache`: leaders refuse snapshots as Apache Kafka 4.4.0 does), `run MS`,
+//! `join`: observers request to join; `apache`: leaders reject snapshots as Apache Kafka 4.4.0 does), `run MS`,
 //! `propose NODE RECORDS`, `crash NODE`, `wipe NODE`, `start NODE`, `stored-epoch NODE EPOCH` (while it does not run),
 //! `cut A B` (`cut A > B`: one way), `heal`, `isolate NODE`, `snapshot NODE`, `shutdown NODE`, `may-stop NODE`,
 //! `resign NODE`, `add`/`remove NODE` (asked of the leader), `version N`, `ask NODE KIND key=value…` (vote, pre-vote,
@@ -19,9 +19,9 @@ fn scenarios() {
     ottla_scenario::play_all(env!("CARGO_MANIFEST_DIR"), || {
         let mut world = World::new(1);
         move |command| {
-            let mut told = Vec::new();
-            execute(&mut world, command, &mut told);
-            told.iter().map(|line| format!("{line}\n")).collect()
+            let mut responses = Vec::new();
+            execute(&mut world, command, &mut responses);
+            responses.iter().map(|line| format!("{line}\n")).collect()
         }
     });
 }
@@ -141,16 +141,16 @@ fn request(world: &World, to: i32, words: &Words<'_>) -> Request {
     }
 }
 
-/// Asks and waits for the answer, ten seconds at most.
+/// Sends a request and waits up to ten seconds for the response.
 fn ask(world: &mut World, to: i32, request: Request, out: &mut Vec<String>) {
     let number = world.ask(to, request);
     for _ in 0..10_000 {
-        if world.told.contains_key(&number) {
+        if world.responses.contains_key(&number) {
             break;
         }
         world.run_until(world.now + 1);
     }
-    let Some(Response { error, message, leadership, body }) = world.told.remove(&number) else {
+    let Some(Response { error, message, leadership, body }) = world.responses.remove(&number) else {
         return out.push("no answer".into());
     };
     let leader = leadership.leader.map_or("-".into(), |leader| leader.to_string());

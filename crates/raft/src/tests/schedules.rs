@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ottla_model::Offset;
 
 use super::world::{CALM, Weather, World, endpoint, key};
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::{AddVoter, AnswerWhen, Part, Request};
 
 /// Schedules that are played unless RAFT_SEEDS says otherwise.
@@ -15,9 +15,9 @@ const SEEDS: u64 = 500;
 const STEPS: u64 = 120;
 
 /// Plays one schedule.
-fn play(seed: u64, sabotage: Option<Sabotage>) -> World {
+fn play(seed: u64, planted_bug: Option<PlantedBug>) -> World {
     let mut world = World::new(seed);
-    world.sabotage = sabotage;
+    world.planted_bug = planted_bug;
     let controllers = 3 + (seed % 3) as i32;
     let voters: Vec<i32> = (1..=if seed.is_multiple_of(4) { controllers } else { 3 }).collect();
     let in_log = seed % 8 != 7;
@@ -52,7 +52,9 @@ fn play(seed: u64, sabotage: Option<Sabotage>) -> World {
     world.run_until(world.now + 20_000);
     assert!(world.faults.is_empty(), "{:?}", world.faults);
     let story = |world: &World| format!("{}\n{}", world.news.join("\n"), world.status().join("\n"));
-    let leader = world.leader().unwrap_or_else(|| panic!("no leader when all is well\n{}", story(&world)));
+    let leader = world
+        .leader()
+        .unwrap_or_else(|| panic!("no leader although all faults are healed\n{}", story(&world)));
     world.propose(leader, 1);
     world.run_until(world.now + 5_000);
     let end = world.nodes[&leader].raft.end().offset;
@@ -60,7 +62,7 @@ fn play(seed: u64, sabotage: Option<Sabotage>) -> World {
         assert_eq!(
             node.raft.high_watermark(),
             Some(end),
-            "node {id} has it all\n{}",
+            "node {id} must have the complete log\n{}",
             world.status().join("\n")
         );
     }
@@ -140,22 +142,23 @@ fn the_same_seed_plays_the_same_schedule() {
 
 #[test]
 fn every_deliberate_fault_is_found() {
-    // Where each was found last: looked at first.
-    for (sabotage, seed) in [
-        (Sabotage::VoteTwice, 2),
-        (Sabotage::VoteForShortLogs, 0),
-        (Sabotage::AnswerBeforeStored, 29),
-        (Sabotage::FetchBeforeFlushed, 0),
-        (Sabotage::CommitAlone, 0),
-        (Sabotage::CommitOldEpochs, 1713),
-        (Sabotage::SkipPositionCheck, 2),
-        (Sabotage::KeepDiverged, 0),
-        (Sabotage::ChangeVotersAtOnce, 2),
-        (Sabotage::LeadAgain, 0),
+    // The seed that last found each bug, which is tried first.
+    for (planted_bug, seed) in [
+        (PlantedBug::VoteTwice, 2),
+        (PlantedBug::VoteForShortLogs, 0),
+        (PlantedBug::AnswerBeforeStored, 29),
+        (PlantedBug::FetchBeforeFlushed, 0),
+        (PlantedBug::CommitAlone, 0),
+        (PlantedBug::CommitOldEpochs, 1713),
+        (PlantedBug::SkipPositionCheck, 2),
+        (PlantedBug::KeepDiverged, 0),
+        (PlantedBug::ChangeVotersAtOnce, 2),
+        (PlantedBug::LeadAgain, 0),
     ] {
-        let is_found = |seed: &u64| catch_unwind(AssertUnwindSafe(|| play(*seed, Some(sabotage)))).is_err();
+        let is_found =
+            |seed: &u64| catch_unwind(AssertUnwindSafe(|| play(*seed, Some(planted_bug)))).is_err();
         let found = std::iter::once(seed).chain(0..3000).find(is_found);
-        println!("{sabotage:?}: found by seed {found:?}");
-        assert!(found.is_some(), "{sabotage:?} goes unnoticed");
+        println!("{planted_bug:?}: found by seed {found:?}");
+        assert!(found.is_some(), "{planted_bug:?} goes unnoticed");
     }
 }

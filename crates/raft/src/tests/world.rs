@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ottla_model::random::Random;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, Uuid};
 
-use crate::config::Sabotage;
+use crate::config::PlantedBug;
 use crate::*;
 
 pub const LISTENER: &str = "CONTROLLER";
@@ -29,7 +29,7 @@ pub fn endpoint(id: i32) -> Endpoint {
     Endpoint { listener: LISTENER.into(), host: "host".into(), port: id as u16 }
 }
 
-/// A batch as it lies on a disk. `mark` stands for its bytes.
+/// A batch as stored on a disk. `mark` stands for its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
     pub base: Offset,
@@ -39,7 +39,7 @@ pub struct Batch {
     pub control: Vec<(Offset, ControlRecord)>,
 }
 
-/// What survives a crash: all of it, but for what lies behind `synced`.
+/// The state that survives a crash, except for anything after `synced`.
 #[derive(Clone, Debug)]
 struct Disk {
     state: QuorumState,
@@ -93,13 +93,14 @@ pub struct Node {
     pub raft: Raft,
     /// Ordered and not yet on disk.
     stores: VecDeque<QuorumState>,
-    /// Grows when the log is cut: a sync under way says nothing about what comes in the place of what went.
+    /// Incremented by each truncation, because a sync in progress does not cover the records that replace truncated
+    /// ones.
     cuts: u64,
     is_flushing: bool,
-    /// Requests under way.
+    /// Requests in flight.
     pending: BTreeSet<RequestId>,
-    /// Whom to answer.
-    askers: BTreeMap<Token, (i32, RequestId)>,
+    /// The sender of each pending request.
+    senders: BTreeMap<Token, (i32, RequestId)>,
     tick_at: Millis,
     bytes: i64,
 }
@@ -148,9 +149,9 @@ pub struct World {
     pub now: Millis,
     pub weather: Weather,
     pub random: Random,
-    pub sabotage: Option<Sabotage>,
+    pub planted_bug: Option<PlantedBug>,
     pub auto_join: bool,
-    /// Leaders refuse pieces of snapshots as Apache Kafka 4.4.0 does: without their epoch.
+    /// Whether leaders reject FetchSnapshot as Apache Kafka 4.4.0 does: without their epoch.
     pub is_apache: bool,
     pub part: BTreeMap<i32, Part>,
     pub nodes: BTreeMap<i32, Node>,
@@ -163,8 +164,8 @@ pub struct World {
     lives: BTreeMap<i32, u64>,
     sequence: u64,
     marks: u64,
-    /// What a tool was told, by its token's number.
-    pub told: BTreeMap<u64, Response>,
+    /// The responses that a tool has received, by token number.
+    pub responses: BTreeMap<u64, Response>,
     // What the checks know.
     leaders: BTreeMap<LeaderEpoch, (i32, u64)>,
     pub committed: Vec<Batch>,
@@ -178,7 +179,7 @@ pub struct World {
     pub faults: BTreeMap<i32, Fault>,
 }
 
-/// The one who asks for voter changes; not a node.
+/// The id of the tool that requests voter changes. It is not a node.
 pub const TOOL: i32 = 0;
 
 impl World {
@@ -187,7 +188,7 @@ impl World {
             now: Millis(1_000_000),
             weather: CALM,
             random: Random::new(seed),
-            sabotage: None,
+            planted_bug: None,
             auto_join: false,
             is_apache: false,
             part: BTreeMap::new(),
@@ -198,7 +199,7 @@ impl World {
             lives: BTreeMap::new(),
             sequence: 0,
             marks: 0,
-            told: BTreeMap::new(),
+            responses: BTreeMap::new(),
             leaders: BTreeMap::new(),
             committed: Vec::new(),
             committed_in: Vec::new(),
@@ -240,7 +241,7 @@ impl World {
         config.part = part;
         config.seed = self.random.below(u64::MAX);
         config.auto_join = self.auto_join;
-        config.sabotage = self.sabotage;
+        config.planted_bug = self.planted_bug;
         if disk.configured.is_empty() {
             config.bootstrap =
                 self.disks.keys().map(|id| Address { host: "host".into(), port: *id as u16 }).collect();
@@ -254,7 +255,7 @@ impl World {
             cuts: 0,
             is_flushing: false,
             pending: BTreeSet::new(),
-            askers: BTreeMap::new(),
+            senders: BTreeMap::new(),
             tick_at: Millis::MAX,
             bytes: 0,
         };
@@ -262,7 +263,7 @@ impl World {
         self.step(id, Event::Start);
     }
 
-    /// The node is gone at once. Of what was not synced a part may be left.
+    /// Crashes the node at once. Part of its unsynced data may survive.
     pub fn crash(&mut self, id: i32) {
         let Some(node) = self.nodes.remove(&id) else { return };
         let disk = self.disks.get_mut(&id).expect("every node has a disk");
@@ -279,7 +280,7 @@ impl World {
         }
         self.watermarks.remove(&id);
         self.roles.remove(&id);
-        let pending: Vec<(i32, RequestId)> = node.askers.into_values().collect();
+        let pending: Vec<(i32, RequestId)> = node.senders.into_values().collect();
         for (asker, request) in pending {
             self.respond(id, asker, request, Err(Failure::Unreachable), Vec::new());
         }
@@ -309,7 +310,7 @@ impl World {
         }
     }
 
-    /// A snapshot of what is committed; the log is cut behind it.
+    /// Takes a snapshot of the committed records and deletes the log up to it.
     pub fn snapshot(&mut self, id: i32) {
         let Some(node) = self.nodes.get(&id) else { return };
         let high_watermark = node.raft.high_watermark().unwrap_or(Offset::ZERO);
@@ -326,7 +327,7 @@ impl World {
         self.step(id, Event::SnapshotsChanged { log_start: snapshot.offset, snapshots: vec![snapshot] });
     }
 
-    /// A tool asks; the answer goes to [`Self::told`] under the number returned.
+    /// Sends a tool's request. The response is stored in [`Self::responses`] under the returned number.
     pub fn ask(&mut self, id: i32, request: Request) -> u64 {
         self.sequence += 1;
         let number = self.sequence;
@@ -376,7 +377,7 @@ impl World {
                 }
             }
             Happening::Response { to: TOOL, id, result: Ok(response), .. } => {
-                self.told.insert(id.0, response);
+                self.responses.insert(id.0, response);
             }
             Happening::Response { to, id, result, marks, .. } if is_alive(self, to) => {
                 let node = self.nodes.get_mut(&to).expect("it is alive");
@@ -401,7 +402,7 @@ impl World {
         self.random.below(ms_max + 1) as i64
     }
 
-    /// Whether a message is lost on its way.
+    /// Returns whether a message is lost in transit.
     fn is_lost(&mut self, from: i32, to: i32) -> bool {
         self.cut.contains(&(from, to)) || self.random.below(1000) < self.weather.lost
     }
@@ -440,7 +441,7 @@ impl World {
     fn requested(&mut self, from: i32, to: i32, id: RequestId, request: Request) {
         self.sequence += 1;
         let token = Token(self.sequence);
-        self.nodes.get_mut(&to).expect("it is running").askers.insert(token, (from, id));
+        self.nodes.get_mut(&to).expect("it is running").senders.insert(token, (from, id));
         self.step(to, Event::Request { token, request });
     }
 
@@ -546,7 +547,7 @@ impl World {
     }
 
     fn answer(&mut self, id: i32, token: Token, mut response: Response) {
-        let asker = self.nodes.get_mut(&id).and_then(|node| node.askers.remove(&token));
+        let asker = self.nodes.get_mut(&id).and_then(|node| node.senders.remove(&token));
         let (asker, request) = asker.expect("a request is answered once");
         let mut marks = Vec::new();
         let disk = &self.disks[&id];

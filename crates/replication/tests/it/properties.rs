@@ -19,9 +19,9 @@ enum Event {
     },
     Time(i64),
     Shrink,
-    /// The controller takes the change, and its answer comes.
+    /// The controller accepts the change, and its response arrives.
     Accept,
-    /// The controller takes the change, and its answer is lost; the metadata tells.
+    /// The controller accepts the change, but its response is lost. The leader learns of it from the metadata.
     AcceptSilently,
     Refuse(usize),
     /// The controller fences a follower.
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    /// The controller decides on what was asked, if it is still about its present state.
+    /// The controller decides the pending request, if it still matches the current state.
     fn decide(&mut self) -> Option<AlterIsr> {
         let asked = self.asked.take()?;
         if asked.partition_epoch.0 != self.partition_epoch {
@@ -152,10 +152,10 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// Whoever may be elected has every committed record: all of the set that the controller knows, and of the one
-    /// that it may decide on next. The high watermark never goes down, and never beyond the log.
+    /// Every electable replica has every committed record. That covers the controller's current ISR and the one that it
+    /// may accept next. The high watermark never decreases and never passes the log end.
     #[test]
-    fn what_is_committed_is_on_whoever_may_lead_next(
+    fn committed_records_are_on_every_electable_replica(
         events in proptest::collection::vec(event(), 1..200),
         min_insync_replicas in 1usize..4,
         durable in any::<bool>(),
@@ -197,7 +197,7 @@ proptest! {
             let next = world.asked.iter().filter(|asked| asked.partition_epoch.0 == world.partition_epoch);
             for (id, _) in next.flat_map(|asked| &asked.isr) {
                 let end = world.end_of(*id);
-                prop_assert!(end >= committed.0, "{id} may be let in and ends at {end}, below {committed}");
+                prop_assert!(end >= committed.0, "{id} may join the ISR and ends at {end}, below {committed}");
             }
         }
     }
