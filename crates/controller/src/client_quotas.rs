@@ -12,7 +12,7 @@ use ottla_protocol::api::alter_client_quotas::{
 use ottla_protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
 use crate::outcome::code_and_message;
-use crate::{Outcome, Refusal, State};
+use crate::{Outcome, Rejection, State};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -45,7 +45,7 @@ impl ClientQuotaControl<'_> {
         Outcome::new(records, response)
     }
 
-    fn alter_one(&self, entry: &AlterClientQuotasRequestEntryData) -> Result<Vec<MetadataRecord>, Refusal> {
+    fn alter_one(&self, entry: &AlterClientQuotasRequestEntryData) -> Result<Vec<MetadataRecord>, Rejection> {
         let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
         let entity = QuotaEntity::new(parts);
         let keys = keys_of(&entity)?;
@@ -94,11 +94,11 @@ const OF_CLIENTS: &[Key] = &[
 ];
 const OF_ADDRESSES: &[Key] = &[("connection_creation_rate", Some(i32::MAX as f64))];
 
-fn invalid(message: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: String) -> Rejection {
+    Rejection::new(ErrorCode::InvalidRequest, message)
 }
 
-fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Refusal> {
+fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Rejection> {
     let mut kinds = Vec::new();
     for (kind, name) in entity.parts() {
         if ![USER, CLIENT_ID, IP].contains(&kind) {
@@ -132,7 +132,7 @@ fn is_host(name: &str) -> bool {
     name.parse::<IpAddr>().is_ok() || name.split('.').all(is_label)
 }
 
-fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), Refusal> {
+fn check_value(keys: &[Key], key: &str, value: f64) -> Result<(), Rejection> {
     let known = keys.iter().find(|(name, _)| *name == key);
     let (_, whole_max) = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
     if value.is_nan() || value <= 0.0 {

@@ -16,7 +16,7 @@ use ottla_protocol::records::metadata::{
 use crate::directories::DirectoryControl;
 use crate::heartbeats::{BrokerState, HeartbeatState, Heartbeats};
 use crate::replication::{BrokerChange, ReplicationControl};
-use crate::{Outcome, Refusal, State};
+use crate::{Outcome, Rejection, State};
 
 const METADATA_VERSION: &str = "metadata.version";
 /// What a broker that names no metadata.version supports: the first one there was.
@@ -37,13 +37,13 @@ impl ClusterControl<'_> {
         now: Millis,
         request: &BrokerRegistrationRequest,
         next_offset: Offset,
-    ) -> Result<Outcome<BrokerRegistrationResponse>, Refusal> {
+    ) -> Result<Outcome<BrokerRegistrationResponse>, Rejection> {
         if *request.cluster_id != *self.state.config.cluster_id {
             let message = format!(
                 "Expected cluster ID {}, but got cluster ID {}",
                 self.state.config.cluster_id, request.cluster_id
             );
-            return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
+            return Err(Rejection::new(ErrorCode::InconsistentClusterId, message));
         }
         let id = NodeId(request.broker_id);
         let existing = self.state.broker(id);
@@ -54,11 +54,11 @@ impl ClusterControl<'_> {
         if existing.is_some() && same_incarnation.is_none() && other_may_live {
             let message = "Another broker is registered with that broker id. If the broker was recently restarted this \
                            should self-resolve once the heartbeat manager expires the broker's session.";
-            return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, message));
+            return Err(Rejection::new(ErrorCode::DuplicateBrokerRegistration, message));
         }
         if request.is_migrating_zk_broker {
             let message = "Controller does not support registering ZK brokers.";
-            return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message));
+            return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, message));
         }
         if self.state.has_directories() {
             self.check_directories(id, &request.log_dirs)?;
@@ -99,8 +99,8 @@ impl ClusterControl<'_> {
         Ok(Outcome::new(records, BrokerRegistrationResponse { broker_epoch: epoch, ..Default::default() }))
     }
 
-    fn check_directories(&self, id: NodeId, directories: &[Uuid]) -> Result<(), Refusal> {
-        let reject = |message: String| Err(Refusal::new(ErrorCode::InvalidRegistration, message));
+    fn check_directories(&self, id: NodeId, directories: &[Uuid]) -> Result<(), Rejection> {
+        let reject = |message: String| Err(Rejection::new(ErrorCode::InvalidRegistration, message));
         if directories.is_empty() {
             return reject("No directories specified in request".into());
         }
@@ -121,7 +121,7 @@ impl ClusterControl<'_> {
     }
 
     /// Every finalized feature must be within what the broker supports.
-    fn check_features(&self, offered: &[Feature]) -> Result<Vec<BrokerFeature>, Refusal> {
+    fn check_features(&self, offered: &[Feature]) -> Result<Vec<BrokerFeature>, Rejection> {
         let mut features: Vec<BrokerFeature> = offered
             .iter()
             .map(|feature| BrokerFeature {
@@ -148,20 +148,20 @@ impl ClusterControl<'_> {
                      broker wants a version between {} and {}, inclusive.",
                     supported.0, supported.1
                 );
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+                return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
             }
         }
         Ok(features)
     }
 
     /// The epoch a broker's request carries must be that of its registration.
-    pub fn check_epoch(&self, id: NodeId, epoch: i64) -> Result<(), Refusal> {
+    pub fn check_epoch(&self, id: NodeId, epoch: i64) -> Result<(), Rejection> {
         let message = match self.state.broker(id) {
             Some(broker) if broker.epoch.0 == epoch => return Ok(()),
             Some(broker) => format!("Expected broker epoch {}, but got broker epoch {epoch}", broker.epoch),
             None => format!("No broker registration found for broker id {id}"),
         };
-        Err(Refusal::new(ErrorCode::StaleBrokerEpoch, message))
+        Err(Rejection::new(ErrorCode::StaleBrokerEpoch, message))
     }
 
     /// Returns the broker's next state, the records that lead there, and the response. `registered` is the offset of
@@ -170,7 +170,7 @@ impl ClusterControl<'_> {
         &self,
         request: &BrokerHeartbeatRequest,
         registered: Offset,
-    ) -> Result<(BrokerState, Outcome<BrokerHeartbeatResponse>), Refusal> {
+    ) -> Result<(BrokerState, Outcome<BrokerHeartbeatResponse>), Rejection> {
         let (id, epoch) = (NodeId(request.broker_id), request.broker_epoch);
         self.check_epoch(id, epoch)?;
         let replication = ReplicationControl { state: self.state };
@@ -243,10 +243,10 @@ impl ClusterControl<'_> {
         records
     }
 
-    pub fn unregister(&self, id: NodeId) -> Result<Vec<MetadataRecord>, Refusal> {
+    pub fn unregister(&self, id: NodeId) -> Result<Vec<MetadataRecord>, Rejection> {
         let Some(broker) = self.state.broker(id) else {
             let message = format!("Broker ID {id} is not currently registered");
-            return Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, message));
+            return Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, message));
         };
         let mut records = ReplicationControl { state: self.state }.on_broker(BrokerChange::Lost(id));
         records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
@@ -259,10 +259,10 @@ impl ClusterControl<'_> {
     pub fn register_controller(
         &self,
         request: &ControllerRegistrationRequest,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         if !self.state.metadata_version().supports_controller_registration() {
             let message = "The current MetadataVersion is too old to support controller registrations.";
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
         }
         let endpoint =
             |listener: &ottla_protocol::api::controller_registration::Listener| ControllerEndpoint {
@@ -285,18 +285,18 @@ impl ClusterControl<'_> {
         })])
     }
 
-    pub fn unregister_controller(&self, id: NodeId) -> Result<Vec<MetadataRecord>, Refusal> {
+    pub fn unregister_controller(&self, id: NodeId) -> Result<Vec<MetadataRecord>, Rejection> {
         if !self.state.metadata_version().supports_unregister_controller() {
             let message = "The current MetadataVersion is too old to support controller unregistrations.";
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
         }
         if self.state.image.cluster.controller(id).is_none() {
             let message = format!("Controller ID {id} is not currently registered");
-            return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, message));
+            return Err(Rejection::new(ErrorCode::ControllerIdNotRegistered, message));
         }
         if id == self.state.config.node_id {
             let message = "Controller cannot unregister itself while it is active.";
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
         Ok(vec![MetadataRecord::UnregisterController(UnregisterControllerRecord { controller_id: id.0 })])
     }

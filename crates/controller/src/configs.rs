@@ -18,7 +18,7 @@ use ottla_protocol::records::metadata::{
 };
 
 use crate::outcome::{code_and_message, each_once};
-use crate::{Outcome, Refusal, State, topic_names};
+use crate::{Outcome, Rejection, State, topic_names};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -118,7 +118,7 @@ impl ConfigControl<'_> {
         &self,
         topic: &Str,
         changes: &[ConfigChange],
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         self.alter(TOPIC, topic, changes, Resource::New)
     }
 
@@ -140,7 +140,7 @@ impl ConfigControl<'_> {
         name: &Str,
         changes: &[ConfigChange],
         resource: Resource,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
         let current = match resource {
             Resource::Existing => self.state.configs(resource_type, name),
             Resource::New => ConfigMap::new(),
@@ -204,7 +204,7 @@ impl ConfigControl<'_> {
         resource_type: i8,
         change: &ConfigChange,
         before: Option<&str>,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, Rejection> {
         if resource_type == BROKER
             && change.name == CORDONED_LOG_DIRS
             && !self.state.metadata_version().supports_cordoned_directories()
@@ -212,7 +212,7 @@ impl ConfigControl<'_> {
             let message = format!(
                 "The {CORDONED_LOG_DIRS} configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
             );
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            return Err(Rejection::new(ErrorCode::InvalidConfig, message));
         }
         let value = match change.operation {
             AlterOperation::Delete => return Ok(None),
@@ -225,7 +225,7 @@ impl ConfigControl<'_> {
                         operation.name(),
                         change.name
                     );
-                    return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+                    return Err(Rejection::new(ErrorCode::InvalidConfig, message));
                 };
                 // What was set elsewhere is not to become the resource's own.
                 let default = || Some(def.default_value().ok()??.to_string());
@@ -237,22 +237,22 @@ impl ConfigControl<'_> {
             let message = format!(
                 "The configuration value cannot be added because it exceeds the maximum value size of {VALUE_LEN_MAX} bytes."
             );
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            return Err(Rejection::new(ErrorCode::InvalidConfig, message));
         }
         Ok(Some(value))
     }
 
-    fn check_resource(&self, resource_type: i8, name: &str, resource: Resource) -> Result<(), Refusal> {
-        let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    fn check_resource(&self, resource_type: i8, name: &str, resource: Resource) -> Result<(), Rejection> {
+        let invalid = |message: String| Err(Rejection::new(ErrorCode::InvalidRequest, message));
         match resource_type {
             TOPIC if name.is_empty() => invalid("Default topic resources are not allowed.".into()),
             TOPIC => {
                 if let Some(reason) = topic_names::invalid_reason(name) {
-                    return Err(Refusal::new(ErrorCode::InvalidTopicException, reason));
+                    return Err(Rejection::new(ErrorCode::InvalidTopicException, reason));
                 }
                 if resource == Resource::Existing && self.state.topic(name).is_none() {
                     let message = format!("The topic '{name}' does not exist.");
-                    return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+                    return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));
                 }
                 Ok(())
             }
@@ -262,7 +262,7 @@ impl ConfigControl<'_> {
                 Ok(id)
                     if self.state.broker(NodeId(id)).is_none() && !self.state.is_controller(NodeId(id)) =>
                 {
-                    Err(Refusal::new(
+                    Err(Rejection::new(
                         ErrorCode::BrokerIdNotRegistered,
                         format!("No node with id {id} found."),
                     ))
@@ -276,14 +276,14 @@ impl ConfigControl<'_> {
         }
     }
 
-    fn check_values(&self, resource_type: i8, after: &ConfigMap) -> Result<(), Refusal> {
+    fn check_values(&self, resource_type: i8, after: &ConfigMap) -> Result<(), Rejection> {
         let checked = match resource_type {
             TOPIC => configs::check_topic(after, &self.state.layers()),
             GROUP => configs::check_group(after, &self.state.layers()),
             CLIENT_METRICS => configs::check_client_metrics(after),
             _ => Ok(()),
         };
-        checked.map_err(|(code, message)| Refusal::new(code, message))
+        checked.map_err(|(code, message)| Rejection::new(code, message))
     }
 
     /// With eligible leader replicas the cluster has one minimum of in-sync replicas, and it stays set.
@@ -293,12 +293,12 @@ impl ConfigControl<'_> {
         name: &str,
         changes: &[ConfigChange],
         after: &ConfigMap,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let touched = changes.iter().any(|change| change.name == MIN_INSYNC_REPLICAS);
         if resource_type != BROKER || !touched || !self.state.elr_enabled() {
             return Ok(());
         }
-        let reject = |message: &str| Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        let reject = |message: &str| Err(Rejection::new(ErrorCode::InvalidConfig, message));
         if !name.is_empty() {
             return reject("Broker-level min.insync.replicas cannot be altered while ELR is enabled.");
         }
@@ -319,12 +319,12 @@ fn definition(resource_type: i8, name: &str) -> Option<&'static ConfigDef> {
 }
 
 /// Parses the changes that a request makes to one resource.
-fn read_changes(configs: &[AlterableConfig]) -> Result<Vec<ConfigChange>, Refusal> {
-    let invalid = |message: String| Refusal::new(ErrorCode::InvalidRequest, message);
+fn read_changes(configs: &[AlterableConfig]) -> Result<Vec<ConfigChange>, Rejection> {
+    let invalid = |message: String| Rejection::new(ErrorCode::InvalidRequest, message);
     let (mut changes, mut seen, mut nulls) = (Vec::new(), BTreeSet::new(), Vec::new());
     for AlterableConfig { name, config_operation: code, value } in configs {
         let operation = AlterOperation::from_number(*code).ok_or_else(|| {
-            Refusal::new(ErrorCode::UnknownServerError, format!("Unknown operation type {code}"))
+            Rejection::new(ErrorCode::UnknownServerError, format!("Unknown operation type {code}"))
         })?;
         if !seen.insert(name) {
             return Err(invalid("Error due to duplicate config keys".into()));

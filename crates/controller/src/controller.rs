@@ -49,7 +49,7 @@ use crate::producer_ids::ProducerIdControl;
 use crate::reassignment::ReassignmentControl;
 use crate::replication::ReplicationControl;
 use crate::topics::TopicControl;
-use crate::{ControllerConfig, Outcome, Random, Refusal, State};
+use crate::{ControllerConfig, Outcome, Random, Rejection, State};
 
 /// Elections of one round of [`Controller::balance_leaders`] and [`Controller::elect_uncleanly`]: after a full round
 /// there may be more to do.
@@ -229,8 +229,8 @@ impl Controller {
     pub fn alter_partition(&self, request: &AlterPartitionRequest) -> Outcome<AlterPartitionResponse> {
         match self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch) {
             Ok(()) => ReplicationControl { state: self.state() }.alter_partition(request),
-            Err(refusal) => Outcome::answer(AlterPartitionResponse {
-                error_code: refusal.code.code(),
+            Err(rejection) => Outcome::answer(AlterPartitionResponse {
+                error_code: rejection.code.code(),
                 ..Default::default()
             }),
         }
@@ -243,12 +243,12 @@ impl Controller {
         let state = self.state();
         let checked = match state.has_directories() {
             true => self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch),
-            false => Err(Refusal::bare(ErrorCode::UnsupportedVersion)),
+            false => Err(Rejection::bare(ErrorCode::UnsupportedVersion)),
         };
         match checked {
             Ok(()) => DirectoryControl { state }.assign(request),
-            Err(refusal) => Outcome::answer(AssignReplicasToDirsResponse {
-                error_code: refusal.code.code(),
+            Err(rejection) => Outcome::answer(AssignReplicasToDirsResponse {
+                error_code: rejection.code.code(),
                 ..Default::default()
             }),
         }
@@ -260,9 +260,9 @@ impl Controller {
     ) -> Outcome<AllocateProducerIdsResponse> {
         let checked = self.cluster().check_epoch(NodeId(request.broker_id), request.broker_epoch);
         let allocated = checked.and_then(|()| ProducerIdControl { state: self.state() }.allocate(request));
-        allocated.unwrap_or_else(|refusal| {
+        allocated.unwrap_or_else(|rejection| {
             Outcome::answer(AllocateProducerIdsResponse {
-                error_code: refusal.code.code(),
+                error_code: rejection.code.code(),
                 ..Default::default()
             })
         })
@@ -273,10 +273,10 @@ impl Controller {
         now: Millis,
         request: &BrokerRegistrationRequest,
     ) -> Outcome<BrokerRegistrationResponse> {
-        self.cluster().register(now, request, self.next_offset).unwrap_or_else(|refusal| {
-            tracing::warn!(broker = request.broker_id, %refusal, "rejected a broker registration");
+        self.cluster().register(now, request, self.next_offset).unwrap_or_else(|rejection| {
+            tracing::warn!(broker = request.broker_id, error = %rejection, "rejected a broker registration");
             Outcome::answer(BrokerRegistrationResponse {
-                error_code: refusal.code.code(),
+                error_code: rejection.code.code(),
                 ..Default::default()
             })
         })
@@ -291,9 +291,9 @@ impl Controller {
         let registered = self.registered_at.get(&id).copied().unwrap_or(Offset::MAX);
         let (next, outcome) = match self.cluster().heartbeat(request, registered) {
             Ok(result) => result,
-            Err(refusal) => {
+            Err(rejection) => {
                 return Outcome::answer(BrokerHeartbeatResponse {
-                    error_code: refusal.code.code(),
+                    error_code: rejection.code.code(),
                     is_fenced: true,
                     ..Default::default()
                 });

@@ -14,7 +14,7 @@ use ottla_protocol::api::update_features::{
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
-use crate::{Outcome, Refusal, State};
+use crate::{Outcome, Rejection, State};
 
 const BROKER: i8 = 4;
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -48,7 +48,7 @@ impl FeatureControl<'_> {
         for update in &request.feature_updates {
             let result = if seen.contains(&&update.feature) {
                 let message = "Each feature must appear at most once.";
-                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+                Err(Rejection::new(ErrorCode::InvalidRequest, message))
             } else {
                 seen.push(&update.feature);
                 // Version 0 of the request has a flag where later ones have the type.
@@ -59,7 +59,7 @@ impl FeatureControl<'_> {
                 Ok(Change::Records(more)) => records.extend(more),
                 Ok(Change::KRaftVersion(level)) => kraft_version = Some(level),
                 Ok(Change::Nothing) => {}
-                Err(refusal) => return failure(&refusal),
+                Err(rejection) => return failure(&rejection),
             }
         }
         // Whether the voters can take another kraft.version, the quorum says.
@@ -80,7 +80,7 @@ impl FeatureControl<'_> {
         level: i16,
         upgrade_type: i8,
         proposed: &BTreeMap<&str, i16>,
-    ) -> Result<Change, Refusal> {
+    ) -> Result<Change, Rejection> {
         let invalid = |why: String| invalid(name, level, &why);
         if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&upgrade_type) {
             return Err(invalid("The controller does not support the given upgrade type.".into()));
@@ -133,7 +133,7 @@ impl FeatureControl<'_> {
                              information."
                         }
                     };
-                    return Err(Refusal::new(
+                    return Err(Rejection::new(
                         ErrorCode::InvalidUpdateVersion,
                         format!("Unsupported metadata.version downgrade from {current} to {level}. {why}"),
                     ));
@@ -229,17 +229,17 @@ pub fn kraft_version_refused(level: i16, why: &str) -> FeatureOutcome {
     failure(&invalid(KRAFT_VERSION, level, why))
 }
 
-fn invalid(name: &str, level: i16, why: &str) -> Refusal {
+fn invalid(name: &str, level: i16, why: &str) -> Rejection {
     let message = format!("Invalid update version {level} for feature {name}. {why}");
-    Refusal::new(ErrorCode::InvalidUpdateVersion, message)
+    Rejection::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
-fn failure(refusal: &Refusal) -> FeatureOutcome {
+fn failure(rejection: &Rejection) -> FeatureOutcome {
     let message = format!(
         "The update failed for all features since the following feature had an error: {}",
-        refusal.message.as_deref().unwrap_or("")
+        rejection.message.as_deref().unwrap_or("")
     );
-    let error_code = refusal.code.code();
+    let error_code = rejection.code.code();
     let response =
         UpdateFeaturesResponse { error_code, error_message: Some(Str::from(message)), ..Default::default() };
     FeatureOutcome { outcome: Outcome::answer(response), kraft_version: None }

@@ -34,7 +34,7 @@ pub use bootstrap::bootstrap_or_default;
 pub use controller::{Controller, ELECTIONS_PER_ROUND};
 pub use features::{FeatureOutcome, kraft_version_refused};
 pub use heartbeats::LOST_SESSION_PART;
-pub use outcome::{Outcome, Refusal};
+pub use outcome::{Outcome, Rejection};
 pub use placement::{PlacementError, UsableBroker, place};
 pub use producer_ids::BLOCK_LEN as PRODUCER_ID_BLOCK_LEN;
 pub use random::Random;

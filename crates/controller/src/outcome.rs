@@ -27,12 +27,12 @@ impl<R> Outcome<R> {
 /// The error code and message with which a request, or one item of it, is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {}", message.as_deref().unwrap_or(""))]
-pub struct Refusal {
+pub struct Rejection {
     pub code: ErrorCode,
     pub message: Option<String>,
 }
 
-impl Refusal {
+impl Rejection {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: Some(message.into()) }
     }
@@ -58,10 +58,10 @@ impl Refusal {
 }
 
 /// The code and message fields of a response for a result.
-pub(crate) fn code_and_message<T>(result: &Result<T, Refusal>) -> (i16, Option<Str>) {
+pub(crate) fn code_and_message<T>(result: &Result<T, Rejection>) -> (i16, Option<Str>) {
     match result {
         Ok(_) => (ErrorCode::None.code(), None),
-        Err(refusal) => (refusal.code.code(), refusal.message.as_deref().map(Str::from)),
+        Err(rejection) => (rejection.code.code(), rejection.message.as_deref().map(Str::from)),
     }
 }
 
@@ -69,8 +69,8 @@ pub(crate) fn code_and_message<T>(result: &Result<T, Refusal>) -> (i16, Option<S
 pub(crate) fn each_once<'a, T, K: Ord>(
     items: &'a [T],
     key: impl Fn(&'a T) -> K,
-    refusal: &'static str,
-) -> impl Iterator<Item = (&'a T, Result<(), Refusal>)> {
+    rejection: &'static str,
+) -> impl Iterator<Item = (&'a T, Result<(), Rejection>)> {
     let mut counts = BTreeMap::new();
     for item in items {
         *counts.entry(key(item)).or_insert(0) += 1;
@@ -78,6 +78,6 @@ pub(crate) fn each_once<'a, T, K: Ord>(
     items.iter().filter_map(move |item| match std::mem::take(counts.get_mut(&key(item))?) {
         0 => None,
         1 => Some((item, Ok(()))),
-        _ => Some((item, Err(Refusal::new(ErrorCode::InvalidRequest, refusal)))),
+        _ => Some((item, Err(Rejection::new(ErrorCode::InvalidRequest, rejection)))),
     })
 }

@@ -16,7 +16,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use crate::outcome::code_and_message;
 use crate::partition_change::{PartitionChange, ids};
 use crate::topics::check_assignment;
-use crate::{Outcome, Refusal, State};
+use crate::{Outcome, Rejection, State};
 
 pub(crate) struct ReassignmentControl<'a> {
     pub state: State<'a>,
@@ -56,8 +56,8 @@ impl ReassignmentControl<'_> {
         name: &Str,
         requested: &ReassignablePartition,
         allow_replication_factor_change: bool,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
-        let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    ) -> Result<Option<MetadataRecord>, Rejection> {
+        let unknown = |message: String| Rejection::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic =
             self.state.topic(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
         let index = requested.partition_index;
@@ -85,9 +85,9 @@ impl ReassignmentControl<'_> {
         index: i32,
         partition: &PartitionRegistration,
         change: PartitionChange<'_>,
-    ) -> Result<Option<MetadataRecord>, Refusal> {
+    ) -> Result<Option<MetadataRecord>, Rejection> {
         if !is_moving(partition) {
-            return Err(Refusal::bare(ErrorCode::NoReassignmentInProgress));
+            return Err(Rejection::bare(ErrorCode::NoReassignmentInProgress));
         }
         let without_adding = |list: &[NodeId]| -> Vec<NodeId> {
             list.iter().copied().filter(|id| !partition.adding_replicas.contains(id)).collect()
@@ -100,7 +100,7 @@ impl ReassignmentControl<'_> {
                     "Unable to revert partition assignment for {name}:{index} because it would require an unclean \
                      leader election."
                 );
-                return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+                return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
             isr.extend(replicas.first());
         }
@@ -132,13 +132,13 @@ impl ReassignmentControl<'_> {
 }
 
 /// Fails if `target` changes the replication factor. During a reassignment, it is compared with that one's target.
-fn check_same_size(partition: &PartitionRegistration, target: &[NodeId]) -> Result<(), Refusal> {
+fn check_same_size(partition: &PartitionRegistration, target: &[NodeId]) -> Result<(), Rejection> {
     let current = partition.replicas.iter().filter(|id| !partition.removing_replicas.contains(id)).count();
     if current == target.len() {
         return Ok(());
     }
     let message = format!("The replication factor is changed from {current} to {}", target.len());
-    Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message))
+    Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message))
 }
 
 /// Starts a reassignment. The target replicas come first, and the replicas to remove follow until all new ones are in

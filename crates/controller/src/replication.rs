@@ -15,7 +15,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::outcome::code_and_message;
 use crate::partition_change::{Election, PartitionChange, ids};
-use crate::{Outcome, Refusal, State};
+use crate::{Outcome, Rejection, State};
 
 pub(crate) struct ReplicationControl<'a> {
     pub state: State<'a>,
@@ -88,7 +88,7 @@ impl ReplicationControl<'_> {
             for index in partitions {
                 let elected = self.elect(&topic, index, election);
                 let not_needed =
-                    matches!(&elected, Err(refusal) if refusal.code == ErrorCode::ElectionNotNeeded);
+                    matches!(&elected, Err(rejection) if rejection.code == ErrorCode::ElectionNotNeeded);
                 // A request for all partitions reports only those that needed an election.
                 if request.topic_partitions.is_some() || !not_needed {
                     partition_results.push(partition_result(index, &elected));
@@ -105,8 +105,8 @@ impl ReplicationControl<'_> {
         Outcome::new(records, response)
     }
 
-    fn elect(&self, name: &str, index: i32, election: Election) -> Result<MetadataRecord, Refusal> {
-        let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
+    fn elect(&self, name: &str, index: i32, election: Election) -> Result<MetadataRecord, Rejection> {
+        let unknown = |message: String| Rejection::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic = self.state.topic(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
         let partition = topic
             .partitions
@@ -118,12 +118,12 @@ impl ReplicationControl<'_> {
             _ => !leader.is_some(),
         };
         if !needed {
-            return Err(Refusal::of(ErrorCode::ElectionNotNeeded));
+            return Err(Rejection::of(ErrorCode::ElectionNotNeeded));
         }
         let mut change = PartitionChange::new(self.state, name, topic.id, index, partition);
         change.election = election;
         change.build().ok_or_else(|| {
-            Refusal::of(match election {
+            Rejection::of(match election {
                 Election::Preferred => ErrorCode::PreferredLeaderNotAvailable,
                 _ => ErrorCode::EligibleLeadersNotAvailable,
             })
@@ -274,15 +274,16 @@ impl ReplicationControl<'_> {
     }
 }
 
-fn partition_result(index: i32, result: &Result<MetadataRecord, Refusal>) -> PartitionResult {
+fn partition_result(index: i32, result: &Result<MetadataRecord, Rejection>) -> PartitionResult {
     let (error_code, error_message) = code_and_message(result);
     PartitionResult { partition_id: index, error_code, error_message }
 }
 
 /// Kafka reports this error both at the top level and per partition.
 fn unknown_election(request: &ElectLeadersRequest, election_type: i8) -> ElectLeadersResponse {
-    let refusal = Refusal::new(ErrorCode::InvalidRequest, format!("Unknown election type {election_type}"));
-    let rejected = Err(refusal);
+    let rejection =
+        Rejection::new(ErrorCode::InvalidRequest, format!("Unknown election type {election_type}"));
+    let rejected = Err(rejection);
     let topics = request.topic_partitions.as_deref().unwrap_or_default().iter();
     let results = topics.map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),

@@ -16,7 +16,7 @@ use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveT
 use crate::configs::{ConfigChange, ConfigControl};
 use crate::outcome::{code_and_message, each_once};
 use crate::partition_change::ids;
-use crate::{Outcome, Random, Refusal, State, placement, topic_names};
+use crate::{Outcome, Random, Rejection, State, placement, topic_names};
 
 /// The most partitions one request may create: they are one atomic batch.
 const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
@@ -35,11 +35,11 @@ impl TopicControl<'_> {
         random: &mut Random,
     ) -> Outcome<CreateTopicsResponse> {
         if self.partitions_wanted(request) > PARTITIONS_PER_REQUEST_MAX {
-            let refusal = Refusal::new(
+            let rejection = Rejection::new(
                 ErrorCode::PolicyViolation,
                 "Excessively large number of partitions per request.",
             );
-            let topics = request.topics.iter().map(|topic| rejected(&topic.name, &refusal)).collect();
+            let topics = request.topics.iter().map(|topic| rejected(&topic.name, &rejection)).collect();
             return Outcome::answer(CreateTopicsResponse { topics, ..Default::default() });
         }
         let collisions = self.collisions(&request.topics);
@@ -47,7 +47,7 @@ impl TopicControl<'_> {
         let mut topics = Vec::with_capacity(request.topics.len());
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
             let result = is_once.and_then(|()| self.create_one(topic, &collisions, &mut records, random));
-            topics.push(result.unwrap_or_else(|refusal| rejected(&topic.name, &refusal)));
+            topics.push(result.unwrap_or_else(|rejection| rejected(&topic.name, &rejection)));
         }
         if request.validate_only {
             records.clear();
@@ -70,7 +70,7 @@ impl TopicControl<'_> {
         collisions: &BTreeMap<String, &str>,
         records: &mut Vec<MetadataRecord>,
         random: &mut Random,
-    ) -> Result<CreatableTopicResult, Refusal> {
+    ) -> Result<CreatableTopicResult, Rejection> {
         self.check_new_name(&topic.name, collisions)?;
         let overrides = self.check_configs(topic)?;
         let changes = overrides.iter().map(|(name, value)| ConfigChange::set(name.clone(), value.clone()));
@@ -117,29 +117,29 @@ impl TopicControl<'_> {
         named.filter(|(name, _)| new.contains(name)).collect()
     }
 
-    fn check_new_name(&self, name: &Str, collisions: &BTreeMap<String, &str>) -> Result<(), Refusal> {
+    fn check_new_name(&self, name: &Str, collisions: &BTreeMap<String, &str>) -> Result<(), Rejection> {
         if **name == *CLUSTER_METADATA_TOPIC {
             let message = format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+            return Err(Rejection::new(ErrorCode::InvalidRequest, message));
         }
         if let Some(reason) = topic_names::invalid_reason(name) {
-            return Err(Refusal::new(ErrorCode::InvalidTopicException, reason));
+            return Err(Rejection::new(ErrorCode::InvalidTopicException, reason));
         }
         if self.state.topic(name).is_some() {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorCode::TopicAlreadyExists,
                 format!("Topic '{name}' already exists."),
             ));
         }
         if let Some(other) = topic_names::in_metrics(name).and_then(|name| collisions.get(&name)) {
             let message = format!("Topic '{name}' collides with existing topic: {other}");
-            return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
+            return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         Ok(())
     }
 
     /// Returns the overrides as a map. If a key is given twice, the last value wins.
-    fn check_configs(&self, topic: &CreatableTopic) -> Result<BTreeMap<String, String>, Refusal> {
+    fn check_configs(&self, topic: &CreatableTopic) -> Result<BTreeMap<String, String>, Rejection> {
         let mut overrides = BTreeMap::new();
         let mut nulls: Vec<&str> = Vec::new();
         for config in &topic.configs {
@@ -150,21 +150,21 @@ impl TopicControl<'_> {
         }
         if !nulls.is_empty() {
             let message = format!("Null value not supported for topic configs: {}", nulls.join(","));
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            return Err(Rejection::new(ErrorCode::InvalidConfig, message));
         }
         Ok(overrides)
     }
 
-    fn placed(&self, topic: &CreatableTopic, random: &mut Random) -> Result<Vec<NewPartition>, Refusal> {
+    fn placed(&self, topic: &CreatableTopic, random: &mut Random) -> Result<Vec<NewPartition>, Rejection> {
         let (wanted, replication_factor) = (topic.num_partitions, topic.replication_factor);
         if replication_factor < -1 || replication_factor == 0 {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorCode::InvalidReplicationFactor,
                 "Replication factor must be larger than 0, or -1 to use the default value.",
             ));
         }
         if wanted < -1 || wanted == 0 {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorCode::InvalidPartitions,
                 "Number of partitions was set to an invalid non-positive value.",
             ));
@@ -173,10 +173,10 @@ impl TopicControl<'_> {
         let partitions = if wanted == -1 { config.default_partitions } else { wanted };
         let replication_factor =
             if replication_factor == -1 { config.default_replication_factor } else { replication_factor };
-        self.place(partitions.max(0) as usize, replication_factor, random).map_err(|refusal| {
+        self.place(partitions.max(0) as usize, replication_factor, random).map_err(|rejection| {
             let explained =
                 |why| format!("Unable to replicate the partition {replication_factor} time(s): {why}");
-            Refusal { message: refusal.message.map(explained), ..refusal }
+            Rejection { message: rejection.message.map(explained), ..rejection }
         })
     }
 
@@ -185,8 +185,8 @@ impl TopicControl<'_> {
         partitions: usize,
         replication_factor: i16,
         random: &mut Random,
-    ) -> Result<Vec<NewPartition>, Refusal> {
-        let reject = |why: &str| Refusal::new(ErrorCode::InvalidReplicationFactor, why);
+    ) -> Result<Vec<NewPartition>, Rejection> {
+        let reject = |why: &str| Rejection::new(ErrorCode::InvalidReplicationFactor, why);
         let placed = placement::place(self.state.usable_brokers(), partitions, replication_factor, random)
             .map_err(|error| reject(&error.to_string()))?;
         let partition = |replicas| {
@@ -196,11 +196,11 @@ impl TopicControl<'_> {
         placed.into_iter().map(partition).collect()
     }
 
-    fn assigned(&self, topic: &CreatableTopic) -> Result<Vec<NewPartition>, Refusal> {
+    fn assigned(&self, topic: &CreatableTopic) -> Result<Vec<NewPartition>, Rejection> {
         let not_default = |what: &str| {
             let message =
                 format!("A manual partition assignment was specified, but {what} was not set to -1.");
-            Refusal::new(ErrorCode::InvalidRequest, message)
+            Rejection::new(ErrorCode::InvalidRequest, message)
         };
         if topic.replication_factor != -1 {
             return Err(not_default("replication factor"));
@@ -214,14 +214,14 @@ impl TopicControl<'_> {
             let index = assignment.partition_index;
             if partitions.contains_key(&index) {
                 let message = format!("Found multiple manual partition assignments for partition {index}");
-                return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+                return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
             let partition = self.assigned_partition(index, &assignment.broker_ids, replication_factor)?;
             replication_factor = Some(assignment.broker_ids.len());
             partitions.insert(index, partition);
         }
         if !partitions.keys().copied().eq(0..partitions.len() as i32) {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 ErrorCode::InvalidReplicaAssignment,
                 "partitions should be a consecutive 0-based integer sequence",
             ));
@@ -234,7 +234,7 @@ impl TopicControl<'_> {
         index: i32,
         brokers: &[i32],
         replication_factor: Option<usize>,
-    ) -> Result<NewPartition, Refusal> {
+    ) -> Result<NewPartition, Rejection> {
         let replicas: Vec<NodeId> = brokers.iter().copied().map(NodeId).collect();
         check_assignment(self.state, &replicas, replication_factor)?;
         self.new_partition(replicas).ok_or_else(|| {
@@ -242,7 +242,7 @@ impl TopicControl<'_> {
                 "All brokers specified in the manual partition assignment for partition {index} are fenced or in \
                  controlled shutdown."
             );
-            Refusal::new(ErrorCode::InvalidReplicaAssignment, message)
+            Rejection::new(ErrorCode::InvalidReplicaAssignment, message)
         })
     }
 
@@ -274,7 +274,8 @@ impl TopicControl<'_> {
     pub fn delete(&self, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {
         let mut deletion = Deletion::default();
         if !self.state.config.delete_topic_enable {
-            let disabled = Err(Refusal::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."));
+            let disabled =
+                Err(Rejection::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled."));
             for name in &request.topic_names {
                 deletion.respond(Some(name.clone()), Uuid::ZERO, &disabled);
             }
@@ -283,7 +284,7 @@ impl TopicControl<'_> {
             }
             return deletion.outcome();
         }
-        let invalid = |why: &str| Err(Refusal::new(ErrorCode::InvalidRequest, why));
+        let invalid = |why: &str| Err(Rejection::new(ErrorCode::InvalidRequest, why));
         let mut names: Vec<Str> = request.topic_names.clone();
         let mut by_id: Vec<Uuid> = Vec::new();
         for topic in &request.topics {
@@ -311,7 +312,7 @@ impl TopicControl<'_> {
         for id in by_id.into_iter().filter(|id| !ids_twice.contains(id)) {
             match self.state.topic_by_id(id) {
                 Some(topic) => drop(to_delete.insert(id, Str::from(&*topic.name))),
-                None => deletion.respond(None, id, &Err(Refusal::of(ErrorCode::UnknownTopicId))),
+                None => deletion.respond(None, id, &Err(Rejection::of(ErrorCode::UnknownTopicId))),
             }
         }
         for name in names.into_iter().filter(|name| !twice.contains(name)) {
@@ -323,7 +324,7 @@ impl TopicControl<'_> {
                 }
                 Some(topic) => drop(to_delete.insert(topic.id, name)),
                 None => {
-                    let unknown = Err(Refusal::of(ErrorCode::UnknownTopicOrPartition));
+                    let unknown = Err(Rejection::of(ErrorCode::UnknownTopicOrPartition));
                     deletion.respond(Some(name), Uuid::ZERO, &unknown);
                 }
             }
@@ -360,10 +361,12 @@ impl TopicControl<'_> {
         request: &CreatePartitionsTopic,
         room: usize,
         random: &mut Random,
-    ) -> Result<Vec<MetadataRecord>, Refusal> {
-        let invalid = |message: String| Refusal::new(ErrorCode::InvalidPartitions, message);
-        let topic =
-            self.state.topic(&request.name).ok_or_else(|| Refusal::of(ErrorCode::UnknownTopicOrPartition))?;
+    ) -> Result<Vec<MetadataRecord>, Rejection> {
+        let invalid = |message: String| Rejection::new(ErrorCode::InvalidPartitions, message);
+        let topic = self
+            .state
+            .topic(&request.name)
+            .ok_or_else(|| Rejection::of(ErrorCode::UnknownTopicOrPartition))?;
         let (existing, wanted) = (topic.partitions.len(), request.count);
         if i64::from(wanted) == existing as i64 {
             return Err(invalid(format!("Topic already has {existing} partition(s).")));
@@ -377,7 +380,7 @@ impl TopicControl<'_> {
         let additional = wanted as usize - existing;
         if additional > room {
             let message = "Excessively large number of additional partitions per request.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+            return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
         // During a reassignment the replica list also contains the replicas being removed.
         let replication_factor = topic.partitions.values().next().map_or(1, |partition| {
@@ -390,7 +393,7 @@ impl TopicControl<'_> {
                     "Attempted to add {additional} additional partition(s), but only {} assignment(s) were specified.",
                     assignments.len()
                 );
-                return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, message));
+                return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
             }
             Some(assignments) => (existing as i32..)
                 .zip(assignments)
@@ -415,9 +418,9 @@ pub(crate) fn check_assignment(
     state: State<'_>,
     replicas: &[NodeId],
     replication_factor: Option<usize>,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     let reject = |why: String| {
-        Err(Refusal::new(
+        Err(Rejection::new(
             ErrorCode::InvalidReplicaAssignment,
             format!("The manual partition assignment includes {why}"),
         ))
@@ -450,11 +453,11 @@ pub(crate) fn check_assignment(
     }
 }
 
-fn rejected(name: &Str, refusal: &Refusal) -> CreatableTopicResult {
+fn rejected(name: &Str, rejection: &Rejection) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.clone(),
-        error_code: refusal.code.code(),
-        error_message: refusal.message.as_deref().map(Str::from),
+        error_code: rejection.code.code(),
+        error_message: rejection.message.as_deref().map(Str::from),
         configs: Some(Vec::new()),
         ..Default::default()
     }
@@ -473,7 +476,7 @@ struct Deletion {
 }
 
 impl Deletion {
-    fn respond(&mut self, name: Option<Str>, topic_id: Uuid, result: &Result<(), Refusal>) {
+    fn respond(&mut self, name: Option<Str>, topic_id: Uuid, result: &Result<(), Rejection>) {
         let (error_code, error_message) = code_and_message(result);
         self.responses.push(DeletableTopicResult { name, topic_id, error_code, error_message });
     }

@@ -17,7 +17,6 @@ mod value;
 pub use alter::{AlterOperation, edit_list};
 pub use check::{Rejection, check_client_metrics, check_group, check_topic};
 pub use def::{ConfigDef, ConfigType, Support, Synonym, UpdateMode, Valid};
-pub use dynamic::without_ignored as heeded;
 pub use dynamic::{BrokerTarget, NotDynamic, check_broker_value, ignored, not_dynamic, without_ignored};
 pub use effective::{
     ConfigMap, ConfigSource, Described, Layers, SynonymValue, broker_or_listener, broker_synonyms,

@@ -251,26 +251,28 @@ impl MetadataDelta {
         self.image.topics.add_names()?;
         let (old, new) = (&self.base, &self.image);
         let changes = &mut self.changes;
-        let gone_features = old.features.iter().filter(|(name, _)| new.features.level(name) == 0);
-        changes.features.extend(gone_features.map(|(name, _)| Arc::from(name)));
-        let gone_brokers = old.cluster.brokers().filter(|broker| new.cluster.broker(broker.id).is_none());
-        changes.brokers.extend(gone_brokers.map(|broker| broker.id));
-        let gone_controllers = old.cluster.controllers().filter(|c| new.cluster.controller(c.id).is_none());
-        changes.controllers.extend(gone_controllers.map(|controller| controller.id));
+        let removed_features = old.features.iter().filter(|(name, _)| new.features.level(name) == 0);
+        changes.features.extend(removed_features.map(|(name, _)| Arc::from(name)));
+        let removed_brokers = old.cluster.brokers().filter(|broker| new.cluster.broker(broker.id).is_none());
+        changes.brokers.extend(removed_brokers.map(|broker| broker.id));
+        let removed_controllers =
+            old.cluster.controllers().filter(|c| new.cluster.controller(c.id).is_none());
+        changes.controllers.extend(removed_controllers.map(|controller| controller.id));
         let configs: BTreeSet<_> = new.configs.iter().map(|(resource, _)| resource).collect();
-        let gone_configs = old.configs.iter().map(|(resource, _)| resource).filter(|r| !configs.contains(r));
-        changes.configs.extend(gone_configs.cloned());
-        let gone_quotas =
+        let removed_configs =
+            old.configs.iter().map(|(resource, _)| resource).filter(|r| !configs.contains(r));
+        changes.configs.extend(removed_configs.cloned());
+        let removed_quotas =
             old.client_quotas.iter().filter(|(entity, _)| new.client_quotas.of(entity).is_none());
-        changes.client_quotas.extend(gone_quotas.map(|(entity, _)| entity.clone()));
+        changes.client_quotas.extend(removed_quotas.map(|(entity, _)| entity.clone()));
         changes.producer_ids |= old.producer_ids != new.producer_ids;
         changes.acls.extend(old.acls.iter().map(|(id, _)| *id).filter(|id| new.acls.get(*id).is_none()));
-        let gone_scram =
+        let removed_scram =
             old.scram.iter().filter(|(mechanism, user, _)| new.scram.get(*mechanism, user).is_none());
-        changes.scram.extend(gone_scram.map(|(mechanism, user, _)| (mechanism, Arc::from(user))));
-        let gone_tokens =
+        changes.scram.extend(removed_scram.map(|(mechanism, user, _)| (mechanism, Arc::from(user))));
+        let removed_tokens =
             old.delegation_tokens.iter().filter(|(id, _)| new.delegation_tokens.get(id).is_none());
-        changes.delegation_tokens.extend(gone_tokens.map(|(id, _)| Arc::from(id)));
+        changes.delegation_tokens.extend(removed_tokens.map(|(id, _)| Arc::from(id)));
 
         self.in_snapshot = false;
         changes.topics =

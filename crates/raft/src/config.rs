@@ -59,10 +59,10 @@ pub(crate) enum PlantedBug {
     /// Grants a vote to candidates that lack committed records.
     VoteForShortLogs,
     /// Responds before its vote and epoch are stored.
-    AnswerBeforeStored,
+    RespondBeforeStored,
     /// Fetches on before what it has is synced.
     FetchBeforeFlushed,
-    /// Counts itself where its log ends, synced or not, and nobody else.
+    /// Counts its own log end, synced or not, and no other replica.
     CommitAlone,
     /// Lets the high watermark move over what earlier leaders left.
     CommitOldEpochs,

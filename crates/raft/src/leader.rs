@@ -51,7 +51,7 @@ pub(crate) struct VoterChange {
 #[derive(Debug)]
 pub(crate) enum ChangeStage {
     /// The new voter's supported versions are being queried.
-    AskVersions { voter: Voter, answer: AnswerWhen },
+    QueryVersions { voter: Voter, answer: AnswerWhen },
     /// An added voter's set is in the log at this offset.
     Added(Offset),
     /// The set without a removed voter is.
@@ -74,7 +74,7 @@ pub(crate) struct Leader {
     pub check_quorum_at: Millis,
     /// Voters that must be notified of this epoch, and when to check for voters that do not fetch.
     pub unnotified: BTreeSet<NodeId>,
-    pub tell_at: Millis,
+    pub notify_at: Millis,
     pub change: Option<VoterChange>,
     /// What voters say of themselves while kraft.version is 0.
     pub introduced: BTreeMap<NodeId, Voter>,
@@ -93,7 +93,7 @@ impl Leader {
             heard: BTreeSet::new(),
             check_quorum_at,
             unnotified: BTreeSet::new(),
-            tell_at: now,
+            notify_at: now,
             change: None,
             introduced: BTreeMap::new(),
             commits_old_epochs: false,

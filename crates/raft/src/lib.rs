@@ -19,7 +19,7 @@
 //! let mut raft = Raft::new(config, quorum-state, shape of the log, voters in the log)?;
 //! perform(raft.step(now, Event::Start));
 //! loop {
-//!     wait for: a request, an answer, a finished sync, proposals, or raft.deadline()
+//!     wait for: a request, a response, a finished sync, proposals, or raft.deadline()
 //!     perform(raft.step(now, event));
 //! }
 //! ```

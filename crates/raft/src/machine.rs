@@ -28,7 +28,7 @@ pub enum StartError {
     #[error("the log uses kraft.version {found}; this node supports {} to {}", supported.min, supported.max)]
     KRaftVersion { found: i16, supported: VersionRange },
     #[error("neither the log nor the configuration names a voter or a bootstrap server")]
-    NobodyToAsk,
+    NoPeers,
 }
 
 /// All replicas that a leader knows of, and how far they are.
@@ -114,7 +114,7 @@ pub struct Raft {
     stored: QuorumState,
     storing: usize,
     /// The messages to send once the pending stores are done.
-    held_answers: Vec<(Token, Response)>,
+    held_responses: Vec<(Token, Response)>,
     held_requests: Vec<Outgoing>,
     deadline: Millis,
     /// Why the machine has stopped for good.
@@ -136,7 +136,7 @@ impl Raft {
             return Err(StartError::KRaftVersion { found, supported });
         }
         if history.latest().is_empty() && config.bootstrap.is_empty() && history.configured().is_empty() {
-            return Err(StartError::NobodyToAsk);
+            return Err(StartError::NoPeers);
         }
         let random = Random::new(config.seed);
         Ok(Self {
@@ -157,7 +157,7 @@ impl Raft {
             left_alone: false,
             stored,
             storing: 0,
-            held_answers: Vec::new(),
+            held_responses: Vec::new(),
             held_requests: Vec::new(),
             deadline: Millis::MAX,
             fault: None,
@@ -178,7 +178,7 @@ impl Raft {
             Event::Flushed { end } => self.flushed_to(now, end),
             Event::Propose { records } => self.propose(now, records),
             Event::Request { token, request } => self.requested(now, token, request),
-            Event::Answered { id, result } => self.answered(now, id, result),
+            Event::Answered { id, result } => self.on_response(now, id, result),
             Event::SnapshotInstalled { snapshot, control } => self.snapshot_installed(snapshot, &control),
             Event::SnapshotsChanged { log_start, snapshots } => {
                 self.log.snapshots = snapshots;
@@ -363,10 +363,10 @@ impl Raft {
     fn enter(&mut self, state: State) {
         if let State::Leader(leader) = std::mem::replace(&mut self.state, state) {
             for parked in leader.parked {
-                self.answer(parked.token, ErrorCode::NotLeaderOrFollower, self.empty_fetch());
+                self.respond(parked.token, ErrorCode::NotLeaderOrFollower, self.empty_fetch());
             }
             if let Some(change) = leader.change {
-                self.answer_change(&change, ErrorCode::NotLeaderOrFollower, None);
+                self.respond_to_change(&change, ErrorCode::NotLeaderOrFollower, None);
             }
         }
     }
@@ -455,16 +455,16 @@ impl Raft {
         Leadership { epoch: self.epoch, leader: self.leader, endpoints: self.leader_endpoints.clone() }
     }
 
-    fn answer(&mut self, token: Token, error: ErrorCode, body: ResponseBody) {
+    fn respond(&mut self, token: Token, error: ErrorCode, body: ResponseBody) {
         let response = Response { error, message: None, leadership: self.leadership(), body };
         self.out.answers.push((token, response));
     }
 
     fn requested(&mut self, now: Millis, token: Token, request: Request) {
         match request {
-            Request::Vote(vote) => self.asked_for_vote(now, token, vote),
-            Request::BeginQuorumEpoch(begin) => self.told_of_epoch(now, token, begin),
-            Request::EndQuorumEpoch(end) => self.told_of_end(now, token, end),
+            Request::Vote(vote) => self.on_vote_request(now, token, vote),
+            Request::BeginQuorumEpoch(begin) => self.on_begin_quorum_epoch(now, token, begin),
+            Request::EndQuorumEpoch(end) => self.on_end_quorum_epoch(now, token, end),
             Request::Fetch(fetch) => self.serve_fetch(now, token, fetch),
             Request::FetchSnapshot(fetch) => self.serve_snapshot(now, token, fetch),
             Request::AddVoter(add) => self.add_voter(now, token, add),
@@ -472,14 +472,14 @@ impl Raft {
             Request::UpdateVoter(update) => self.update_voter(now, token, update),
             Request::ApiVersions => {
                 let kraft_version = Some(self.config.me.kraft_version);
-                self.answer(token, ErrorCode::None, ResponseBody::ApiVersions { kraft_version });
+                self.respond(token, ErrorCode::None, ResponseBody::ApiVersions { kraft_version });
             }
         }
     }
 
     /// Handles the parts common to all responses, then dispatches on the request's purpose.
-    fn answered(&mut self, now: Millis, id: RequestId, result: Result<Response, Failure>) {
-        let Some((to, purpose)) = self.peers.answered(id) else { return };
+    fn on_response(&mut self, now: Millis, id: RequestId, result: Result<Response, Failure>) {
+        let Some((to, purpose)) = self.peers.complete(id) else { return };
         let is_fetch = self.fetch == Some(id);
         if is_fetch {
             self.fetch = None;
@@ -747,10 +747,10 @@ impl Raft {
             self.out.store = Some(durable);
         }
         let mut out = std::mem::take(&mut self.out);
-        self.held_answers.append(&mut out.answers);
+        self.held_responses.append(&mut out.answers);
         self.held_requests.append(&mut out.requests);
-        if self.storing == 0 || self.config.has_bug(PlantedBug::AnswerBeforeStored) {
-            out.answers = std::mem::take(&mut self.held_answers);
+        if self.storing == 0 || self.config.has_bug(PlantedBug::RespondBeforeStored) {
+            out.answers = std::mem::take(&mut self.held_responses);
             out.requests = std::mem::take(&mut self.held_requests);
         }
         out

@@ -98,7 +98,7 @@ impl Peers {
     }
 
     /// Completes a request. Returns `None` if it was already completed or never sent.
-    pub fn answered(&mut self, id: RequestId) -> Option<(Destination, Purpose)> {
+    pub fn complete(&mut self, id: RequestId) -> Option<(Destination, Purpose)> {
         self.under_way.remove(&id)
     }
 

@@ -129,8 +129,8 @@ fn a_read_stops_at_its_limits() {
         assert_eq!(len(2, 5, sizes[2] - 1, FirstBatch::Whole), whole(sizes[2]));
         assert_eq!(len(5, 5, 1 << 20, FirstBatch::Whole), whole(0));
         assert_eq!(len(end, end, 1 << 20, FirstBatch::Whole), whole(0));
-        let refused = view.read(Offset(end + 1), Offset(end + 1), 1, FirstBatch::Whole).unwrap_err();
-        assert_eq!(refused.error_code().code(), 1);
+        let rejected = view.read(Offset(end + 1), Offset(end + 1), 1, FirstBatch::Whole).unwrap_err();
+        assert_eq!(rejected.error_code().code(), 1);
         dir.delete_log(log).unwrap();
     }
 }
@@ -215,8 +215,8 @@ fn followers_append_verbatim() {
     }
     assert_eq!(read_all(&follower.view(), Offset(0), 100), batches);
     assert_eq!(follower.epochs(), leader.epochs());
-    let refused = follower.append_as_follower(batches[3..4].to_vec(), NOW).unwrap_err();
-    assert!(refused.to_string().contains("append at offset 6"), "{refused}");
+    let rejected = follower.append_as_follower(batches[3..4].to_vec(), NOW).unwrap_err();
+    assert!(rejected.to_string().contains("append at offset 6"), "{rejected}");
 }
 
 /// A rejected append leaves no trace: the follower accepts the same batch again, and its later appends as leader follow
@@ -301,9 +301,9 @@ fn duplicates_return_their_original_offsets() {
     assert!(again.duplicate);
     assert_eq!((again.base_offset, again.last_offset), (first.base_offset, first.last_offset));
     assert_eq!(log.log_end_offset(), Offset(6));
-    let refused =
+    let rejected =
         log.stage(ValidBatch::trusted(producer_batch(9, 0, 7, 1, false)), LeaderEpoch(0), CLIENT, NOW);
-    assert_eq!(refused.unwrap_err().error_code().code(), 45);
+    assert_eq!(rejected.unwrap_err().error_code().code(), 45);
 }
 
 #[test]
@@ -464,9 +464,9 @@ fn a_fault_takes_the_log_offline_for_good() {
         assert_eq!(log.write_staged().unwrap_err().error_code().code(), 56);
         disk.heal();
         assert_eq!(log.log_end_offset(), Offset(0));
-        let refused =
+        let rejected =
             log.stage(ValidBatch::trusted(batch(1, 1, 0)), LeaderEpoch(0), CLIENT, NOW).unwrap_err();
-        assert_eq!(refused.error_code().code(), 56);
+        assert_eq!(rejected.error_code().code(), 56);
         assert!(log.is_offline() && log.view().is_offline());
     }
     let disk = SimDisk::new();

@@ -48,7 +48,7 @@ impl Cluster {
         (response.error_code, response.error_message.map(String::from).unwrap_or_default())
     }
 
-    fn ask_for(&mut self, name: &str, partitions: i32, replicas: i16) -> (i16, String) {
+    fn request_for(&mut self, name: &str, partitions: i32, replicas: i16) -> (i16, String) {
         let topic = CreatableTopic {
             name: Str::from(name),
             num_partitions: partitions,
@@ -230,7 +230,7 @@ fn topic_errors_use_kafkas_messages() {
         ("__cluster_metadata", 1, 1, 42, "Creation of internal topic __cluster_metadata is prohibited."),
         ("", 1, 1, 17, "Topic name is invalid: the empty string is not allowed"),
     ] {
-        assert_eq!(cluster.ask_for(name, partitions, replicas), (code, message.into()), "{name}");
+        assert_eq!(cluster.request_for(name, partitions, replicas), (code, message.into()), "{name}");
     }
 }
 

@@ -58,10 +58,10 @@ impl ConfigsImage {
 
     /// Returns a broker's config layers: its static config, and the valid dynamic configs for it and for all brokers.
     pub fn layers(&self, broker: NodeId, static_broker: ConfigMap) -> Layers {
-        let heeded = |target, resource| configs::heeded(target, self.of(&resource));
+        let applied = |target, resource| configs::without_ignored(target, self.of(&resource));
         Layers {
-            dynamic_broker: heeded(BrokerTarget::ThisBroker, ConfigResource::broker(broker)),
-            dynamic_default: heeded(BrokerTarget::AllBrokers, ConfigResource::default_broker()),
+            dynamic_broker: applied(BrokerTarget::ThisBroker, ConfigResource::broker(broker)),
+            dynamic_default: applied(BrokerTarget::AllBrokers, ConfigResource::default_broker()),
             static_broker,
         }
     }

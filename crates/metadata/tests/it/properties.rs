@@ -206,10 +206,10 @@ fn duplicate_topic_names_are_rejected_in_a_snapshot_too() {
     let topic = |n| MetadataRecord::from(TopicRecord { name: "t".into(), topic_id: topic_id(n) });
     let mut delta = MetadataDelta::new(&MetadataImage::default());
     delta.replay(&topic(1)).unwrap();
-    let refused = delta.replay(&topic(2)).unwrap_err();
+    let rejected = delta.replay(&topic(2)).unwrap_err();
     assert_eq!((delta.image().topics.len(), delta.image().topics.id("t")), (1, Some(topic_id(1))));
 
     let mut snapshot = MetadataDelta::from_snapshot(&MetadataImage::default());
     [1, 2].into_iter().for_each(|n| snapshot.replay(&topic(n)).unwrap());
-    assert_eq!(snapshot.finish_snapshot().unwrap_err(), refused);
+    assert_eq!(snapshot.finish_snapshot().unwrap_err(), rejected);
 }

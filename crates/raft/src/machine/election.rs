@@ -63,7 +63,7 @@ impl Raft {
         if self.is_due(now, election_at) || !self.may_stand() {
             return self.give_up(now);
         }
-        self.ask_for_votes(now, Ballot::PreVote);
+        self.request_votes(now, Ballot::PreVote);
     }
 
     pub(super) fn poll_candidate(&mut self, now: Millis, election_at: Millis) {
@@ -72,7 +72,7 @@ impl Raft {
         }
         self.count(now);
         if matches!(self.state, State::Candidate { .. }) {
-            self.ask_for_votes(now, Ballot::Vote);
+            self.request_votes(now, Ballot::Vote);
         }
     }
 
@@ -86,7 +86,7 @@ impl Raft {
         }
     }
 
-    fn ask_for_votes(&mut self, now: Millis, kind: Ballot) {
+    fn request_votes(&mut self, now: Millis, kind: Ballot) {
         let (State::Prospective { ballots, .. } | State::Candidate { ballots, .. }) = &self.state else {
             return;
         };
@@ -181,7 +181,7 @@ impl Raft {
     }
 
     /// A voter follows this leader.
-    pub(super) fn heard_of(&mut self, now: Millis, replica: crate::ReplicaKey) {
+    pub(super) fn note_follower(&mut self, now: Millis, replica: crate::ReplicaKey) {
         let voters = self.history.latest();
         if replica.id == self.me().id || !voters.contains(replica) {
             return;
@@ -201,7 +201,7 @@ impl Raft {
             // This node was elected after all, by votes that it had requested earlier.
             return self.resign(now);
         }
-        let (check_quorum_at, tell_at) = (leader.check_quorum_at, leader.tell_at);
+        let (check_quorum_at, notify_at) = (leader.check_quorum_at, leader.notify_at);
         let has_others = self.voters().ids().any(|id| id != self.me().id);
         if has_others && self.is_due(now, check_quorum_at) {
             let alone = self.voters().majority() <= usize::from(self.voters().contains(self.me()));
@@ -210,20 +210,20 @@ impl Raft {
             }
         }
         let period = self.config.fetch_timeout_ms / 2;
-        if has_others && self.is_due(now, tell_at) {
+        if has_others && self.is_due(now, notify_at) {
             let me = self.me().id;
             let State::Leader(leader) = &mut self.state else { return };
-            leader.tell_at = now + period;
+            leader.notify_at = now + period;
             let silent: Vec<NodeId> = leader.silent_voters(me, now + -period).collect();
             leader.unnotified.extend(silent);
             self.is_due(now, now + period);
         }
-        self.tell_of_epoch(now);
+        self.announce_epoch(now);
         self.expire_fetches(now);
         self.poll_change(now);
     }
 
-    fn tell_of_epoch(&mut self, now: Millis) {
+    fn announce_epoch(&mut self, now: Millis) {
         let State::Leader(leader) = &self.state else { return };
         for voter in leader.unnotified.clone() {
             let Some(to) = self.voter_destination(voter) else { continue };
@@ -264,7 +264,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn asked_for_vote(&mut self, now: Millis, token: Token, vote: Vote) {
+    pub(super) fn on_vote_request(&mut self, now: Millis, token: Token, vote: Vote) {
         let rejected = ResponseBody::Vote { granted: false };
         let Vote { kind, epoch, candidate, log_end, .. } = vote;
         let impossible = match kind {
@@ -273,19 +273,19 @@ impl Raft {
         };
         if log_end.offset < Offset::ZERO || !log_end.epoch.is_some() || impossible || !self.leaves_room(epoch)
         {
-            return self.answer(token, ErrorCode::InvalidRequest, rejected);
+            return self.respond(token, ErrorCode::InvalidRequest, rejected);
         }
         if epoch < self.epoch {
-            return self.answer(token, ErrorCode::FencedLeaderEpoch, rejected);
+            return self.respond(token, ErrorCode::FencedLeaderEpoch, rejected);
         }
         if !candidate.id.is_some() {
-            return self.answer(token, ErrorCode::InvalidRequest, rejected);
+            return self.respond(token, ErrorCode::InvalidRequest, rejected);
         }
         if epoch > self.epoch {
             self.detach(now, epoch, None);
         }
         if !self.is_meant(vote.voter) {
-            return self.answer(token, ErrorCode::InvalidVoterKey, rejected);
+            return self.respond(token, ErrorCode::InvalidVoterKey, rejected);
         }
         let granted = self.grants(&vote);
         if granted && kind == Ballot::Vote {
@@ -297,7 +297,7 @@ impl Raft {
                 *election_at = next;
             }
         }
-        self.answer(token, ErrorCode::None, ResponseBody::Vote { granted });
+        self.respond(token, ErrorCode::None, ResponseBody::Vote { granted });
     }
 
     /// Whether a request that names its voter means this replica.
@@ -326,28 +326,28 @@ impl Raft {
         }
     }
 
-    pub(super) fn told_of_epoch(&mut self, now: Millis, token: Token, begin: BeginQuorumEpoch) {
+    pub(super) fn on_begin_quorum_epoch(&mut self, now: Millis, token: Token, begin: BeginQuorumEpoch) {
         let body = ResponseBody::BeginQuorumEpoch;
         if begin.epoch < self.epoch {
-            return self.answer(token, ErrorCode::FencedLeaderEpoch, body);
+            return self.respond(token, ErrorCode::FencedLeaderEpoch, body);
         }
         let heard =
             Leadership { epoch: begin.epoch, leader: Some(begin.leader), endpoints: begin.endpoints.into() };
         if !begin.leader.is_some() || !self.adopt(now, &heard) {
-            return self.answer(token, ErrorCode::InvalidRequest, body);
+            return self.respond(token, ErrorCode::InvalidRequest, body);
         }
         let error = if self.is_meant(begin.voter) { ErrorCode::None } else { ErrorCode::InvalidVoterKey };
-        self.answer(token, error, body);
+        self.respond(token, error, body);
     }
 
-    pub(super) fn told_of_end(&mut self, now: Millis, token: Token, end: EndQuorumEpoch) {
+    pub(super) fn on_end_quorum_epoch(&mut self, now: Millis, token: Token, end: EndQuorumEpoch) {
         let body = ResponseBody::EndQuorumEpoch;
         if end.epoch < self.epoch {
-            return self.answer(token, ErrorCode::FencedLeaderEpoch, body);
+            return self.respond(token, ErrorCode::FencedLeaderEpoch, body);
         }
         let heard = Leadership { epoch: end.epoch, leader: Some(end.leader), endpoints: [].into() };
         if !end.leader.is_some() || !self.adopt(now, &heard) {
-            return self.answer(token, ErrorCode::InvalidRequest, body);
+            return self.respond(token, ErrorCode::InvalidRequest, body);
         }
         let wait = self.successor_wait(&end.preferred);
         if let State::Follower(follower) = &mut self.state {
@@ -355,7 +355,7 @@ impl Raft {
             // That leader is no longer a reason to reject a successor.
             follower.has_fetched = false;
         }
-        self.answer(token, ErrorCode::None, body);
+        self.respond(token, ErrorCode::None, body);
     }
 
     /// How long to wait before standing after the leader has resigned: the best successor first, so that the others do

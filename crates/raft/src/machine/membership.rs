@@ -18,7 +18,7 @@ const CAUGHT_UP_WITHIN_MS: i64 = 3_600_000;
 /// The error code and message of a rejected change.
 type Rejection = (ErrorCode, Option<String>);
 
-fn refusal<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Rejection> {
+fn rejection<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Rejection> {
     Err((error, Some(message.into())))
 }
 
@@ -75,13 +75,13 @@ impl Raft {
         }
         let late = ErrorCode::RequestTimedOut;
         if leader.change.is_some() {
-            return refusal(
+            return rejection(
                 late,
                 "Request timed out waiting for leader to handle previous voter change request",
             );
         }
         let Some(high_watermark) = leader.high_watermark else {
-            return refusal(
+            return rejection(
                 late,
                 "Request timed out waiting for leader to establish HWM and fence previous voter changes",
             );
@@ -91,13 +91,13 @@ impl Raft {
             let message = format!(
                 "Cluster doesn't support {doing} voter because the kraft.version feature is {version}"
             );
-            return refusal(ErrorCode::UnsupportedVersion, message);
+            return rejection(ErrorCode::UnsupportedVersion, message);
         }
         match self.history.latest_offset() {
             Some(at) if at < high_watermark => Ok(()),
             at => {
                 let at = at.map_or("Optional.empty".into(), |at| format!("Optional[{at}]"));
-                refusal(
+                rejection(
                     late,
                     format!(
                         "Request timed out waiting for voters to commit the latest voter change at {at} with HWM \
@@ -108,23 +108,28 @@ impl Raft {
         }
     }
 
-    fn answer_with(&mut self, token: Token, body: ResponseBody, (error, message): Rejection) {
+    fn respond_with(&mut self, token: Token, body: ResponseBody, (error, message): Rejection) {
         self.out.answers.push((token, Response { error, message, leadership: self.leadership(), body }));
     }
 
-    pub(super) fn answer_change(&mut self, change: &VoterChange, error: ErrorCode, message: Option<String>) {
+    pub(super) fn respond_to_change(
+        &mut self,
+        change: &VoterChange,
+        error: ErrorCode,
+        message: Option<String>,
+    ) {
         let body = match change.stage {
-            ChangeStage::AskVersions { .. } | ChangeStage::Added(_) => ResponseBody::AddVoter,
+            ChangeStage::QueryVersions { .. } | ChangeStage::Added(_) => ResponseBody::AddVoter,
             ChangeStage::Removed(_) => ResponseBody::RemoveVoter,
         };
-        self.answer_with(change.token, body, (error, message));
+        self.respond_with(change.token, body, (error, message));
     }
 
     fn finish_change(&mut self, error: ErrorCode, message: Option<String>) {
         if let State::Leader(leader) = &mut self.state
             && let Some(change) = leader.change.take()
         {
-            self.answer_change(&change, error, message);
+            self.respond_to_change(&change, error, message);
         }
     }
 
@@ -141,12 +146,12 @@ impl Raft {
 
     pub(super) fn add_voter(&mut self, now: Millis, token: Token, add: AddVoter) {
         match self.check_add(&add) {
-            Err(refusal) => self.answer_with(token, ResponseBody::AddVoter, refusal),
+            Err(rejection) => self.respond_with(token, ResponseBody::AddVoter, rejection),
             Ok(()) => {
                 let AddVoter { key, endpoints, answer } = add;
                 let kraft_version = VersionRange { min: 0, max: 0 };
                 let voter = Voter { key, endpoints, kraft_version };
-                self.begin_change(now, token, ChangeStage::AskVersions { voter, answer });
+                self.begin_change(now, token, ChangeStage::QueryVersions { voter, answer });
             }
         }
     }
@@ -156,14 +161,14 @@ impl Raft {
             return Err((ErrorCode::NotLeaderOrFollower, None));
         }
         if !add.key.id.is_some() || add.key.directory.is_zero() {
-            return refusal(ErrorCode::InvalidRequest, "Add voter request didn't include a valid voter");
+            return rejection(ErrorCode::InvalidRequest, "Add voter request didn't include a valid voter");
         }
         self.check_endpoints("Add", &add.endpoints)?;
         self.may_change("adding")?;
         if self.voters().get(add.key.id).is_some() {
             let (key, voters) = (add.key, keys(self.voters()));
             let message = format!("The voter id for {key} is already part of the set of voters {voters:?}.");
-            return refusal(ErrorCode::DuplicateVoter, message);
+            return rejection(ErrorCode::DuplicateVoter, message);
         }
         Ok(())
     }
@@ -185,14 +190,14 @@ impl Raft {
              ListenerName({listener})",
             shown.join(", ")
         );
-        refusal(ErrorCode::InvalidRequest, message)
+        rejection(ErrorCode::InvalidRequest, message)
     }
 
     pub(super) fn poll_change(&mut self, now: Millis) {
         let State::Leader(leader) = &self.state else { return };
         let Some(change) = &leader.change else { return };
         let (until, mut asked) = (change.until, None);
-        if let ChangeStage::AskVersions { voter, .. } = &change.stage {
+        if let ChangeStage::QueryVersions { voter, .. } = &change.stage {
             asked = self.destination(voter.key.id, &voter.endpoints).map(|to| (to, voter.key.id));
         }
         if self.is_due(now, until) {
@@ -211,7 +216,7 @@ impl Raft {
         supported: Option<VersionRange>,
     ) {
         let State::Leader(leader) = &mut self.state else { return };
-        let Some(VoterChange { stage: ChangeStage::AskVersions { voter, answer }, .. }) = &leader.change
+        let Some(VoterChange { stage: ChangeStage::QueryVersions { voter, answer }, .. }) = &leader.change
         else {
             return;
         };
@@ -259,7 +264,7 @@ impl Raft {
 
     pub(super) fn remove_voter(&mut self, now: Millis, token: Token, key: ReplicaKey) {
         match self.check_remove(key) {
-            Err(refusal) => self.answer_with(token, ResponseBody::RemoveVoter, refusal),
+            Err(rejection) => self.respond_with(token, ResponseBody::RemoveVoter, rejection),
             Ok(()) => {
                 let at = self.append_voters(now, self.voters().without(key.id));
                 self.begin_change(now, token, ChangeStage::Removed(at));
@@ -272,13 +277,13 @@ impl Raft {
             return Err((ErrorCode::NotLeaderOrFollower, None));
         }
         if !key.id.is_some() || key.directory.is_zero() {
-            return refusal(ErrorCode::InvalidRequest, "Remove voter request didn't include a valid voter");
+            return rejection(ErrorCode::InvalidRequest, "Remove voter request didn't include a valid voter");
         }
         self.may_change("removing")?;
         let voters = self.voters();
         if voters.get(key.id).is_none_or(|voter| voter.key != key) || voters.len() == 1 {
             let message = format!("Cannot remove voter {key} from the set of voters {:?}", keys(voters));
-            return refusal(ErrorCode::VoterNotFound, message);
+            return rejection(ErrorCode::VoterNotFound, message);
         }
         Ok(())
     }
@@ -298,7 +303,7 @@ impl Raft {
 
     pub(super) fn update_voter(&mut self, now: Millis, token: Token, update: UpdateVoter) {
         let result = self.try_update(now, update).err().unwrap_or((ErrorCode::None, None));
-        self.answer_with(token, ResponseBody::UpdateVoter, result);
+        self.respond_with(token, ResponseBody::UpdateVoter, result);
     }
 
     fn try_update(&mut self, now: Millis, update: UpdateVoter) -> Result<(), Rejection> {
@@ -321,7 +326,7 @@ impl Raft {
         if !self.voters().contains(voter.key) {
             return Err((ErrorCode::VoterNotFound, None));
         }
-        self.heard_of(now, voter.key);
+        self.note_follower(now, voter.key);
         if version >= 1 {
             self.append_voters(now, self.voters().with(voter));
         } else if let State::Leader(leader) = &mut self.state {

@@ -37,7 +37,7 @@ impl Raft {
             || (epoch.is_some() && position.epoch > epoch);
         let invalid = is_invalid.then_some(ErrorCode::InvalidRequest);
         if let Some(error) = invalid.or_else(|| self.not_leader_of(epoch)) {
-            return self.answer(token, error, self.empty_fetch());
+            return self.respond(token, error, self.empty_fetch());
         }
         let until = now + wait_ms_max;
         if let Some(fetch) = self.try_fetch(now, token, fetch, now < until)
@@ -63,7 +63,7 @@ impl Raft {
                 let has_data = position.offset < self.log.end.offset;
                 let State::Leader(leader) = &self.state else {
                     // Its own removal was committed by this very fetch.
-                    self.answer(token, ErrorCode::NotLeaderOrFollower, self.empty_fetch());
+                    self.respond(token, ErrorCode::NotLeaderOrFollower, self.empty_fetch());
                     return None;
                 };
                 let has_news = fetch.high_watermark < leader.high_watermark.unwrap_or(Offset::NONE);
@@ -77,7 +77,7 @@ impl Raft {
         let State::Leader(leader) = &self.state else { return None };
         let high_watermark = leader.high_watermark.unwrap_or(Offset::NONE);
         let body = ResponseBody::Fetch(Fetched { high_watermark, log_start: self.log.start, content });
-        self.answer(token, ErrorCode::None, body);
+        self.respond(token, ErrorCode::None, body);
         None
     }
 
@@ -86,7 +86,7 @@ impl Raft {
         if !replica.id.is_some() || replica.id == self.me().id {
             return;
         }
-        self.heard_of(now, replica);
+        self.note_follower(now, replica);
         if let State::Leader(leader) = &mut self.state {
             leader.progressed(now, replica, end, self.log.end.offset);
             self.advance(now);
@@ -127,9 +127,9 @@ impl Raft {
             }
         });
         if let Some(error) = error {
-            return self.answer(token, error, body(0));
+            return self.respond(token, error, body(0));
         }
-        self.heard_of(now, replica);
-        self.answer(token, ErrorCode::None, body(bytes_max));
+        self.note_follower(now, replica);
+        self.respond(token, ErrorCode::None, body(bytes_max));
     }
 }

@@ -4,9 +4,9 @@
 //! `join`: observers request to join; `apache`: leaders reject snapshots as Apache Kafka 4.4.0 does), `run MS`,
 //! `propose NODE RECORDS`, `crash NODE`, `wipe NODE`, `start NODE`, `stored-epoch NODE EPOCH` (while it does not run),
 //! `cut A B` (`cut A > B`: one way), `heal`, `isolate NODE`, `snapshot NODE`, `shutdown NODE`, `may-stop NODE`,
-//! `resign NODE`, `add`/`remove NODE` (asked of the leader), `version N`, `ask NODE KIND key=value…` (vote, pre-vote,
+//! `resign NODE`, `add`/`remove NODE` (sent to the leader), `version N`, `ask NODE KIND key=value…` (vote, pre-vote,
 //! begin, end, fetch, snapshot, update), `status`, `log NODE`. `leader` stands for the leader's number. What takes time
-//! prints who became what.
+//! prints the role changes.
 
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_scenario::Words;

@@ -146,7 +146,7 @@ fn every_deliberate_fault_is_found() {
     for (planted_bug, seed) in [
         (PlantedBug::VoteTwice, 2),
         (PlantedBug::VoteForShortLogs, 0),
-        (PlantedBug::AnswerBeforeStored, 29),
+        (PlantedBug::RespondBeforeStored, 29),
         (PlantedBug::FetchBeforeFlushed, 0),
         (PlantedBug::CommitAlone, 0),
         (PlantedBug::CommitOldEpochs, 1713),

@@ -382,7 +382,7 @@ impl World {
             Happening::Response { to, id, result, marks, .. } if is_alive(self, to) => {
                 let node = self.nodes.get_mut(&to).expect("it is alive");
                 if node.pending.remove(&id) {
-                    self.answered(to, id, result, marks);
+                    self.on_response(to, id, result, marks);
                 }
             }
             _ => {}
@@ -451,7 +451,7 @@ impl World {
         self.perform(id, actions, None, &[]);
     }
 
-    fn answered(&mut self, node: i32, id: RequestId, result: Result<Response, Failure>, marks: Vec<u64>) {
+    fn on_response(&mut self, node: i32, id: RequestId, result: Result<Response, Failure>, marks: Vec<u64>) {
         let response = result.as_ref().ok().cloned();
         let raft = &mut self.nodes.get_mut(&node).expect("it is alive").raft;
         let actions = raft.step(self.now, Event::Answered { id, result });
@@ -509,7 +509,7 @@ impl World {
         }
         self.flush(id);
         for (token, response) in answers {
-            self.answer(id, token, response);
+            self.send_response(id, token, response);
         }
         for outgoing in requests {
             self.request(id, outgoing);
@@ -546,7 +546,7 @@ impl World {
         self.later(delay, life, Happening::Flushed { node: id, up_to: end, cuts });
     }
 
-    fn answer(&mut self, id: i32, token: Token, mut response: Response) {
+    fn send_response(&mut self, id: i32, token: Token, mut response: Response) {
         let asker = self.nodes.get_mut(&id).and_then(|node| node.senders.remove(&token));
         let (asker, request) = asker.expect("a request is answered once");
         let mut marks = Vec::new();
