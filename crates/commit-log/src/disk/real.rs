@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::FlockOperation;
 
 use super::{DirEntry, Disk, DiskFile, OpenMode};
 
@@ -71,10 +71,14 @@ impl Disk for RealDisk {
         File::open(dir)?.sync_all()
     }
 
+    #[cfg(target_os = "linux")]
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        #[cfg(target_os = "linux")]
-        return Ok(rustix::fs::syncfs(File::open(dir)?)?);
-        #[cfg(not(target_os = "linux"))]
+        Ok(rustix::fs::syncfs(File::open(dir)?)?)
+    }
+
+    /// Only Linux has `syncfs`. The caller syncs file by file instead.
+    #[cfg(not(target_os = "linux"))]
+    fn sync_all(&self, _dir: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -176,10 +180,14 @@ impl DiskFile for RealFile {
         self.0.sync_data()
     }
 
+    #[cfg(target_os = "linux")]
     fn allocate(&self, position: u64, len: u64) {
-        #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, position, len);
+        let _ = rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, position, len);
     }
+
+    /// Reserving space is only a hint, and there is no portable way to do it without changing the length.
+    #[cfg(not(target_os = "linux"))]
+    fn allocate(&self, _position: u64, _len: u64) {}
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.0.as_fd())
