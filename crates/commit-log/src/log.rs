@@ -10,6 +10,7 @@
 //! epochs.
 
 mod append;
+mod invariants;
 pub(crate) mod load;
 mod recover;
 mod replay;
@@ -68,6 +69,8 @@ pub struct Log {
     /// The segments, ascending; the last one is active. The same list is published.
     segments: Vec<Arc<Segment>>,
     epochs: EpochCache,
+    /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
+    leader_epoch: Option<LeaderEpoch>,
     producers: ProducerStates,
     active: Active,
     staged: StagedBatches,
@@ -187,6 +190,7 @@ impl Log {
         self.shared
             .last_stable
             .store(stable.max(self.log_start_offset().min(high_watermark)).0, Ordering::Release);
+        self.assert_offsets();
     }
 
     pub fn epochs(&self) -> &EpochCache {
@@ -199,6 +203,7 @@ impl Log {
 
     /// Notes that this node leads in `epoch` from the log end on. Called on becoming leader, before any append.
     pub fn become_leader(&mut self, epoch: LeaderEpoch) {
+        self.leader_epoch = Some(epoch);
         self.assign_epoch(epoch, self.next_offset);
     }
 
@@ -209,6 +214,7 @@ impl Log {
     }
 
     fn publish_epochs(&mut self) {
+        self.assert_epochs();
         self.epochs_dirty = true;
         self.shared.epochs.store(Arc::new(self.epochs.clone()));
     }
@@ -284,11 +290,18 @@ impl Log {
     }
 
     fn publish_segments(&mut self) {
+        self.assert_segments();
         self.shared.segments.store(Arc::new(self.segments.clone()));
     }
 
     /// Makes `segment`, the last one, the active one, and says what is in it.
     fn activate(&mut self, segment: Arc<Segment>, next_offset: Offset) -> Result<(), StorageError> {
+        assert!(
+            next_offset >= segment.base_offset,
+            "{}: log end {next_offset} is below the base offset {} of the active segment",
+            self.partition(),
+            segment.base_offset,
+        );
         let last_indexed = segment.time_index.last().during("read", || segment.time_index.file().path())?;
         self.active = Active {
             size: segment.size_bytes(),

@@ -98,6 +98,14 @@ impl Tail {
 
     /// Adds a written batch. A batch without bytes releases the bytes of all earlier ones.
     pub(crate) fn push(&mut self, batch: TailBatch) {
+        assert!(
+            batch.position == self.end_position && batch.base_offset >= self.end_offset,
+            "batch at offset {} and position {} does not follow the tail's end at offset {} and position {}",
+            batch.base_offset,
+            batch.position,
+            self.end_offset,
+            self.end_position,
+        );
         self.end_offset = batch.next_offset;
         self.end_position = batch.position + batch.size as u64;
         if self.batches.len() == BATCHES_MAX {

@@ -250,6 +250,13 @@ impl LogView {
             Some(split) => (split.position - batch.position) as usize,
             None => found,
         };
+        assert!(
+            batch.position + size as u64 <= tail.end_position,
+            "{}: read of {size} bytes at position {} passes the written end {}",
+            self.partition(),
+            batch.position,
+            tail.end_position,
+        );
         let mut plan = ReadPlan {
             base_offset: Some(batch.base_offset),
             upper_bound: request.upper_bound,

@@ -55,6 +55,7 @@ impl Log {
         now: Millis,
     ) -> Result<Staged, AppendError> {
         self.check_online()?;
+        self.assert_current_epoch(leader_epoch);
         let header = batch.header();
         if matches!(origin, AppendOrigin::Client { .. })
             && header.has_producer_id()
@@ -100,6 +101,10 @@ impl Log {
     fn check_verbatim(&self, batch: &Batch, end: Offset) -> Result<(), AppendError> {
         self.check_size(batch.bytes.len())?;
         let header = &batch.header;
+        if header.last_offset_delta < 0 {
+            let (base, delta) = (header.base_offset, header.last_offset_delta);
+            return Err(AppendError::Corrupt(format!("negative last offset delta {delta} at offset {base}")));
+        }
         let holds_no_batch =
             || end == self.next_offset && self.staged.batches.is_empty() && self.size_bytes() == 0;
         if header.base_offset >= end || header.last_offset() >= end && holds_no_batch() {
@@ -176,6 +181,7 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         let header = batch.header;
+        self.assert_follows(&header);
         let size = batch.size_bytes() as u64;
         if self.is_roll_due(&header, size, now) {
             self.write_staged()?;
@@ -285,6 +291,12 @@ impl Log {
         let context = || segment.log.path();
         let file = segment.file()?;
         let (start, end) = (self.staged.position, self.active.size);
+        assert_eq!(
+            start,
+            segment.size_bytes(),
+            "{}: append does not start at the segment's end",
+            self.partition()
+        );
         if end > self.allocated_to && (self.config.preallocate || end - start >= ALLOCATE_FOR_BYTES_MIN) {
             let room = u64::from(self.config.segment_bytes).saturating_sub(end);
             let wanted = if self.config.preallocate { ALLOCATE_AHEAD_BYTES_MAX } else { end / 4 };
@@ -305,6 +317,8 @@ impl Log {
             file.write_all_vectored_at(slices, position).during("append to", context)?;
             position += size;
         }
+        // Readers are about to see everything below `end`.
+        assert_eq!(position, end, "{}: bytes written differ from bytes staged", self.partition());
         for entry in self.staged.index.drain(..) {
             segment.index.push(entry).during("write", || segment.index.file().path())?;
         }
@@ -328,6 +342,7 @@ impl Log {
             }
         }
         self.shared.log_end.store(self.next_offset.0, Ordering::Release);
+        self.assert_offsets();
     }
 }
 

@@ -176,7 +176,12 @@ impl Loader {
         // A log that is damaged after a clean shutdown is not opened, because the broker has registered as having all
         // its data. The next start recovers it as after a crash.
         let mut end = match self.segments.last() {
-            Some(last) => next_offset(last)?,
+            // No checksum covers a batch's base offset, so damage can put it below its segment. A segment that holds
+            // any batch has used its own base offset.
+            Some(last) => {
+                let used = i64::from(last.size_bytes() > 0);
+                next_offset(last)?.max(Offset(last.base_offset.0.saturating_add(used)))
+            }
             None => self.options.log_start,
         };
         if end < self.options.log_start {
@@ -226,6 +231,7 @@ impl Loader {
             segments: self.segments,
             epochs_dirty: self.epochs != self.epochs_before,
             epochs: self.epochs,
+            leader_epoch: None,
             producers: ProducerStates::default(),
             active: Active {
                 segment: active.clone(),

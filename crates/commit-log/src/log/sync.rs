@@ -377,6 +377,7 @@ impl Log {
                 self.shared.recovery_point.store(outcome.up_to.0, Ordering::Release);
             }
         }
+        self.assert_offsets();
         Ok(())
     }
 }

@@ -57,6 +57,7 @@ impl Log {
         position: u64,
         now: Millis,
     ) -> Result<(), StorageError> {
+        self.leader_epoch = None;
         self.lower_recovery_point(offset)?;
         // Highest first: a crash in between leaves a log without holes.
         let keep = self.segments.partition_point(|segment| segment.base_offset <= offset);
@@ -82,6 +83,7 @@ impl Log {
         self.staged.batches.clear();
         self.staged.index.clear();
         self.staged.time_index.clear();
+        self.leader_epoch = None;
         self.lower_recovery_point(offset)?;
         let removed: Vec<_> = self.segments.drain(..).rev().collect();
         for segment in removed {

@@ -3,6 +3,7 @@
 mod compaction;
 mod crash;
 mod golden;
+mod invariants;
 mod life;
 mod model;
 mod support;
