@@ -118,6 +118,7 @@ impl Leader {
         config: LeaderConfig,
         now: Millis,
     ) -> (Self, Moved) {
+        assert_eq!(registration.leader, node, "a node that is not the registered leader started to lead");
         let mut leader = Self {
             node,
             config,
@@ -132,6 +133,7 @@ impl Leader {
             high_watermark: log.high_watermark,
             followers: Vec::new(),
         };
+        leader.assert_offsets();
         leader.set_replicas(&registration.replicas, now);
         let moved = leader.moved(now);
         (leader, moved)
@@ -139,7 +141,12 @@ impl Leader {
 
     /// Applies a newer registration of the same leader epoch, which resolves any pending ISR change.
     pub fn update(&mut self, registration: &Registration, now: Millis) -> Moved {
-        debug_assert_eq!(registration.leader_epoch, self.leader_epoch, "a new epoch is a new leader");
+        assert!(
+            registration.leader_epoch == self.leader_epoch,
+            "registration of leader epoch {} applied to the leader of epoch {}",
+            registration.leader_epoch,
+            self.leader_epoch,
+        );
         if registration.partition_epoch <= self.partition_epoch {
             return Moved::default();
         }
@@ -187,6 +194,11 @@ impl Leader {
 
     /// The log has grown to `log_end`.
     pub fn appended(&mut self, log_end: Offset, now: Millis) -> Option<Offset> {
+        assert!(
+            log_end >= self.log_end,
+            "leader's log end offset went back from {} to {log_end}",
+            self.log_end
+        );
         for follower in &mut self.followers {
             // The follower was caught up until now. Idle followers do not report each partition individually.
             if follower.log_end == self.log_end && follower.last_fetch > Millis(0) {
@@ -200,14 +212,20 @@ impl Leader {
 
     /// Everything below `synced` is on the disk.
     pub fn synced(&mut self, synced: Offset, now: Millis) -> Moved {
+        assert!(synced >= self.synced, "leader's synced offset went back from {} to {synced}", self.synced);
         self.synced = synced;
         self.moved(now)
     }
 
     /// The log now begins at `log_start`.
     pub fn log_started(&mut self, log_start: Offset) {
+        assert!(
+            log_start >= self.log_start,
+            "leader's log start offset went back from {} to {log_start}",
+            self.log_start
+        );
         self.log_start = log_start;
-        self.high_watermark = self.high_watermark.max(log_start);
+        self.set_high_watermark(self.high_watermark.max(log_start));
     }
 
     /// Records a follower's fetch at `fetch.offset`, which shows that it has all earlier records. `eligible` means that
@@ -328,6 +346,14 @@ impl Leader {
             Pending::Expand(replica) => self.isr.iter().copied().chain([*replica]).collect(),
             Pending::Shrink(gone) => self.isr.iter().copied().filter(|id| !gone.contains(id)).collect(),
         };
+        // The committed ISR comes from the controller and may be anything, so only the difference is asserted.
+        assert!(
+            wanted.contains(&self.node) == self.isr.contains(&self.node)
+                && wanted.iter().all(|id| self.isr.contains(id) || self.follower(*id).is_some()),
+            "ISR change from {:?} to {wanted:?} drops leader {} or adds a node that is not a replica",
+            self.isr,
+            self.node,
+        );
         let epoch_of = |id| self.follower(id).map_or(BrokerEpoch::NONE, |follower| follower.broker_epoch);
         Some(AlterIsr {
             leader_epoch: self.leader_epoch,
@@ -359,8 +385,28 @@ impl Leader {
         if committed <= self.high_watermark {
             return None;
         }
-        self.high_watermark = committed;
+        self.set_high_watermark(committed);
         Some(committed)
+    }
+
+    fn set_high_watermark(&mut self, offset: Offset) {
+        assert!(
+            offset >= self.high_watermark,
+            "leader's high watermark went back from {} to {offset}",
+            self.high_watermark
+        );
+        self.high_watermark = offset;
+        self.assert_offsets();
+    }
+
+    /// The offsets come from the local log. A follower's fetch can hold the high watermark back, but never raise it
+    /// past the log end.
+    fn assert_offsets(&self) {
+        let (start, high_watermark, end) = (self.log_start, self.high_watermark, self.log_end);
+        assert!(
+            start <= high_watermark && high_watermark <= end,
+            "leader's offsets are out of order: log start {start}, high watermark {high_watermark}, log end {end}",
+        );
     }
 
     fn is_caught_up(&self, follower: &FollowerProgress, now: Millis) -> bool {
