@@ -126,6 +126,11 @@ impl Controller {
         base: Offset,
         records: &[MetadataRecord],
     ) -> Result<(), ReplayError> {
+        assert!(
+            base >= self.next_offset,
+            "records replayed at offset {base}, below the next offset {}",
+            self.next_offset
+        );
         let mut delta = MetadataDelta::new(&self.image);
         for (record, offset) in records.iter().zip(base.0..) {
             delta.replay(record)?;

@@ -148,7 +148,41 @@ impl<'a> PartitionChange<'a> {
         }
         let unchanged =
             PartitionChangeRecord { topic_id: self.topic_id, partition_id: self.index, ..Default::default() };
-        (record != unchanged).then_some(MetadataRecord::PartitionChange(record))
+        if record == unchanged {
+            return None;
+        }
+        self.assert_invariants(&record);
+        Some(MetadataRecord::PartitionChange(record))
+    }
+
+    /// Asserts that `record` keeps a consistent partition consistent, and increments its epochs.
+    ///
+    /// Input must never abort the controller, so partitions that are already odd are exempt: another controller may
+    /// have written anything, and a broker can register with a negative id, which has a special meaning as a leader.
+    fn assert_invariants(&self, record: &PartitionChangeRecord) {
+        let before = self.partition;
+        let is_regular = is_consistent(before)
+            && before.replicas.iter().chain(&self.replicas).all(|id| id.is_some())
+            && before.replicas.iter().any(|id| !before.adding_replicas.contains(id));
+        if !is_regular {
+            return;
+        }
+        let (topic, index) = (self.topic, self.index);
+        let after = before
+            .merge(record)
+            .unwrap_or_else(|error| panic!("{topic}-{index}: change {record:?} cannot be replayed: {error}"));
+        assert!(
+            is_consistent(&after) && !after.elr.iter().any(|id| after.isr.contains(id)),
+            "{topic}-{index}: change leaves leader, ISR, ELR and replicas inconsistent: {before:?} becomes {after:?}",
+        );
+        let leader_epochs = after.leader_epoch.0.wrapping_sub(before.leader_epoch.0);
+        let needs_new_epoch =
+            after.leader != before.leader || before.replicas.iter().any(|id| !after.replicas.contains(id));
+        assert!(
+            after.partition_epoch.0.wrapping_sub(before.partition_epoch.0) == 1
+                && (leader_epochs == 1 || leader_epochs == 0 && !needs_new_epoch),
+            "{topic}-{index}: change does not increment the epochs: {before:?} becomes {after:?}",
+        );
     }
 
     fn complete_reassignment(&mut self) {
@@ -206,6 +240,8 @@ impl<'a> PartitionChange<'a> {
             && self.state.elr_enabled()
             && elr.is_empty()
             && self.isr.is_empty()
+            // A cancelled reassignment may have removed its replica since it led.
+            && self.replicas.contains(&last_known)
             && acceptable(last_known)
         {
             return unclean(last_known);
@@ -292,6 +328,12 @@ impl<'a> PartitionChange<'a> {
     }
 }
 
+/// Returns whether the ISR is a subset of the replicas and contains the leader, if there is one.
+fn is_consistent(partition: &PartitionRegistration) -> bool {
+    partition.isr.iter().all(|id| partition.replicas.contains(id))
+        && (partition.leader == NodeId::NONE || partition.isr.contains(&partition.leader))
+}
+
 struct Elected {
     leader: NodeId,
     unclean: bool,
@@ -302,4 +344,35 @@ const NO_CHANGE: i32 = -2;
 
 pub(crate) fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|node| node.0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_metadata::MetadataImage;
+    use ottla_protocol::records::metadata::PartitionRecord;
+
+    use super::*;
+    use crate::ControllerConfig;
+
+    #[test]
+    #[should_panic(expected = "t-0: change leaves leader, ISR, ELR and replicas inconsistent")]
+    fn change_with_an_isr_outside_the_replicas_panics() {
+        let config = ControllerConfig {
+            node_id: NodeId(100),
+            incarnation: None,
+            cluster_id: "cluster".into(),
+            static_broker: Default::default(),
+            default_partitions: 1,
+            default_replication_factor: 1,
+            session_timeout_ms: 9000,
+            heartbeat_interval_ms: 2000,
+            delete_topic_enable: true,
+        };
+        let state = State { image: &MetadataImage::default(), config: &config };
+        let record = PartitionRecord { replicas: vec![1, 2], isr: vec![1], leader: 1, ..Default::default() };
+        let partition = PartitionRegistration::from_record(&record).unwrap();
+        let mut change = PartitionChange::new(state, "t", Uuid::ONE, 0, &partition);
+        change.isr.push(NodeId(3));
+        change.build();
+    }
 }

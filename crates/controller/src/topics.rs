@@ -253,6 +253,12 @@ impl TopicControl<'_> {
     }
 
     fn partition_record(&self, topic_id: Uuid, index: i32, partition: &NewPartition) -> MetadataRecord {
+        let NewPartition { replicas, isr, leader } = partition;
+        assert!(
+            isr.contains(leader) && isr.iter().all(|id| replicas.contains(id)),
+            "new partition {index} of topic {topic_id} is inconsistent: leader {leader}, \
+             ISR {isr:?}, replicas {replicas:?}",
+        );
         let directory = |&id: &NodeId| self.state.default_directory(id);
         let directories = match self.state.has_directories() {
             true => partition.replicas.iter().map(directory).collect(),

@@ -2,6 +2,7 @@
 
 mod brokers;
 mod cluster;
+mod invariants;
 mod requests;
 mod scenario;
 mod world;
