@@ -3,7 +3,6 @@
 //! A handler maps the wire to the core and back, and keeps no state; those that map nothing are in `decisions`.
 //! ApiVersions offers exactly the rows of the tables below, so a key is offered when its handler exists and not before.
 
-mod connection;
 mod hook;
 
 mod add_partitions_to_txn;
@@ -12,7 +11,7 @@ mod alter_configs;
 mod alter_replica_log_dirs;
 mod api_versions;
 mod authorized_operations;
-mod broker_heartbeat;
+pub mod broker_heartbeat;
 mod create_partitions;
 pub mod create_topics;
 mod decisions;
@@ -77,7 +76,6 @@ use decisions::{
 };
 use incremental_alter_configs::at_controller as incremental_alter_configs_at_controller;
 
-pub use connection::serve;
 pub use hook::{Intervention, RequestHook};
 
 /// What the connections of one listener share.
@@ -177,13 +175,13 @@ impl Answer {
     }
 
     /// An answer that another node gave, header included, without its length.
-    fn of_other_node(answer: Bytes) -> Self {
+    pub fn of_other_node(answer: Bytes) -> Self {
         let length = (answer.len() as i32).to_be_bytes();
         let segments = vec![Segment::Bytes(Bytes::copy_from_slice(&length)), Segment::Bytes(answer)];
         Self { segments, files: Vec::new() }
     }
 
-    fn append_to(mut self, outgoing: &mut Outgoing) {
+    pub fn append_to(mut self, outgoing: &mut Outgoing) {
         for segment in self.segments {
             match segment {
                 Segment::Bytes(bytes) => outgoing.push_bytes(bytes),
@@ -205,14 +203,14 @@ impl ListenerContext {
         }
     }
 
-    fn serves(&self, context: &RequestContext) -> bool {
+    pub fn serves(&self, context: &RequestContext) -> bool {
         self.offered().contains(&context.api_key)
             && context.api_key.stable_versions().contains(context.api_version)
     }
 }
 
 /// Handles one request to its end.
-async fn dispatch(
+pub async fn dispatch(
     listener: &Arc<ListenerContext>,
     context: RequestContext,
     body: Decoder,

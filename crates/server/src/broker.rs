@@ -1,28 +1,15 @@
 //! The broker role: partitions in shards, the table that finds them, and what keeps them in step with the
 //! metadata image.
 
-pub mod append;
-pub mod background;
-pub mod cleaner;
-pub mod coordinators;
+pub mod coordinator_runtime;
 pub mod fetch_session;
 pub mod internal_topics;
-pub mod isr_changes;
 pub mod lifecycle;
-pub mod log_dir_moves;
-pub mod log_dir_states;
+pub mod log_dirs;
 pub mod partition;
 pub mod producer_ids;
 pub mod reconcile;
-pub mod replica_fetchers;
-pub mod replica_sessions;
-pub mod replication_quota;
-pub mod role;
-pub mod shard;
-pub mod syncer;
-pub mod table;
-pub mod topic_settings;
-pub mod waiters;
+pub mod replication;
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -39,21 +26,21 @@ use parking_lot::Mutex;
 
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
-use coordinators::{GroupCoordinators, HostConfig};
+use coordinator_runtime::host::{GroupCoordinators, HostConfig};
 use fetch_session::FetchSessions;
-use isr_changes::IsrChanges;
-use lifecycle::Session;
-use log_dir_moves::LogDirMoves;
-use log_dir_states::LogDirStates;
+use lifecycle::heartbeat::Session;
+use log_dirs::moves::LogDirMoves;
+use log_dirs::states::LogDirStates;
 use ottla_rpc::RpcNetwork;
-use partition::{PartitionHandle, ReplicaContext};
+use partition::replica::{PartitionHandle, ReplicaContext};
+use partition::shard::{Shard, ShardState};
+use partition::syncer::Syncer;
+use partition::table::PartitionTable;
 use producer_ids::ProducerIds;
-use replica_fetchers::ReplicaFetchers;
-use replica_sessions::ReplicaSessions;
-use replication_quota::ReplicationQuotas;
-use shard::{Shard, ShardState};
-use syncer::Syncer;
-use table::PartitionTable;
+use replication::fetchers::ReplicaFetchers;
+use replication::isr_changes::IsrChanges;
+use replication::quota::ReplicationQuotas;
+use replication::sessions::ReplicaSessions;
 
 /// The one selector that comes with Kafka: org.apache.kafka.common.replica.RackAwareReplicaSelector.
 const RACK_SELECTOR: &str = "RackAwareReplicaSelector";

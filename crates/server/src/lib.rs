@@ -6,7 +6,7 @@ pub mod config;
 pub mod controller;
 pub mod environment;
 pub mod metadata;
-pub mod network;
+pub mod net;
 pub mod node;
 pub mod quorum;
 pub mod storage;

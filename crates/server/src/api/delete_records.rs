@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::replica::PartitionHandle;
 
 /// Deletes everything that is committed.
 const UP_TO_HIGH_WATERMARK: i64 = -1;

@@ -10,7 +10,7 @@ use ottla_protocol::api::describe_producers::{
 
 use super::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
+use crate::broker::partition::replica::Served;
 
 pub async fn handle(
     broker: &Arc<Broker>,

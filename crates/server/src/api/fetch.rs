@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::{Answer, Rejected, RequestContext, leaders};
 use crate::broker::Broker;
 use crate::broker::fetch_session::{FetchPlan, FetchTarget};
-use crate::broker::partition::{PartitionHandle, Served};
+use crate::broker::partition::replica::{PartitionHandle, Served};
 use crate::node::Node;
 use ottla_runtime::clock;
 

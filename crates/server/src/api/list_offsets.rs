@@ -12,7 +12,7 @@ use ottla_protocol::api::list_offsets::{
 
 use super::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
+use crate::broker::partition::replica::Served;
 use ottla_runtime::loops;
 
 const LATEST: i64 = -1;

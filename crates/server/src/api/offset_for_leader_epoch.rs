@@ -11,7 +11,7 @@ use ottla_protocol::api::offset_for_leader_epoch::{
 
 use super::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
+use crate::broker::partition::replica::Served;
 
 /// A tool that looks at any replica.
 const DEBUGGING: i32 = -2;

@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 
 use super::{Answer, Rejected, RequestContext, leaders};
 use crate::broker::Broker;
-use crate::broker::partition::{Acks, Completion, StagedAppend};
-use crate::broker::shard::{Shard, Work};
+use crate::broker::partition::replica::{Acks, Completion, StagedAppend};
+use crate::broker::partition::shard::{Shard, Work};
 use crate::node::Node;
 use ottla_runtime::{clock, loops};
 

@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use super::fetch::{Files, TOPIC_ID_VERSION, diverging_epoch, failed_partition};
 use super::{Answer, Rejected, RequestContext};
 use crate::broker::Broker;
-use crate::broker::partition::PartitionHandle;
-use crate::broker::replica_sessions::{ReplicaFetch, SessionPartition};
-use crate::broker::replication_quota::Side;
-use crate::broker::shard::{Shard, Slot, Work};
+use crate::broker::partition::replica::PartitionHandle;
+use crate::broker::partition::shard::{Shard, Slot, Work};
+use crate::broker::replication::quota::Side;
+use crate::broker::replication::sessions::{ReplicaFetch, SessionPartition};
 use ottla_runtime::clock;
 
 /// A round costs the same whatever it brings. So a follower that was just given so much waits until there is as much

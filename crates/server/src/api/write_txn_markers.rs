@@ -16,9 +16,9 @@ use tokio::sync::oneshot;
 
 use super::RequestContext;
 use super::produce::AppendOutcome;
-use crate::broker::append::{Acks, Completion, StagedAppend};
-use crate::broker::coordinators::Serving;
-use crate::broker::shard::Work;
+use crate::broker::coordinator_runtime::host::Serving;
+use crate::broker::partition::append::{Acks, Completion, StagedAppend};
+use crate::broker::partition::shard::Work;
 use crate::broker::{Broker, internal_topics};
 use ottla_runtime::clock;
 

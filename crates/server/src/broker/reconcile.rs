@@ -16,11 +16,11 @@ use ottla_protocol::Str;
 use ottla_replication::Registration;
 use tracing::{error, info, warn};
 
-use super::internal_topics;
-use super::partition::{Partition, PartitionHandle};
-use super::table::{PartitionTable, TopicPartitions};
-use super::topic_settings::TopicSettings;
-use super::{Broker, BrokerDir};
+use crate::broker::internal_topics;
+use crate::broker::partition::replica::{Partition, PartitionHandle};
+use crate::broker::partition::settings::TopicSettings;
+use crate::broker::partition::table::{PartitionTable, TopicPartitions};
+use crate::broker::{Broker, BrokerDir};
 use ottla_runtime::clock;
 
 /// Applies images to a broker.
@@ -79,8 +79,10 @@ impl Reconciler {
                 info!(dir = %dir.path().display(), partitions, "removing the rest of deleted partitions");
                 // What comes next may need the room.
                 match dir.space().is_ok_and(|(total, usable)| usable < total / 20) {
-                    true => super::background::remove(dir, &found.deleted_dirs),
-                    false => super::background::remove_later(dir.clone(), found.deleted_dirs, 0),
+                    true => crate::broker::log_dirs::maintenance::remove(dir, &found.deleted_dirs),
+                    false => {
+                        crate::broker::log_dirs::maintenance::remove_later(dir.clone(), found.deleted_dirs, 0)
+                    }
                 }
             }
             reconciler.futures.extend(found.future_logs.into_iter().map(|log| (index, log)));
@@ -164,7 +166,11 @@ impl Reconciler {
                 }
                 _ => {
                     warn!(path = %log.path().display(), "nothing to move here: removing it");
-                    super::background::remove_later(dir.dir.clone(), vec![log.path().to_owned()], 0);
+                    crate::broker::log_dirs::maintenance::remove_later(
+                        dir.dir.clone(),
+                        vec![log.path().to_owned()],
+                        0,
+                    );
                 }
             }
         }
@@ -389,12 +395,14 @@ impl Reconciler {
         log.set_high_watermark(old.high_watermark());
         log.increment_log_start(old.log_start_offset());
         // Synced before the other, which may be durable, goes.
-        let synced = super::log_dir_moves::sync(&mut log);
+        let synced = crate::broker::log_dirs::moves::sync(&mut log);
         let promoted = synced.and_then(|()| self.broker.dirs[to].dir.promote_future_log(&mut log));
         let taken_up = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.broker.dirs[from].dir, old.config().file_delete_delay_ms);
             match dir.delete_log(old) {
-                Ok(path) => super::background::remove_later(dir.clone(), vec![path], delay_ms),
+                Ok(path) => {
+                    crate::broker::log_dirs::maintenance::remove_later(dir.clone(), vec![path], delay_ms)
+                }
                 Err(error) => self.broker.log_dirs.fail(&self.broker, handle.dir_id, &error),
             }
             (to, log)
@@ -522,7 +530,7 @@ fn delete_logs(dir: &BrokerDir, logs: Vec<Log>) {
     let Some(delay_ms) = logs.iter().map(|log| log.config().file_delete_delay_ms).max() else { return };
     logs.iter().for_each(|log| info!(partition = %log.partition(), "deleting"));
     match dir.dir.delete_logs(logs) {
-        Ok(paths) => super::background::remove_later(dir.dir.clone(), paths, delay_ms),
+        Ok(paths) => crate::broker::log_dirs::maintenance::remove_later(dir.dir.clone(), paths, delay_ms),
         Err(error) => warn!(%error, "cannot delete logs"),
     }
 }

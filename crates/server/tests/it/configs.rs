@@ -17,7 +17,7 @@ use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Records, Str};
 use ottla_record::{BatchBuilder, Compression};
-use ottla_server::broker::partition::Durability;
+use ottla_server::broker::partition::replica::Durability;
 
 use crate::node::{Client, TestNode};
 

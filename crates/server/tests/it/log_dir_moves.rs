@@ -9,7 +9,7 @@ use ottla_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use ottla_server::broker::Broker;
-use ottla_server::broker::log_dir_moves::Move;
+use ottla_server::broker::log_dirs::moves::Move;
 use tempfile::TempDir;
 use tokio::runtime::Builder;
 

@@ -14,8 +14,8 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_rpc::RpcNetwork;
-use ottla_server::broker::lifecycle::{BrokerLifecycle, Registration, Session};
-use ottla_server::broker::log_dir_states::LogDirStates;
+use ottla_server::broker::lifecycle::heartbeat::{BrokerLifecycle, Registration, Session};
+use ottla_server::broker::log_dirs::states::LogDirStates;
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{self, ControllerClient, ControllerError, Options, Running};
 use ottla_server::quorum::snapshot;

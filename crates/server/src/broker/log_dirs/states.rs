@@ -20,8 +20,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tracing::{debug, error};
 
-use super::partition::{Partition, PartitionHandle};
-use super::{Broker, BrokerDir};
+use crate::broker::partition::replica::{Partition, PartitionHandle};
+use crate::broker::{Broker, BrokerDir};
 
 /// How long to wait before replicas' directories are told again.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

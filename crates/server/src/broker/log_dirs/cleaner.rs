@@ -16,8 +16,8 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
-use super::Broker;
-use super::partition::PartitionHandle;
+use crate::broker::Broker;
+use crate::broker::partition::replica::PartitionHandle;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 

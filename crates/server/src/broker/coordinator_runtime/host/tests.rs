@@ -12,10 +12,10 @@ use ottla_record::validate::ProduceRules;
 use ottla_replication::Registration;
 
 use super::*;
-use crate::broker::isr_changes::IsrChanges;
-use crate::broker::partition::{Partition, ReplicaContext};
-use crate::broker::shard::Shard;
-use crate::broker::syncer::Syncer;
+use crate::broker::partition::replica::{Partition, ReplicaContext};
+use crate::broker::partition::shard::Shard;
+use crate::broker::partition::syncer::Syncer;
+use crate::broker::replication::isr_changes::IsrChanges;
 
 const SELF: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
@@ -69,7 +69,7 @@ impl Host {
             partition_epoch: PartitionEpoch(partition_epoch),
         };
         let slot = self.partition.slot;
-        let apply = move |state: &mut crate::broker::shard::ShardState| {
+        let apply = move |state: &mut crate::broker::partition::shard::ShardState| {
             state.partition(slot).unwrap().apply(&registration, Millis(1));
         };
         self.partition.shard.run(apply).await;

@@ -18,11 +18,11 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::Broker;
-use super::partition::PartitionHandle;
-use super::reconcile::Reconciler;
-use super::replication_quota::Meter;
-use super::topic_settings::TopicSettings;
+use crate::broker::Broker;
+use crate::broker::partition::replica::PartitionHandle;
+use crate::broker::partition::settings::TopicSettings;
+use crate::broker::reconcile::Reconciler;
+use crate::broker::replication::quota::Meter;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
@@ -293,7 +293,7 @@ impl LogDirMoves {
 }
 
 /// Makes everything durable; blocks.
-pub(super) fn sync(log: &mut Log) -> Result<(), StorageError> {
+pub(crate) fn sync(log: &mut Log) -> Result<(), StorageError> {
     log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))
 }
 
@@ -367,9 +367,9 @@ mod tests {
     use ottla_model::NodeId;
     use ottla_replication::Registration;
 
-    use super::super::partition::tests::{durable_partition, log_dir, name, registration, stamped};
-    use super::super::partition::{Correction, Partition, Replicated};
     use super::*;
+    use crate::broker::partition::replica::tests::{durable_partition, log_dir, name, registration, stamped};
+    use crate::broker::partition::replica::{Correction, Partition, Replicated};
 
     /// Has a follower take records from a leader in `epoch`.
     fn replicate(partition: &mut Partition, epoch: i32, offsets: Range<i64>, high_watermark: i64) {

@@ -32,9 +32,9 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
 use tracing::{debug, error, warn};
 
-use super::partition::{Acks, Completion, PartitionHandle, StagedAppend};
-use super::shard::Work;
 use crate::api::produce::AppendOutcome;
+use crate::broker::partition::replica::{Acks, Completion, PartitionHandle, StagedAppend};
+use crate::broker::partition::shard::Work;
 use crate::config::ServerConfig;
 use ottla_runtime::clock;
 use ottla_runtime::loops;

@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
-use super::Broker;
-use super::background::{self, Background};
-use super::cleaner::Cleaner;
-use super::internal_topics;
-use super::lifecycle::{BrokerLifecycle, LifecycleError, Registration};
-use super::reconcile::Reconciler;
+use crate::broker::Broker;
+use crate::broker::internal_topics;
+use crate::broker::lifecycle::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
+use crate::broker::log_dirs::cleaner::Cleaner;
+use crate::broker::log_dirs::maintenance::{self as background, Background};
+use crate::broker::reconcile::Reconciler;
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::{MetadataHandle, Publisher};
 use ottla_runtime::loops::{self, Loop};
@@ -79,7 +79,7 @@ impl Publisher for BrokerPublisher {
             let asked = LIMITS.map(|name| layers.broker(name));
             if self.limits_asked != asked {
                 self.limits_asked = asked;
-                self.accept_limits.store(Arc::new(crate::network::accept_limits(&layers)));
+                self.accept_limits.store(Arc::new(crate::net::listeners::accept_limits(&layers)));
             }
             self.broker.log_dirs.changed.notify_one();
         }

@@ -10,9 +10,9 @@ use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use ottla_replication::{FollowerState, Phase};
 
-use super::super::partition::PartitionHandle;
-use super::super::replication_quota::Side;
 use super::PartitionKey;
+use crate::broker::partition::replica::PartitionHandle;
+use crate::broker::replication::quota::Side;
 
 /// A partition that is replicated.
 pub struct Followed {

@@ -7,7 +7,7 @@ use ottla_model::NodeId;
 use ottla_record::validate::ProduceRules;
 use ottla_record::{Codec, Compression, TimestampType};
 
-use super::partition::Durability;
+use crate::broker::partition::replica::Durability;
 
 /// What a partition is told of its topic's settings.
 #[derive(Clone, Debug)]

@@ -18,12 +18,14 @@ use ottla_replication::{Answer, EpochEnd, Step};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-use super::super::Broker;
-use super::super::partition::{Correction, FollowError, FollowerLog, Partition, PartitionHandle, Replicated};
-use super::super::replication_quota::Side;
-use super::super::shard::{Shard, Work};
 use super::session::{FetchLimits, FetchSession};
 use super::{Command, FetcherKey, Inbox, PartitionKey, upgrade};
+use crate::broker::Broker;
+use crate::broker::partition::replica::{
+    Correction, FollowError, FollowerLog, Partition, PartitionHandle, Replicated,
+};
+use crate::broker::partition::shard::{Shard, Work};
+use crate::broker::replication::quota::Side;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_runtime::clock;
 

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::Broker;
-use super::partition::PartitionHandle;
+use crate::broker::Broker;
+use crate::broker::partition::replica::PartitionHandle;
 use ottla_rpc::RpcNetwork;
 
 type PartitionKey = (Uuid, i32);

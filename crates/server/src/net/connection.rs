@@ -22,9 +22,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::produce::PendingProduce;
-use super::{Answer, Intervention, ListenerContext, Rejected, RequestContext, broker_heartbeat};
-use crate::network::Stopping;
+use crate::api::produce::PendingProduce;
+use crate::api::{Answer, Intervention, ListenerContext, Rejected, RequestContext, broker_heartbeat};
+use crate::net::listeners::Stopping;
 
 /// Produce requests of one connection whose answers are outstanding.
 const PIPELINED_MAX: usize = 128;
@@ -225,8 +225,9 @@ impl Session {
                 }
             }
             if context.api_key == ApiKey::Produce && self.listener.serves(&context) {
-                let pending = super::produce::dispatch(&self.listener.node, context, body, &self.completed)
-                    .map_err(io::Error::from)?;
+                let pending =
+                    crate::api::produce::dispatch(&self.listener.node, context, body, &self.completed)
+                        .map_err(io::Error::from)?;
                 self.pending.push_back(pending);
                 if lose_answer {
                     self.enter_shards(entered);
@@ -264,7 +265,7 @@ impl Session {
         if looks_behind {
             context.hurry = Some(Arc::clone(hurry));
         }
-        let mut answering = pin!(super::dispatch(listener, context, body));
+        let mut answering = pin!(crate::api::dispatch(listener, context, body));
         poll_fn(|cx| {
             if let Poll::Ready(answer) = answering.as_mut().poll(cx) {
                 return Poll::Ready(answer.map_err(io::Error::from));
@@ -296,7 +297,7 @@ impl Session {
             correlation_id: header.correlation_id,
             client_id: self.client_id.clone(),
             peer: self.peer,
-            principal: super::anonymous(),
+            principal: crate::api::anonymous(),
             listener: Arc::clone(&self.listener.name),
             hurry: None,
         };

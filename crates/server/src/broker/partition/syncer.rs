@@ -12,7 +12,7 @@ use ottla_commit_log::SyncKind;
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
-use super::partition::PartitionHandle;
+use crate::broker::partition::replica::PartitionHandle;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use ottla_model::Millis;
 use parking_lot::Mutex;
 
-use super::Broker;
+use crate::broker::Broker;
 
 /// Which side of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

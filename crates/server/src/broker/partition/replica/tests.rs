@@ -10,8 +10,8 @@ use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{BatchBuilder, Compression, StampedBatch};
 use tokio::sync::{Notify, oneshot};
 
-use super::super::shard::ShardState;
 use super::*;
+use crate::broker::partition::shard::ShardState;
 
 fn built() -> Bytes {
     let mut builder = BatchBuilder::new(Compression::NONE);

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tracing::{debug, info, warn};
 
-use super::Broker;
-use super::partition::PartitionHandle;
+use crate::broker::Broker;
+use crate::broker::partition::replica::PartitionHandle;
 use ottla_runtime::clock;
 
 /// How long to wait before a request that failed is made again.
@@ -189,8 +189,8 @@ fn answer_of(data: &AlterPartitionResponsePartitionData) -> AlterAnswer {
 mod tests {
     use ottla_commit_log::SimDisk;
 
-    use super::super::partition::tests::durable_partition;
     use super::*;
+    use crate::broker::partition::replica::tests::durable_partition;
 
     /// Both in one request, the second would be given the first one's answer.
     #[tokio::test]

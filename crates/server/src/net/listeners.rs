@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 
 use ottla_metadata::configs::{ConfigValue, Layers};
 
-use crate::api::{self, ListenerContext};
+use crate::api::ListenerContext;
 use crate::config::{Endpoint, NetworkConfig};
 
 /// Unused receive buffers that are kept.
@@ -176,7 +176,7 @@ impl Network {
                     );
                     let (context, stopping) = (Arc::clone(&context), Arc::clone(&self.stopping));
                     tokio::spawn(async move {
-                        api::serve(connection, peer, context, stopping).await;
+                        super::connection::serve(connection, peer, context, stopping).await;
                         drop(admitted);
                     });
                 }

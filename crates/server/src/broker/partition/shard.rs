@@ -18,7 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::partition::{Partition, PartitionHandle, StagedAppend};
+use crate::broker::partition::replica::{Partition, PartitionHandle, StagedAppend};
 use ottla_runtime::clock;
 
 /// Work that one caller does for others before a helper takes over, so that its own answers are not held up.

@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::Broker;
-use super::partition::PartitionHandle;
+use crate::broker::Broker;
+use crate::broker::partition::replica::PartitionHandle;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 

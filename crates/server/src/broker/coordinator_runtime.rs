@@ -1,0 +1,3 @@
+//! Runs coordinators on the partitions of an internal topic.
+
+pub mod host;
