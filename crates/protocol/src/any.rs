@@ -31,6 +31,11 @@ impl<M: Message> Erased for M {
 }
 
 impl AnyMessage {
+    /// Erases the type of `message`.
+    pub fn new<M: Message>(message: M) -> Self {
+        Self(Box::new(message))
+    }
+
     /// Decodes an `M` and erases its type. The derive macro stores this function in the schema.
     pub fn decode<M: Message>(d: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
         Ok(Self(Box::new(M::decode(d, version)?)))

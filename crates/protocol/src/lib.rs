@@ -19,6 +19,7 @@ pub mod api;
 mod api_key;
 mod decoder;
 mod encoder;
+pub mod error_response;
 mod frame;
 mod header;
 mod message;

@@ -23,6 +23,21 @@ pub enum Tree {
     Struct(Vec<(&'static str, Tree)>),
 }
 
+impl Tree {
+    /// Returns the fields of a struct, and no fields for any other value.
+    pub fn fields(&self) -> &[(&'static str, Tree)] {
+        match self {
+            Self::Struct(fields) => fields,
+            _ => &[],
+        }
+    }
+
+    /// Returns the field of a struct with Kafka's name `name`.
+    pub fn field(&self, name: &str) -> Option<&Tree> {
+        self.fields().iter().find(|(field, _)| *field == name).map(|(_, value)| value)
+    }
+}
+
 macro_rules! from_integers {
     ($($type:ty)*) => {$(
         impl From<$type> for Tree {

@@ -1,8 +1,5 @@
 //! Fault injection: filters that match requests, and the failures that they cause.
 
-mod plain;
-mod refusal;
-
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::ApiKey;
+use ottla_protocol::error_response::{self, RequestTree};
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
 use ottla_server::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::broker::Command;
-use refusal::Asked;
 
 /// A failure to apply to matching requests. Build one with [`Fault::on`] and activate it with
 /// [`TestBroker::inject`](crate::TestBroker::inject).
@@ -99,7 +96,7 @@ impl FaultBuilder {
     /// Panics if the API's response has no error field. A node serves no such API.
     pub fn error(self, code: ErrorCode) -> Fault {
         assert!(
-            refusal::is_known(self.key),
+            error_response::has_error_field(self.key),
             "cannot inject an error: the {:?} response has no error field",
             self.key
         );
@@ -179,12 +176,12 @@ impl RequestHook for Faults {
         if !state.armed.iter().any(|(fault, _)| fault.filter.key == request.api_key) {
             return None;
         }
-        let asked = refusal::decode(request.api_key, request.api_version, body);
+        let decoded = RequestTree::decode(request.api_key, request.api_version, body).ok();
         let node = state.node.upgrade();
         let name_of = |id: Uuid| Some(node.as_ref()?.image().topics.by_id(id)?.name.to_string());
         let mut chosen = None;
         state.armed.retain_mut(|(fault, hits)| {
-            if chosen.is_some() || !fault.filter.matches(request, asked.as_ref(), &name_of) {
+            if chosen.is_some() || !fault.filter.matches(request, decoded.as_ref(), &name_of) {
                 return true;
             }
             if fault.filter.pass > 0 {
@@ -193,7 +190,9 @@ impl RequestHook for Faults {
             }
             chosen = Some(fault.action);
             // End the fetch session instead. The error applies to the full fetch that opens the next session.
-            if matches!(fault.action, Action::Error(_)) && asked.as_ref().is_some_and(Asked::is_incremental) {
+            if matches!(fault.action, Action::Error(_))
+                && decoded.as_ref().is_some_and(RequestTree::is_incremental_fetch)
+            {
                 return true;
             }
             hits.fetch_add(1, Ordering::Relaxed);
@@ -205,7 +204,9 @@ impl RequestHook for Faults {
                 Action::Delay(delay) => Intervention::Delay(delay),
                 Action::Close => Intervention::Close,
                 Action::LoseAnswer => Intervention::LoseAnswer,
-                Action::Error(code) => asked.map_or(Intervention::Close, |asked| asked.refuse(request, code)),
+                Action::Error(code) => decoded
+                    .and_then(|decoded| decoded.error_response(request.correlation_id, code))
+                    .map_or(Intervention::Close, Intervention::Answer),
                 Action::Kill => {
                     if let Some(broker) = state.broker.as_ref().and_then(mpsc::WeakUnboundedSender::upgrade) {
                         let _ = broker.send(Command::Kill);
@@ -215,14 +216,14 @@ impl RequestHook for Faults {
             }),
             // An incremental fetch omits its partitions, so only the first fetch of a session can match a partition
             // filter.
-            None => match asked {
+            None => match decoded {
                 Some(fetch)
-                    if fetch.is_incremental()
+                    if fetch.is_incremental_fetch()
                         && state.armed.iter().any(|(fault, _)| {
                             fault.filter.key == ApiKey::Fetch && fault.filter.partition.is_some()
                         }) =>
                 {
-                    Some(fetch.refuse_session(request))
+                    Some(Intervention::Answer(fetch.session_not_found(request.correlation_id)))
                 }
                 _ => None,
             },
@@ -234,14 +235,14 @@ impl FaultBuilder {
     fn matches(
         &self,
         request: &RequestContext,
-        asked: Option<&Asked>,
+        decoded: Option<&RequestTree>,
         name_of: &dyn Fn(Uuid) -> Option<String>,
     ) -> bool {
         let client = self.client_id.as_deref();
         self.key == request.api_key
             && client.is_none_or(|client| request.client_id.as_deref() == Some(client))
             && self.partition.as_ref().is_none_or(|(topic, partition)| {
-                asked.is_some_and(|asked| asked.names(topic, *partition, name_of))
+                decoded.is_some_and(|decoded| decoded.names(topic, *partition, name_of))
             })
     }
 }

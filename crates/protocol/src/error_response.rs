@@ -1,84 +1,96 @@
-//! Answers that refuse a request with an error, for all that the request names. They are made from the descriptions of
-//! the messages: a request as plain data and the schema of its answer tell where errors belong, whatever the key.
+//! Builds an error response for any request, with an entry for every topic, partition or group that it names.
+//!
+//! There is no code per API key: the request as a [`Tree`] and the schema of its response determine where the error
+//! codes go. This is slow compared with a typed response, and meant for rejected requests and injected faults.
+
+mod tree_encoder;
 
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Uuid};
-use ottla_protocol::schema::{FieldSchema, StructSchema, Type};
-use ottla_protocol::{ApiKey, Decoder, Encoder, ResponseHeader, Tree};
-use ottla_protocol::{EncodeError, Message};
-use ottla_server::api::{Intervention, RequestContext};
 
-use super::plain;
+use crate::schema::{FieldSchema, StructSchema, Type};
+use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, ResponseHeader, Tree};
 
-/// Requests whose answer's first error is not about what they name: one of a fetch is about its session.
+/// APIs whose top-level error code is not about the named resources. The one of Fetch is about the session.
 const PARTS_FIRST: &[ApiKey] = &[ApiKey::Fetch, ApiKey::Metadata];
 
-/// Fields that are -1 beside an error, although zero is their default.
+/// Fields that are -1 beside an error, although their default is zero.
 const UNKNOWN: &[&str] = &["BaseOffset", "HighWatermark", "NodeId", "Port"];
 
-/// Whether the answer has a place for an error.
-pub fn is_known(key: ApiKey) -> bool {
+/// Returns whether any version of the response of `key` has a field for an error code.
+pub fn has_error_field(key: ApiKey) -> bool {
     let schema = key.response_schema();
     schema.versions.iter().any(|version| bears_errors(schema.body, version))
 }
 
-/// A request, as far as it matters who is named in it.
-pub struct Asked(Tree);
-
-/// `None` for bytes that are no request.
-pub fn decode(key: ApiKey, version: i16, body: Bytes) -> Option<Asked> {
-    let request = key.request_schema().decode(&mut Decoder::new(body), version).ok()?;
-    Some(Asked(request.tree(version)))
+/// A decoded request of any API.
+#[derive(Clone, Debug)]
+pub struct RequestTree {
+    key: ApiKey,
+    version: i16,
+    body: Tree,
 }
 
-impl Asked {
-    /// Whether it is a fetch that names only what has changed since the last one.
-    pub fn is_incremental(&self) -> bool {
-        matches!(plain::field(&self.0, "SessionEpoch"), Some(Tree::Int(1..)))
+impl RequestTree {
+    /// Decodes a request body, which follows the request header.
+    pub fn decode(key: ApiKey, version: i16, body: Bytes) -> Result<Self, DecodeError> {
+        let request = key.request_schema().decode(&mut Decoder::new(body), version)?;
+        Ok(Self { key, version, body: request.tree(version) })
     }
 
-    /// Whether the request names a partition, by its topic's name or id.
+    /// Returns whether this is a fetch that names only the partitions that changed in its session.
+    pub fn is_incremental_fetch(&self) -> bool {
+        matches!(self.body.field("SessionEpoch"), Some(Tree::Int(1..)))
+    }
+
+    /// Returns whether the request names a partition, by topic name or by a topic id that `name_of` resolves.
     pub fn names(&self, topic: &str, partition: i32, name_of: &dyn Fn(Uuid) -> Option<String>) -> bool {
-        names(&self.0, topic, partition, name_of)
+        names(&self.body, topic, partition, name_of)
     }
 
-    /// The answer that refuses it. A producer that wants no answer finds its connection closed, as from a broker, and
-    /// so does who names nothing where only what is named can be refused.
-    pub fn refuse(&self, context: &RequestContext, code: ErrorCode) -> Intervention {
-        let unanswered =
-            context.api_key == ApiKey::Produce && plain::field(&self.0, "Acks") == Some(&Tree::Int(0));
-        match context.api_key {
-            ApiKey::Fetch if self.is_incremental() => self.refuse_session(context),
-            _ if unanswered => Intervention::Close,
+    /// Returns the header and body, without the frame length, of a response that fails the whole request with `code`.
+    ///
+    /// Returns `None` if the broker must close the connection instead: for a produce request with `acks=0`, and for a
+    /// request that names nothing when its response has error codes per entry only. An incremental fetch gets
+    /// [`Self::session_not_found`], because the request does not list its partitions.
+    pub fn error_response(&self, correlation_id: i32, code: ErrorCode) -> Option<Bytes> {
+        match self.key {
+            ApiKey::Fetch if self.is_incremental_fetch() => Some(self.session_not_found(correlation_id)),
+            ApiKey::Produce if self.body.field("Acks") == Some(&Tree::Int(0)) => None,
             key => {
-                let refusal = Refusal { version: context.api_version, code };
-                refusal.of_request(key, &self.0).map_or(Intervention::Close, |answer| send(context, &answer))
+                let response = ErrorBuilder { version: self.version, code }.of_request(key, &self.body)?;
+                Some(self.encode(correlation_id, &response))
             }
         }
     }
 
-    /// The answer to a fetch that ends its session: the next one names all of its partitions.
-    pub fn refuse_session(&self, context: &RequestContext) -> Intervention {
-        let refusal = Refusal { version: context.api_version, code: ErrorCode::FetchSessionIdNotFound };
-        send(context, &refusal.of_struct(ApiKey::Fetch.response_schema().body, &self.0))
+    /// Returns the response that ends the session of a fetch, so that the next fetch names all of its partitions.
+    pub fn session_not_found(&self, correlation_id: i32) -> Bytes {
+        let builder = ErrorBuilder { version: self.version, code: ErrorCode::FetchSessionIdNotFound };
+        self.encode(correlation_id, &builder.of_struct(self.key.response_schema().body, &self.body))
+    }
+
+    fn encode(&self, correlation_id: i32, response: &Tree) -> Bytes {
+        encode(self.key, self.version, correlation_id, response)
+            .expect("invariant: names that were decoded can be encoded in the same version")
     }
 }
 
-struct Refusal {
+struct ErrorBuilder {
     version: i16,
     code: ErrorCode,
 }
 
-impl Refusal {
-    /// The fields of an answer that are not their defaults; `None` if there is no place for the error.
-    fn of_request(&self, key: ApiKey, asked: &Tree) -> Option<Tree> {
+impl ErrorBuilder {
+    /// The fields of a response that are not their defaults; `None` if there is no place for the error.
+    fn of_request(&self, key: ApiKey, request: &Tree) -> Option<Tree> {
         let schema = key.response_schema().body;
         let whole = self.present(schema).any(is_error);
         let parts =
-            || Some(self.of_parts(schema, asked)).filter(|answer| *answer != Tree::Struct(Vec::new()));
+            || Some(self.of_parts(schema, request)).filter(|response| *response != Tree::Struct(Vec::new()));
         match PARTS_FIRST.contains(&key) {
-            true => parts().or_else(|| whole.then(|| self.of_struct(schema, asked))),
-            false if whole => Some(self.of_struct(schema, asked)),
+            true => parts().or_else(|| whole.then(|| self.of_struct(schema, request))),
+            false if whole => Some(self.of_struct(schema, request)),
             false => parts(),
         }
     }
@@ -92,7 +104,7 @@ impl Refusal {
             let value = match field.ty {
                 _ if is_error(field) => Tree::Int(i16::from(self.code).into()),
                 _ if UNKNOWN.contains(&field.name) => Tree::Int(-1),
-                // What the request names by several things, such as a user and a client.
+                // An entry with a composite name, such as a quota entity of user and client id.
                 Type::Array(Type::Struct(part)) => {
                     let parts = self.named_as(part, named);
                     let whole =
@@ -107,18 +119,18 @@ impl Refusal {
         Tree::Struct(fields.collect())
     }
 
-    /// What a struct calls itself, and its parts that bear errors, as far as they are named.
+    /// Returns the name fields of a struct, and an entry with the error for each part that the request names.
     fn of_parts(&self, schema: &StructSchema, named: &Tree) -> Tree {
         let fields = self.present(schema).filter_map(|field| {
             let value = match field.ty {
                 Type::Array(Type::Struct(part)) if bears_errors(part, self.version) => {
                     let mut parts = self.named_as(part, named);
                     if parts.is_empty() {
-                        // Answers without names stand in the order of what was asked.
+                        // Entries without names follow the order of the request.
                         parts = first_array(named).to_vec();
                     }
-                    let refused = parts.iter().map(|named| self.of_struct(part, named)).collect();
-                    Tree::Array(Some(refused).filter(|parts: &Vec<_>| !parts.is_empty())?)
+                    let failed = parts.iter().map(|named| self.of_struct(part, named)).collect();
+                    Tree::Array(Some(failed).filter(|parts: &Vec<_>| !parts.is_empty())?)
                 }
                 _ => identity_in(field, named)?.clone(),
             };
@@ -132,10 +144,10 @@ impl Refusal {
         schema.fields.iter().filter(move |field| field.versions.contains(version) && field.tag.is_none())
     }
 
-    /// What the request names as a part of the answer does: the elements of its first array that share a name with it,
-    /// those within several others included. Plain elements become structs with the array's name.
+    /// Returns the request's entries that correspond to `part` of the response: the elements of the first array, at any
+    /// depth, that share a name field with it. A scalar element becomes a struct with the array's name.
     fn named_as(&self, part: &StructSchema, named: &Tree) -> Vec<Tree> {
-        let arrays = plain::fields(named).iter().filter_map(|(name, value)| match value {
+        let arrays = named.fields().iter().filter_map(|(name, value)| match value {
             Tree::Array(elements) => Some((*name, elements)),
             _ => None,
         });
@@ -166,7 +178,7 @@ fn bears_errors(schema: &StructSchema, version: i16) -> bool {
     })
 }
 
-/// One word for what requests and answers call by several.
+/// Maps the different field names that requests and responses use for one concept to one name.
 fn identity(name: &str) -> &str {
     match name {
         "Partition" | "PartitionIndex" | "PartitionId" | "Index" | "Partitions" | "PartitionIndexes" => {
@@ -180,7 +192,7 @@ fn identity(name: &str) -> &str {
     }
 }
 
-/// The value by which the request names what this field of an answer names.
+/// The value by which the request names what this field of a response names.
 fn identity_in<'a>(field: &FieldSchema, named: &'a Tree) -> Option<&'a Tree> {
     let wanted = identity(field.name);
     let names = match field.ty {
@@ -188,12 +200,12 @@ fn identity_in<'a>(field: &FieldSchema, named: &'a Tree) -> Option<&'a Tree> {
         Type::Int8 | Type::Int32 => ["Partition", "ResourceType"].contains(&wanted),
         _ => false,
     };
-    let same = plain::fields(named).iter().filter(|(name, _)| names && identity(name) == wanted);
+    let same = named.fields().iter().filter(|(name, _)| names && identity(name) == wanted);
     same.map(|(_, value)| value).find(|value| !matches!(value, Tree::Array(_)))
 }
 
 fn first_array(named: &Tree) -> &[Tree] {
-    let arrays = plain::fields(named).iter().filter_map(|(_, value)| match value {
+    let arrays = named.fields().iter().filter_map(|(_, value)| match value {
         Tree::Array(elements) => Some(&elements[..]),
         _ => None,
     });
@@ -217,12 +229,12 @@ fn names(named: &Tree, topic: &str, partition: i32, name_of: &dyn Fn(Uuid) -> Op
         let is = |(name, value): &(&str, Tree)| {
             identity(name) == "Partition" && *value == Tree::Int(partition.into())
         };
-        plain::fields(element).iter().any(is)
+        element.fields().iter().any(is)
     };
-    let fields = plain::fields(named);
+    let fields = named.fields();
     let found = fields.iter().any(is_topic);
     fields.iter().any(|(name, value)| match value {
-        // A fetch names there what it does not ask for any more.
+        // That field lists the partitions that a fetch removes from its session.
         Tree::Array(elements) if *name != "ForgottenTopicsData" => elements.iter().any(|element| {
             let element = as_struct(name, element);
             found && is_partition(&element) || names(&element, topic, partition, name_of)
@@ -231,17 +243,12 @@ fn names(named: &Tree, topic: &str, partition: i32, name_of: &dyn Fn(Uuid) -> Op
     })
 }
 
-fn send(context: &RequestContext, answer: &Tree) -> Intervention {
-    let encoded = encode(context.api_key, context.api_version, context.correlation_id, answer);
-    Intervention::Answer(encoded.expect("an answer of errors can be encoded"))
-}
-
-/// Header and body of an answer, without the frame's length.
-fn encode(key: ApiKey, version: i16, correlation_id: i32, answer: &Tree) -> Result<Bytes, EncodeError> {
+/// Header and body of a response, without the frame's length.
+fn encode(key: ApiKey, version: i16, correlation_id: i32, response: &Tree) -> Result<Bytes, EncodeError> {
     let schema = key.response_schema();
     let mut e = Encoder::new();
     ResponseHeader { correlation_id }.encode(&mut e, key.response_header_version(version))?;
-    plain::encode(&mut e, schema, answer, version)?;
+    tree_encoder::encode(&mut e, schema, response, version)?;
     e.finish_bytes()
 }
 
@@ -251,21 +258,22 @@ mod tests {
 
     const ID: Uuid = Uuid([7; 16]);
 
-    /// A request of each key in each version, with one element in each array, is refused with an answer that can be
+    /// A request of each key in each version, with one element in each array, is failed with a response that can be
     /// decoded, has the error, and names what the request named.
     #[test]
-    fn every_request_can_be_refused() {
+    fn every_request_has_an_error_response() {
         let code = ErrorCode::NotController;
         for key in ApiKey::ALL.iter().copied().filter(|key| !key.stable_versions().is_empty()) {
-            assert!(is_known(key), "{key:?}");
+            assert!(has_error_field(key), "{key:?}");
             for version in key.stable_versions().iter() {
                 let mut e = Encoder::new();
                 let schema = key.request_schema();
-                plain::encode(&mut e, schema, &sample(schema.body, version), version).unwrap();
-                let asked = decode(key, version, e.finish_bytes().unwrap()).expect("a request");
-                let answer = (Refusal { version, code }).of_request(key, &asked.0);
-                let answer = answer.unwrap_or_else(|| panic!("{key:?} {version} is not refused"));
-                let mut d = Decoder::new(encode(key, version, 7, &answer).unwrap());
+                tree_encoder::encode(&mut e, schema, &sample(schema.body, version), version).unwrap();
+                let request =
+                    RequestTree::decode(key, version, e.finish_bytes().unwrap()).expect("a request");
+                let response = (ErrorBuilder { version, code }).of_request(key, &request.body);
+                let response = response.unwrap_or_else(|| panic!("{key:?} {version} is not failed"));
+                let mut d = Decoder::new(encode(key, version, 7, &response).unwrap());
                 let header = ResponseHeader::decode(&mut d, key.response_header_version(version)).unwrap();
                 assert_eq!(header.correlation_id, 7);
                 let decoded = key.response_schema().decode(&mut d, version).unwrap();
@@ -277,26 +285,33 @@ mod tests {
     }
 
     #[test]
-    fn answers_name_what_was_named() {
-        let refused = |key: ApiKey, version| {
-            let asked = sample(key.request_schema().body, version);
-            (Refusal { version, code: ErrorCode::NotController }).of_request(key, &asked).unwrap().to_string()
+    fn error_response_repeats_the_names_of_the_request() {
+        let failed = |key: ApiKey, version| {
+            let request = sample(key.request_schema().body, version);
+            (ErrorBuilder { version, code: ErrorCode::NotController })
+                .of_request(key, &request)
+                .unwrap()
+                .to_string()
         };
-        let answers = include_str!("refusal.txt").lines().map(|line| {
-            let (asked, answer) = line.split_once(' ').expect("a line is `Key/version answer`");
-            let (name, version) = asked.split_once('/').expect("a line begins with `Key/version`");
+        let responses = include_str!("error_response/expected.txt").lines().map(|line| {
+            let (request, response) = line.split_once(' ').expect("a line is `Key/version response`");
+            let (name, version) = request.split_once('/').expect("a line begins with `Key/version`");
             let key = ApiKey::ALL.iter().copied().find(|key| key.name() == name);
-            (key.unwrap_or_else(|| panic!("{name} is no key")), version.parse().expect("a version"), answer)
+            (key.unwrap_or_else(|| panic!("{name} is no key")), version.parse().expect("a version"), response)
         });
-        for (key, version, answer) in answers {
-            assert_eq!(refused(key, version), answer, "{key:?} {version}");
+        for (key, version, response) in responses {
+            assert_eq!(failed(key, version), response, "{key:?} {version}");
         }
     }
 
     #[test]
     fn partitions_are_named_by_topics_and_ids() {
         let name_of = |id: Uuid| (id == ID).then(|| "by id".to_owned());
-        let asked = |key: ApiKey, version| Asked(sample(key.request_schema().body, version));
+        let request = |key: ApiKey, version| RequestTree {
+            key,
+            version,
+            body: sample(key.request_schema().body, version),
+        };
         for (key, version, topic) in [
             (ApiKey::Produce, 9, "Name"),
             (ApiKey::Produce, 13, "by id"),
@@ -305,11 +320,11 @@ mod tests {
             (ApiKey::DescribeProducers, 0, "Name"),
             (ApiKey::ElectLeaders, 2, "Topic"),
         ] {
-            let asked = asked(key, version);
-            assert!(asked.names(topic, 5, &name_of), "{key:?}");
-            assert!(!asked.names(topic, 6, &name_of) && !asked.names("other", 5, &name_of), "{key:?}");
+            let sampled = request(key, version);
+            assert!(sampled.names(topic, 5, &name_of), "{key:?}");
+            assert!(!sampled.names(topic, 6, &name_of) && !sampled.names("other", 5, &name_of), "{key:?}");
         }
-        assert!(!asked(ApiKey::Heartbeat, 4).names("Name", 5, &name_of));
+        assert!(!request(ApiKey::Heartbeat, 4).names("Name", 5, &name_of));
     }
 
     /// One element in each array; strings are the names of their fields, numbers are 5.

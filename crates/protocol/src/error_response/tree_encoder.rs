@@ -1,23 +1,13 @@
-//! Messages made of plain data: a schema and some values of its fields. The rest, and tagged fields, are defaults.
+//! Encodes a [`Tree`] by a schema. Fields that the tree lacks, and all tagged fields, get their defaults.
 
 use bytes::Bytes;
-use ottla_protocol::schema::{DefaultValue, FieldSchema, MessageSchema, StructSchema, Type};
-use ottla_protocol::wire::{Wire, WireNullable};
-use ottla_protocol::{EncodeError, Encoder, Str, Tree};
 
-/// The fields of a struct; none of anything else.
-pub fn fields(tree: &Tree) -> &[(&'static str, Tree)] {
-    match tree {
-        Tree::Struct(fields) => fields,
-        _ => &[],
-    }
-}
+use crate::schema::{DefaultValue, FieldSchema, MessageSchema, StructSchema, Type};
+use crate::wire::{Wire, WireNullable};
+use crate::{EncodeError, Encoder, Str, Tree};
 
-pub fn field<'a>(tree: &'a Tree, name: &str) -> Option<&'a Tree> {
-    fields(tree).iter().find(|(field, _)| *field == name).map(|(_, value)| value)
-}
-
-pub fn encode(
+/// Writes `message` as the body of a message with `schema`.
+pub(crate) fn encode(
     e: &mut Encoder,
     schema: &MessageSchema,
     message: &Tree,
@@ -38,7 +28,7 @@ fn write_struct(
         let flexible = e.is_flexible();
         e.set_flexible(flexible && !schema.never_flexible);
         let nullable = schema.nullable.contains(version);
-        match field(given, schema.name) {
+        match given.field(schema.name) {
             Some(Tree::Null) if nullable => write_null(e, schema.ty),
             None if nullable && schema.default == DefaultValue::Null => write_null(e, schema.ty),
             Some(value) if *value != Tree::Null => write(e, schema.ty, value, nullable, version)?,
@@ -57,7 +47,7 @@ fn write_struct(
     Ok(())
 }
 
-/// Writes a value; zero, or what is empty, where it is of another type.
+/// Writes a value, or zero or the empty value if `value` has another type.
 fn write(e: &mut Encoder, ty: Type, value: &Tree, nullable: bool, version: i16) -> Result<(), EncodeError> {
     let number = match value {
         Tree::Int(number) => *number,
