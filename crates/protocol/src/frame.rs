@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::{
-    ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, RequestHeader, ResponseHeader,
-    Segment,
+    AnyMessage, ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Request, RequestHeader,
+    ResponseHeader, Segment,
 };
 
 /// Encodes a request frame, including its length prefix.
@@ -14,16 +14,39 @@ pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<crate::Str>,
 ) -> Result<Vec<Segment>, EncodeError> {
+    let mut e = begin_request(R::KEY, version, correlation_id, client_id)?;
+    request.encode(&mut e, version)?;
+    e.finish_frame()
+}
+
+/// As [`encode_request`], for a request of `key` whose type is known only at run time.
+pub fn encode_any_request(
+    key: ApiKey,
+    request: &AnyMessage,
+    version: i16,
+    correlation_id: i32,
+    client_id: Option<crate::Str>,
+) -> Result<Vec<Segment>, EncodeError> {
+    let mut e = begin_request(key, version, correlation_id, client_id)?;
+    request.encode(&mut e, version)?;
+    e.finish_frame()
+}
+
+fn begin_request(
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    client_id: Option<crate::Str>,
+) -> Result<Encoder, EncodeError> {
     let mut e = Encoder::frame();
     let header = RequestHeader {
-        request_api_key: R::KEY as i16,
+        request_api_key: key as i16,
         request_api_version: version,
         correlation_id,
         client_id,
     };
-    header.encode(&mut e, R::KEY.request_header_version(version))?;
-    request.encode(&mut e, version)?;
-    e.finish_frame()
+    header.encode(&mut e, key.request_header_version(version))?;
+    Ok(e)
 }
 
 /// Encodes the response frame for a request of this key and version, including its length prefix.
@@ -44,4 +67,15 @@ pub fn decode_response<R: Request>(frame: Bytes, version: i16) -> Result<(i32, R
     let mut d = Decoder::new(frame);
     let header = ResponseHeader::decode(&mut d, R::KEY.response_header_version(version))?;
     Ok((header.correlation_id, R::Response::decode(&mut d, version)?))
+}
+
+/// As [`decode_response`], for a `key` that is known only at run time.
+pub fn decode_any_response(
+    key: ApiKey,
+    frame: Bytes,
+    version: i16,
+) -> Result<(i32, AnyMessage), DecodeError> {
+    let mut d = Decoder::new(frame);
+    let header = ResponseHeader::decode(&mut d, key.response_header_version(version))?;
+    Ok((header.correlation_id, key.response_schema().decode(&mut d, version)?))
 }

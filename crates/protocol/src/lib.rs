@@ -35,7 +35,7 @@ pub use any::AnyMessage;
 pub use api_key::{ApiKey, Listener};
 pub use decoder::{DecodeError, DecodeErrorKind, Decoder};
 pub use encoder::{EncodeError, EncodeErrorKind, Encoder, Segment};
-pub use frame::{decode_response, encode_request, encode_response};
+pub use frame::{decode_any_response, decode_response, encode_any_request, encode_request, encode_response};
 pub use header::{RequestHeader, ResponseHeader};
 pub use message::{Message, Request};
 /// Derives [`Message`](trait@Message) and its parts.

@@ -4,7 +4,9 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
-use ottla_protocol::{ApiKey, Request, decode_response, encode_request};
+use ottla_protocol::{
+    AnyMessage, ApiKey, Request, decode_any_response, decode_response, encode_any_request, encode_request,
+};
 use tokio::time::timeout;
 
 use crate::connection::{Completed, Connection, Expect};
@@ -74,10 +76,28 @@ impl NodeClient {
     /// Sends a request and waits for its response. Responses to earlier requests are discarded.
     pub async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, RpcError> {
         self.send(request)?;
+        self.discard_earlier_responses().await?;
+        self.receive::<R>().await
+    }
+
+    /// As [`Self::call`], for a request whose type is known only at run time.
+    ///
+    /// # Panics
+    /// Panics if `request` is not the message of an API.
+    pub async fn call_any(&mut self, request: &AnyMessage) -> Result<AnyMessage, RpcError> {
+        let key = request.schema().api_key.and_then(ApiKey::from_i16).expect("the message is a request");
+        let version = self.version_of(key).ok_or(RpcError::UnsupportedVersion(key))?;
+        let encode = |_: &(), id, client_id| encode_any_request(key, request, version, id, Some(client_id));
+        self.connection.push((), version, Expect::Response, encode).map_err(|((), error)| error)?;
+        self.discard_earlier_responses().await?;
+        Ok(decode_any_response(key, self.next_response().await?.frame, version)?.1)
+    }
+
+    async fn discard_earlier_responses(&mut self) -> Result<(), RpcError> {
         while self.in_flight() > 1 {
             self.next_response().await?;
         }
-        self.receive::<R>().await
+        Ok(())
     }
 
     async fn next_response(&mut self) -> Result<Completed<()>, RpcError> {
