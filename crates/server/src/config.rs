@@ -7,6 +7,7 @@
 //! configs.
 
 pub mod dynamic;
+mod error;
 mod listeners;
 pub mod log_levels;
 mod node;
@@ -17,6 +18,7 @@ mod reference;
 mod rules;
 mod support;
 
+pub use error::ServerConfigError;
 pub use listeners::{Endpoint, SecurityProtocol};
 pub use node::{
     BrokerLifecycleConfig, FetchConfig, GroupCoordinatorConfig, LogManagerConfig, MetadataLogConfig,
@@ -25,7 +27,6 @@ pub use node::{
 };
 pub use properties::{Properties, Property};
 
-use std::fmt;
 use std::path::Path;
 
 use ottla_model::properties::decode;
@@ -75,25 +76,22 @@ pub fn load(
     }
 }
 
-/// All problems found in a node's configs, one line each.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ServerConfigError {
-    pub problems: Vec<String>,
-}
-
-impl ServerConfigError {
-    pub(crate) fn one(problem: String) -> Self {
-        Self { problems: vec![problem] }
+impl ServerConfig {
+    /// Validates the properties and converts them to types. The warnings name ignored configs.
+    pub fn from_properties(properties: &Properties) -> Result<(Self, Vec<String>), ServerConfigError> {
+        let mut problems = support::wrong_values(properties);
+        if !problems.is_empty() {
+            return Err(ServerConfigError { problems });
+        }
+        let config = Self::typed(properties, &mut problems);
+        rules::check(&config, properties, &mut problems);
+        support::reject_unsupported(&config, properties, &mut problems);
+        match problems.is_empty() {
+            true => Ok((config, support::warnings(properties))),
+            false => Err(ServerConfigError { problems }),
+        }
     }
 }
-
-impl fmt::Display for ServerConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problems.join("\n"))
-    }
-}
-
-impl std::error::Error for ServerConfigError {}
 
 #[cfg(test)]
 mod tests {

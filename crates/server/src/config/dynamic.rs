@@ -8,7 +8,7 @@ use ottla_metadata::configs::{
     split_listener_prefix,
 };
 
-use super::ServerConfig;
+use super::node::ServerConfig;
 use super::properties::Properties;
 
 /// May at most double or halve in one step.

@@ -8,7 +8,6 @@ use ottla_model::NodeId;
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
-use super::{ServerConfigError, rules, support};
 
 /// The static configuration of a node. Read dynamic configs (all `log.*` defaults of topics, connection limits, thread
 /// counts) from [`ServerConfig::layers`] combined with the metadata image.
@@ -193,22 +192,6 @@ pub struct ShareCoordinatorConfig {
 }
 
 impl ServerConfig {
-    /// Validates the properties and converts them to types. The warnings name ignored configs.
-    pub fn from_properties(properties: &Properties) -> Result<(Self, Vec<String>), ServerConfigError> {
-        let mut problems = support::wrong_values(properties);
-        if !problems.is_empty() {
-            return Err(ServerConfigError { problems });
-        }
-        let values = Values::new(properties);
-        let config = Self::typed(&values, &mut problems);
-        rules::check(&config, properties, &mut problems);
-        support::reject_unsupported(&config, properties, &mut problems);
-        match problems.is_empty() {
-            true => Ok((config, support::warnings(properties))),
-            false => Err(ServerConfigError { problems }),
-        }
-    }
-
     /// Returns the node's configs without the dynamic layers.
     pub fn layers(&self) -> Layers {
         Layers { static_broker: self.static_broker.clone(), ..Layers::default() }
@@ -234,7 +217,9 @@ impl ServerConfig {
         self.security_protocols.iter().find(|(name, _)| name == listener).map(|&(_, protocol)| protocol)
     }
 
-    fn typed(values: &Values<'_>, problems: &mut Vec<String>) -> Self {
+    /// Converts values that have passed validation to types.
+    pub(super) fn typed(properties: &Properties, problems: &mut Vec<String>) -> Self {
+        let values = &Values::new(properties);
         let roles = values.list("process.roles");
         let roles = Roles {
             broker: roles.iter().any(|role| role == "broker"),

@@ -2,7 +2,7 @@
 
 use ottla_model::properties::parse;
 
-use super::ServerConfigError;
+use super::error::ServerConfigError;
 
 /// One property as written.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, UserScramCredentialRecord};
 use ottla_raft::{Endpoint, ReplicaKey, VersionRange, Voter, VoterSet};
 
-use super::{META_PROPERTIES, METADATA_PARTITION, directories};
+use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories};
 use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};

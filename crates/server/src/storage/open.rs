@@ -9,7 +9,7 @@ use ottla_commit_log::{
 use ottla_model::{NodeId, Uuid};
 use tracing::error;
 
-use super::{META_PROPERTIES, METADATA_PARTITION, directories};
+use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories};
 use crate::config::ServerConfig;
 
 /// A node's directories, locked for this process.

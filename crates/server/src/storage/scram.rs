@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::records::metadata::UserScramCredentialRecord;
 use sha2::{Digest, Sha256, Sha512};
 
-use super::FormatError;
+use super::format::FormatError;
 
 /// The range of `iterations` that Kafka accepts. The minimum is the default.
 const ITERATIONS_MIN: i32 = 4096;
