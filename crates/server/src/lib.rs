@@ -1,4 +1,7 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
+//!
+//! Modules import downwards only, in this order: `node`, `environment`, `net`, `api`, `roles`, `broker`, `controller`,
+//! `metadata`, `storage`, `quorum`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 pub mod broker;
@@ -6,7 +9,8 @@ pub mod config;
 pub mod controller;
 pub mod environment;
 pub mod metadata;
-pub mod net;
+mod net;
 pub mod node;
 pub mod quorum;
+mod roles;
 pub mod storage;

@@ -1,4 +1,9 @@
-//! Listeners and client connections.
+//! Listeners and their connections. Passes each request to the pipeline in [`crate::api`].
 
-pub mod connection;
-pub mod listeners;
+mod connection;
+mod limits;
+mod listeners;
+mod stopping;
+
+pub use limits::{LimitsPublisher, accept_limits, descriptors_max};
+pub use listeners::{ClosedPort, Network, OpenPort, Peers};

@@ -9,10 +9,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::{ArcSwap, Guard};
+use arc_swap::ArcSwap;
 use ottla_commit_log::{FileCache, LogContext, TailBudget};
-use ottla_metadata::MetadataImage;
-use ottla_model::{BrokerEpoch, NodeId};
+use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_transport::{AcceptLimits, ListenError};
 use thiserror::Error;
@@ -21,17 +20,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::api::{ListenerContext, RequestHook};
-use crate::broker::lifecycle::heartbeat::Registration;
-use crate::broker::lifecycle::role::{self, BrokerRole};
-use crate::broker::partition::syncer::Syncer;
-use crate::broker::{Broker, BrokerDir};
+use crate::api::{self, Authorizer, ListenerContext, RequestHook};
+use crate::broker::Broker;
+use crate::broker::context::BrokerContext;
+use crate::broker::lifecycle::{self, BrokerRole, Registration};
+use crate::broker::log_dirs::BrokerDir;
 use crate::config::{Endpoint, ServerConfig};
-use crate::controller::{self, ControllerClient, ControllerHandle, registration};
+use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
 use crate::metadata::MetadataHandle;
-use crate::net::listeners::{ClosedPort, Network, OpenPort, accept_limits, descriptors_max};
+use crate::net::{ClosedPort, LimitsPublisher, Network, OpenPort, Peers, accept_limits, descriptors_max};
 use crate::quorum::controller_endpoints;
+pub use crate::roles::Node;
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::random;
@@ -53,17 +53,10 @@ pub enum StartError {
     #[error(transparent)]
     Controller(#[from] controller::StartError),
     #[error(transparent)]
-    Broker(#[from] role::StartError),
+    Broker(#[from] lifecycle::StartError),
     /// The quorum on this node ended while the broker waited for it.
     #[error("{0}")]
     Fault(String),
-}
-
-/// A running node.
-pub struct Node {
-    broker: Arc<Broker>,
-    metadata: MetadataHandle,
-    controller: ControllerHandle,
 }
 
 /// A started node, with what it takes to stop it.
@@ -77,35 +70,6 @@ pub struct RunningNode {
     broker: Option<BrokerRole>,
 }
 
-impl Node {
-    pub fn id(&self) -> NodeId {
-        self.broker.node_id
-    }
-
-    pub fn cluster_id(&self) -> &str {
-        &self.broker.cluster_id
-    }
-
-    pub fn image(&self) -> Guard<Arc<MetadataImage>> {
-        self.metadata.peek()
-    }
-
-    /// The newest image, now and later.
-    pub fn metadata(&self) -> &MetadataHandle {
-        &self.metadata
-    }
-
-    /// What the broker's handlers work with; without partitions where the node is only a controller.
-    pub fn broker(&self) -> &Arc<Broker> {
-        &self.broker
-    }
-
-    /// The quorum on this node, and the controller while it is the active one.
-    pub fn controller(&self) -> &ControllerHandle {
-        &self.controller
-    }
-}
-
 impl RunningNode {
     /// Starts a node on formatted directories. A broker comes back when a controller has taken it in. In a runtime of
     /// one thread everything is a task of it, waits for the disk included.
@@ -115,7 +79,7 @@ impl RunningNode {
 
     /// As [`Self::start`], on other disks and networks than the machine's.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment { disk, network: machine, quorum_runtime, hook } = environment;
+        let Environment { disk, network: machine, quorum_runtime, authorizer, hook } = environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
@@ -142,11 +106,8 @@ impl RunningNode {
         drop(of_quorum);
         let client = ControllerClient::new(&config, running.controller.clone(), rpc_network);
         let broker = new_broker(&config, &directories, client.clone(), machine, &running.metadata);
-        let node = Arc::new(Node {
-            broker,
-            metadata: running.metadata.clone(),
-            controller: running.controller.clone(),
-        });
+        let node = Node::new(broker, running.metadata.clone(), running.controller.clone());
+        let serve = |ports| serve(&node, &network, ports, &authorizer, hook.as_ref());
         let registration = Registration {
             node_id: config.node_id,
             cluster_id: directories.cluster_id.clone(),
@@ -157,7 +118,7 @@ impl RunningNode {
             previous_epoch: BrokerEpoch::NONE,
         };
         let of_quorum = quorum_runtime.enter();
-        serve(&node, &network, &config, controllers, hook.as_ref());
+        serve(controllers);
         if config.roles.controller {
             let endpoints = controller_endpoints(&config, &opened_ports);
             let request = registration::request(&config, &endpoints, incarnation);
@@ -170,7 +131,7 @@ impl RunningNode {
             let limits = Arc::clone(&network.accept_limits);
             let (role, clients) = start_broker(&node, registration, limits, clients, &mut fault).await?;
             broker_role = Some(role);
-            serve(&node, &network, &config, clients, hook.as_ref());
+            serve(clients);
         }
         let roles = match (config.roles.broker, config.roles.controller) {
             (true, true) => "broker and controller",
@@ -208,7 +169,7 @@ impl RunningNode {
         if let Some(broker) = &self.broker {
             broker.leave().await;
         }
-        let handed_over = tokio::time::timeout(HAND_OVER_TIMEOUT, self.node.controller.hand_over()).await;
+        let handed_over = tokio::time::timeout(HAND_OVER_TIMEOUT, self.node.controller().hand_over()).await;
         if handed_over.is_err() {
             warn!("the quorum found no other leader in time");
         }
@@ -216,7 +177,7 @@ impl RunningNode {
         if let Some(broker) = &mut self.broker {
             broker.stop_background().await;
         }
-        self.node.controller.stop().await;
+        self.node.controller().stop().await;
         if let Some(broker) = self.broker {
             broker.close().await;
         }
@@ -256,20 +217,10 @@ fn new_broker(
     metadata: &MetadataHandle,
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
-    let dirs = data.map(|directory| BrokerDir {
-        id: directory.id,
-        dir: directory.log_dir.clone(),
-        syncer: Syncer::new(),
-    });
-    Broker::new(
-        Arc::clone(config),
-        directories.cluster_id.as_str().into(),
-        controller,
-        RpcNetwork::over(machine),
-        metadata.shared(),
-        dirs.collect(),
-        directories.offline.clone(),
-    )
+    let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
+    let context =
+        BrokerContext::new(Arc::clone(config), &directories.cluster_id, controller, metadata.shared());
+    Broker::new(context, RpcNetwork::over(machine), dirs, directories.offline.clone())
 }
 
 /// Starts the broker role and opens the clients' ports. Ends early if the quorum on this node does.
@@ -282,7 +233,9 @@ async fn start_broker(
 ) -> Result<(BrokerRole, Vec<OpenPort>), StartError> {
     let start = async {
         let mut role =
-            BrokerRole::start(&node.broker, registration, &node.metadata, &node.controller, limits).await?;
+            BrokerRole::start(node.broker(), registration, node.metadata(), node.controller()).await?;
+        let limits = LimitsPublisher::new(Arc::clone(&node.broker().context), limits);
+        node.controller().add_publisher(Box::new(limits)).await.map_err(lifecycle::StartError::from)?;
         // Before others are told of this broker: who comes at once waits a moment.
         let clients = open(clients)?;
         role.join().await?;
@@ -316,29 +269,28 @@ fn open(ports: Vec<ClosedPort>) -> Result<Vec<OpenPort>, ListenError> {
 fn serve(
     node: &Arc<Node>,
     network: &Arc<Network>,
-    config: &ServerConfig,
     ports: Vec<OpenPort>,
+    authorizer: &Arc<dyn Authorizer>,
     hook: Option<&Arc<dyn RequestHook>>,
 ) {
-    let idle_max = match config.network.connections_idle_ms_max {
-        ..0 => Duration::MAX / 4,
-        idle_ms => Duration::from_millis(idle_ms as u64),
-    };
+    let config = &node.broker().context.config;
     let broker_ports =
         ports.iter().filter(|port| !config.is_controller_listener(&port.endpoint.listener)).count();
     for port in ports {
         let name = &port.endpoint.listener;
         let is_controller = config.is_controller_listener(name);
         let is_between_brokers = *name == config.inter_broker_listener && broker_ports > 1;
+        let kind = if is_controller { Listener::Controller } else { Listener::Broker };
         let context = ListenerContext {
             node: Arc::clone(node),
             name: name.as_str().into(),
-            kind: if is_controller { Listener::Controller } else { Listener::Broker },
-            is_for_nodes: is_controller || is_between_brokers,
-            idle_max,
+            kind,
+            advertised: api::advertised(kind),
+            authorizer: Arc::clone(authorizer),
             hook: hook.cloned(),
         };
-        network.serve(port, Arc::new(context));
+        let peers = if is_controller || is_between_brokers { Peers::Nodes } else { Peers::Clients };
+        network.serve(port, Arc::new(context), peers);
     }
 }
 

@@ -5,6 +5,7 @@
 //! event loop. Must not know what the records mean.
 
 pub mod batches;
+mod committed;
 mod driver;
 pub mod peers;
 pub mod snapshot;
@@ -12,7 +13,8 @@ pub mod snapshots;
 mod state_file;
 pub mod wire;
 
-pub use driver::{Committed, Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
+pub use committed::Committed;
+pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
 
 use ottla_raft::{Endpoint, VersionRange};
 

@@ -172,6 +172,10 @@ impl Faults {
 
 impl RequestHook for Faults {
     fn intervene(&self, request: &RequestContext, body: Bytes) -> Option<Intervention> {
+        // Faults apply where the client's request arrives, not again at the controller.
+        if request.is_forwarded {
+            return None;
+        }
         let state = &mut *self.state.lock();
         if !state.armed.iter().any(|(fault, _)| fault.filter.key == request.api_key) {
             return None;

@@ -2,10 +2,8 @@
 //! types, committed and aborted transactions.
 
 use bytes::Bytes;
-use ottla_coordinator::{
-    ClientContext, CoordinatorConfig, Event, GroupCoordinator, Replayed, Request, Response, Ticket,
-    TransactionResult,
-};
+use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
+use ottla_coordinator::{ClientContext, Replayed, StateMachine, Ticket, TransactionResult};
 use ottla_model::{Millis, Offset};
 use ottla_protocol::api::list_groups::ListGroupsRequest;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
@@ -27,7 +25,7 @@ fn replayed(batches: usize) -> GroupCoordinator {
                     control::TransactionResult::Commit => TransactionResult::Commit,
                     control::TransactionResult::Abort => TransactionResult::Abort,
                 };
-                coordinator.replay_end_transaction(batch.header.producer_id, result);
+                coordinator.replay_marker(batch.header.producer_id, result);
             } else {
                 let producer = batch.header.is_transactional().then_some(batch.header.producer_id);
                 let outcome = coordinator.replay(record.offset, producer, &key, record.value.as_ref());
@@ -35,7 +33,7 @@ fn replayed(batches: usize) -> GroupCoordinator {
             }
         }
     }
-    let actions = coordinator.loaded(Millis(1_795_364_800_000));
+    let actions = coordinator.on_loaded(Millis(1_795_364_800_000), &Default::default());
     assert!(actions.appends.is_empty() && actions.replies.is_empty());
     coordinator
 }
@@ -123,7 +121,8 @@ fn what_members_of_other_group_types_have_committed_does_not_expire() {
         let actions = coordinator.step(days(day), Event::Tick);
         for append in actions.appends {
             expired.extend(append.records.iter().map(|record| record.key.clone()));
-            coordinator.step(days(day), Event::Committed { append: append.id, base_offset: Offset(1000) });
+            let base_offset = Offset(1000 + expired.len() as i64);
+            coordinator.step(days(day), Event::Committed { append: append.id, base_offset });
         }
     }
     let is_of =

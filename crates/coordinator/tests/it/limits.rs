@@ -1,8 +1,7 @@
 //! Bounds on what a client can make the coordinator keep.
 
-use ottla_coordinator::{
-    ClientContext, CoordinatorConfig, Event, GroupCoordinator, Request, Response, Ticket,
-};
+use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
+use ottla_coordinator::{ClientContext, StateMachine, Ticket};
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 
@@ -28,7 +27,7 @@ fn join(coordinator: &mut GroupCoordinator, now: i64, n: u64) -> i16 {
 #[test]
 fn member_ids_that_nobody_takes_up_are_bounded_and_run_out() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
-    coordinator.loaded(Millis(0));
+    coordinator.on_loaded(Millis(0), &Default::default());
     for n in 0..CoordinatorConfig::PENDING_MEMBERS_MAX as u64 {
         assert_eq!(join(&mut coordinator, 0, n), ErrorCode::MemberIdRequired.code());
     }
@@ -40,7 +39,7 @@ fn member_ids_that_nobody_takes_up_are_bounded_and_run_out() {
 #[test]
 fn a_join_with_very_many_protocols_is_no_work_to_speak_of() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
-    coordinator.loaded(Millis(0));
+    coordinator.on_loaded(Millis(0), &Default::default());
     let protocols = (0..200_000)
         .map(|n| JoinGroupRequestProtocol { name: format!("p{}", n / 2).into(), ..Default::default() });
     let request = JoinGroupRequest {

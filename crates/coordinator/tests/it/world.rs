@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_coordinator::group::{Actions, CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{
-    Actions, AppendId, ClientContext, CoordinatorConfig, Event, GroupCoordinator, Record, Request, Response,
-    Ticket, TransactionResult,
+    AppendId, ClientContext, ImageUpdate, Record, StateMachine, Ticket, TransactionResult,
 };
 use ottla_model::{ErrorCode, Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::Str;
@@ -44,7 +44,7 @@ impl Default for World {
     fn default() -> Self {
         let config = CoordinatorConfig::default();
         let mut coordinator = GroupCoordinator::new(config, 7);
-        coordinator.loaded(Millis(0));
+        coordinator.on_loaded(Millis(0), &Default::default());
         Self {
             config,
             coordinator,
@@ -160,14 +160,17 @@ impl World {
                     let offset = Offset(offset as i64);
                     self.coordinator.replay(offset, *producer, &record.key, record.value.as_ref()).unwrap();
                 }
-                let actions = self.coordinator.loaded(Millis(self.now));
+                let actions = self.coordinator.on_loaded(Millis(self.now), &Default::default());
                 self.perform(actions, &mut output);
                 output += &format!("{:?}\n", self.coordinator.counts());
             }
             "unload" => self.step(Event::Unload, &mut output),
             "topics-deleted" => {
-                let topics = words.plain().map(|topic| (topic.into(), topic_id(words))).collect();
-                self.step(Event::TopicsDeleted { topics }, &mut output);
+                let topics: Vec<_> = words.plain().map(|topic| (topic.into(), topic_id(words))).collect();
+                let (image, changes) = (&Default::default(), &Default::default());
+                let update = ImageUpdate { image, changes, deleted_topics: &topics };
+                let actions = self.coordinator.on_image(Millis(self.now), &update);
+                self.perform(actions, &mut output);
             }
             "transaction" => self.transaction(words),
             "end-transaction" => {
@@ -176,7 +179,7 @@ impl World {
                 } else {
                     TransactionResult::Abort
                 };
-                self.coordinator.replay_end_transaction(ProducerId(words.number("producer", 0)), result);
+                self.coordinator.replay_marker(ProducerId(words.number("producer", 0)), result);
             }
             "consumer-group" => self.consumer_group(words),
             verb => self.request(verb, words, &mut output),

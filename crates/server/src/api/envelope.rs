@@ -1,17 +1,17 @@
 //! Envelope (58): version 0. A broker passes a client's request on to the active controller (KIP-590).
 //!
-//! [`seal`] is the broker's side, [`answer`] the controller's.
+//! [`seal`] is the broker's side, [`open`] the controller's.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_model::ErrorCode;
-use ottla_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
+use ottla_protocol::api::envelope::EnvelopeRequest;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, ResponseHeader, Tree};
 
-use super::{Answer, ListenerContext, Rejected, RequestContext};
+use super::context::RequestContext;
 
 const PRINCIPAL_VERSION: i16 = 0;
 
@@ -41,25 +41,13 @@ pub fn seal(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, E
     })
 }
 
-/// Answers what is inside as if the client had sent it here.
-pub async fn answer(
-    listener: &Arc<ListenerContext>,
-    context: &RequestContext,
-    mut body: Decoder,
-) -> Result<Answer, Rejected> {
-    let request = EnvelopeRequest::decode(&mut body, context.api_version)?;
-    let response = match open(listener, context, request).await {
-        Ok(response_data) => EnvelopeResponse { response_data: Some(response_data), error_code: 0 },
-        Err(error) => EnvelopeResponse { response_data: None, error_code: error.code() },
-    };
-    Answer::new(context, &response)
-}
-
-async fn open(
-    listener: &Arc<ListenerContext>,
-    context: &RequestContext,
+/// Returns the context and body of the request inside an Envelope. `outer` is the context of the Envelope itself.
+///
+/// Errors: INVALID_REQUEST, PRINCIPAL_DESERIALIZATION_FAILURE, UNSUPPORTED_VERSION.
+pub fn open(
+    outer: &RequestContext,
     request: EnvelopeRequest,
-) -> Result<Bytes, ErrorCode> {
+) -> Result<(RequestContext, Decoder), ErrorCode> {
     let peer = address_of(&request.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     let principal = request.request_principal.and_then(principal_of);
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
@@ -69,8 +57,6 @@ async fn open(
     if !api_key.is_forwarded() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let controller = listener.node.controller();
-    let epoch = controller.active_epoch().ok_or(ErrorCode::NotController)?;
     let context = RequestContext {
         api_key,
         api_version: header.request_api_version,
@@ -78,24 +64,15 @@ async fn open(
         client_id: header.client_id,
         peer: SocketAddr::new(peer, 0),
         principal: Arc::new(principal),
-        listener: Arc::clone(&context.listener),
-        hurry: None,
+        listener: Arc::clone(&outer.listener),
+        is_forwarded: true,
+        more_received: None,
     };
-    let answer =
-        Box::pin(super::dispatch(listener, context, inner)).await.map_err(|rejected| match rejected {
-            Rejected::Undecodable(_) | Rejected::NotServed { .. } => ErrorCode::UnsupportedVersion,
-            _ => ErrorCode::UnknownServerError,
-        })?;
-    let answer = answer.without_length();
-    // A term that ended meanwhile refuses what waits; the broker asks the next controller.
-    if controller.active_epoch() != Some(epoch) && is_refused(api_key, header.request_api_version, &answer) {
-        return Err(ErrorCode::NotController);
-    }
-    Ok(answer)
+    Ok((context, inner))
 }
 
-/// Whether an answer says anywhere that this is not the controller.
-fn is_refused(api_key: ApiKey, version: i16, answer: &Bytes) -> bool {
+/// Returns whether any error code of an encoded response is NOT_CONTROLLER.
+pub fn says_not_controller(api_key: ApiKey, version: i16, response: &Bytes) -> bool {
     fn says(tree: &Tree) -> bool {
         const NOT_CONTROLLER: Tree = Tree::Int(ErrorCode::NotController.code() as i64);
         match tree {
@@ -106,7 +83,7 @@ fn is_refused(api_key: ApiKey, version: i16, answer: &Bytes) -> bool {
             _ => false,
         }
     }
-    let mut d = Decoder::new(answer.clone());
+    let mut d = Decoder::new(response.clone());
     let header = ResponseHeader::decode(&mut d, api_key.response_header_version(version));
     let body = header.and_then(|_| api_key.response_schema().decode(&mut d, version));
     body.is_ok_and(|body| says(&body.tree(version)))
@@ -137,9 +114,10 @@ mod tests {
             correlation_id: 5,
             client_id: Some("c".into()),
             peer: "127.0.0.1:1234".parse().unwrap(),
-            principal: crate::api::anonymous(),
+            principal: crate::api::context::anonymous(),
             listener: "PLAINTEXT".into(),
-            hurry: None,
+            is_forwarded: false,
+            more_received: None,
         };
         let sealed = seal(&context, &Bytes::from_static(b"body")).unwrap();
         assert_eq!(&sealed.request_data[..], b"\0\x14\0\x06\0\0\0\x05\0\x01c\0body");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::RequestContext;
+use super::context::RequestContext;
 
 /// What becomes of a request instead of its usual handling.
 #[derive(Clone, Debug)]

@@ -1,3 +1,22 @@
-//! Runs coordinators on the partitions of an internal topic.
+//! Runs a coordinator's [`StateMachine`](ottla_coordinator::StateMachine) on each partition of an internal topic that
+//! this broker leads.
+//!
+//! The runtime owns loading, leader epochs, appends, waiting for the high watermark, timers and outbound requests. It
+//! knows nothing about groups or transactions.
+//!
+//! The calling thread runs each step, under a lock that is never held across a wait. Appends enter the queue of the
+//! partition's shard while that lock is held, so the log has them in the order of the steps. The shard reports each
+//! commit as another step. Lock order: the shard first, then the coordinator.
 
-pub mod host;
+mod config;
+mod host;
+mod load;
+mod outbound;
+mod runtime;
+#[cfg(test)]
+mod tests;
+
+pub use config::RuntimeConfig;
+pub use host::MarkerTarget;
+pub use outbound::InterBrokerClient;
+pub use runtime::{CoordinatorRuntime, Coordinators};

@@ -1,4 +1,7 @@
-//! Starts, registers and stops the broker role.
+//! Starts and stops the broker role, and keeps its registration with the controller alive.
 
-pub mod heartbeat;
-pub mod role;
+mod heartbeat;
+mod role;
+
+pub use heartbeat::{BrokerLifecycle, LifecycleError, Registration};
+pub use role::{BrokerRole, StartError};

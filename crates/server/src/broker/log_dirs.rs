@@ -1,6 +1,14 @@
-//! The broker's log directories, and the background work on their logs.
+//! The broker's log directories: failures, moves between them, and the background work on their logs.
 
-pub mod cleaner;
-pub mod maintenance;
-pub mod moves;
-pub mod states;
+mod assignments;
+mod cleaner;
+mod maintenance;
+mod moves;
+mod removal;
+mod states;
+
+pub use cleaner::Cleaner;
+pub use maintenance::{Background, watch};
+pub use moves::{LogDirMoves, LogReplacer, Move, sync};
+pub use removal::{remove, remove_later};
+pub use states::{BrokerDir, LogDirs};

@@ -1,9 +1,27 @@
-//! A partition on this broker, and the shard that owns it.
+//! The partitions of this broker, and the shards that own them.
+//!
+//! A [`Partition`] is written only inside its [`Shard`]. Everything else reaches it through its [`PartitionHandle`],
+//! which [`Partitions`] finds by topic name or id.
 
-pub mod append;
-pub mod replica;
-pub mod settings;
-pub mod shard;
-pub mod syncer;
-pub mod table;
-pub mod waiters;
+mod append;
+mod follower;
+mod registry;
+mod replica;
+mod settings;
+mod shard;
+mod syncer;
+mod table;
+mod waiters;
+
+pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
+pub use follower::{Correction, FollowError, FollowerLog, Replicated};
+pub use registry::Partitions;
+#[cfg(test)]
+pub(crate) use replica::tests;
+pub use replica::{
+    IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Served, Shard, ShardState, Syncer, Work,
+};
+pub use settings::{Side, TopicSettings};
+pub use shard::Slot;
+pub use table::{PartitionTable, TopicPartitions};
+pub use waiters::{ReadyList, Subscription};

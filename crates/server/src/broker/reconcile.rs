@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use ottla_commit_log::{Disposition, Log, StorageError};
+use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
 use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind};
@@ -16,16 +17,27 @@ use ottla_protocol::Str;
 use ottla_replication::Registration;
 use tracing::{error, info, warn};
 
-use crate::broker::internal_topics;
-use crate::broker::partition::replica::{Partition, PartitionHandle};
-use crate::broker::partition::settings::TopicSettings;
-use crate::broker::partition::table::{PartitionTable, TopicPartitions};
-use crate::broker::{Broker, BrokerDir};
+use super::context::BrokerContext;
+use super::coordinator_runtime::Coordinators;
+use super::internal_topics;
+use super::log_dirs::{self, BrokerDir, LogDirMoves, LogDirs, LogReplacer};
+use super::partition::{
+    Partition, PartitionHandle, PartitionTable, Partitions, ReplicaContext, TopicPartitions, TopicSettings,
+};
+use super::replication::{IsrChanges, ReplicaFetchers};
 use ottla_runtime::clock;
+use parking_lot::Mutex;
 
 /// Applies images to a broker.
 pub struct Reconciler {
-    broker: Arc<Broker>,
+    broker: Arc<BrokerContext>,
+    partitions: Arc<Partitions>,
+    log_dirs: Arc<LogDirs>,
+    moves: Arc<LogDirMoves>,
+    fetchers: Arc<ReplicaFetchers>,
+    /// One runtime for each internal topic that has a coordinator.
+    coordinators: Vec<Arc<dyn Coordinators>>,
+    replica_context: Arc<ReplicaContext>,
     /// Found on disk and not taken up yet, with the index of their directory.
     loaded: BTreeMap<TopicPartition, (usize, Log)>,
     /// Of moves that were under way at the last stop, with the index of their directory.
@@ -44,21 +56,46 @@ pub struct Loaded {
 }
 
 impl Reconciler {
-    /// Loads the logs of every directory that the image gives to this broker; others are put aside as strays. A
-    /// directory that the disk fails is offline from now on; the last error is returned if all are.
-    pub fn load(broker: &Arc<Broker>, image: &MetadataImage) -> Result<(Self, Loaded), StorageError> {
-        let layers = image.configs.layers(broker.node_id, broker.config.static_broker.clone());
-        let threads =
-            broker.layers().broker("num.recovery.threads.per.data.dir").and_then(|value| value.as_i64());
-        let mut reconciler = Self {
-            broker: Arc::clone(broker),
+    /// Returns a reconciler that has loaded nothing. Must be called inside a runtime.
+    pub fn new(
+        broker: Arc<BrokerContext>,
+        partitions: Arc<Partitions>,
+        log_dirs: Arc<LogDirs>,
+        moves: Arc<LogDirMoves>,
+        fetchers: Arc<ReplicaFetchers>,
+        coordinators: Vec<Arc<dyn Coordinators>>,
+    ) -> Self {
+        let replica_context = Arc::new(ReplicaContext {
+            node_id: broker.node_id,
+            lag_ms_max: broker.config.replication.lag_time_ms_max,
+            followers_are_read: broker.config.replication.selector_class.is_some(),
+            isr_changes: Box::new(IsrChanges::new(Arc::clone(&broker))),
+            image: broker.shared_image(),
+        });
+        Self {
+            broker,
+            partitions,
+            log_dirs,
+            moves,
+            fetchers,
+            coordinators,
+            replica_context,
             loaded: BTreeMap::new(),
             futures: Vec::new(),
             unmade: HashSet::new(),
-        };
+        }
+    }
+
+    /// Loads the logs of every directory that the image gives to this broker; others are put aside as strays. A
+    /// directory that the disk fails is offline from now on; the last error is returned if all are.
+    pub fn load(&mut self, image: &MetadataImage) -> Result<Loaded, StorageError> {
+        let (broker, log_dirs) = (Arc::clone(&self.broker), Arc::clone(&self.log_dirs));
+        let layers = broker.layers_of(image);
+        let threads =
+            broker.layers().broker("num.recovery.threads.per.data.dir").and_then(|value| value.as_i64());
         let mut sum = Loaded { logs: 0, bytes_scanned: 0, clean: true };
         let mut last_fault = None;
-        for (index, dir) in broker.dirs.iter().enumerate() {
+        for (index, dir) in log_dirs.opened().iter().enumerate() {
             let choose = |partition: &TopicPartition, topic_id: Option<Uuid>| {
                 disposition(image, &layers, broker.node_id, partition, topic_id)
             };
@@ -66,7 +103,7 @@ impl Reconciler {
             let found = match dir.dir.load_all(threads, &choose, clock::now()) {
                 Err(error @ StorageError::Foreign { .. }) => return Err(error),
                 Err(error) => {
-                    broker.log_dirs.fail_at_load(dir, &error);
+                    log_dirs.fail_at_load(dir, &error);
                     last_fault = Some(error);
                     continue;
                 }
@@ -79,30 +116,28 @@ impl Reconciler {
                 info!(dir = %dir.path().display(), partitions, "removing the rest of deleted partitions");
                 // What comes next may need the room.
                 match dir.space().is_ok_and(|(total, usable)| usable < total / 20) {
-                    true => crate::broker::log_dirs::maintenance::remove(dir, &found.deleted_dirs),
-                    false => {
-                        crate::broker::log_dirs::maintenance::remove_later(dir.clone(), found.deleted_dirs, 0)
-                    }
+                    true => log_dirs::remove(dir, &found.deleted_dirs),
+                    false => log_dirs::remove_later(dir.clone(), found.deleted_dirs, 0),
                 }
             }
-            reconciler.futures.extend(found.future_logs.into_iter().map(|log| (index, log)));
+            self.futures.extend(found.future_logs.into_iter().map(|log| (index, log)));
             for log in found.logs {
                 sum.logs += 1;
-                reconciler.take_in(image, index, log)?;
+                self.take_in(image, index, log)?;
             }
         }
-        if let Some(error) = last_fault.filter(|_| broker.online_dirs().next().is_none()) {
+        if let Some(error) = last_fault.filter(|_| log_dirs.online().next().is_none()) {
             return Err(error);
         }
-        reconciler.take_up_abandoned(image)?;
-        Ok((reconciler, sum))
+        self.take_up_abandoned(image)?;
+        Ok(sum)
     }
 
     /// Notes a log that was found. A move between directories that a crash or a fault ended before its last step has
     /// left two of a partition: the one that goes further is kept, as the controller may not have heard where that is,
     /// and the other set aside. Where the controller knows neither of them it was no move, and somebody has to look.
     fn take_in(&mut self, image: &MetadataImage, index: usize, log: Log) -> Result<(), StorageError> {
-        let (dirs, name) = (&self.broker.dirs, log.partition().clone());
+        let (dirs, name) = (self.log_dirs.opened(), log.partition().clone());
         let Some(other) = self.loaded.remove(&name) else {
             self.loaded.insert(name, (index, log));
             return Ok(());
@@ -133,7 +168,7 @@ impl Reconciler {
     /// Where a partition's log is gone and the controller has heard that it moved, the move's target is the log.
     fn take_up_abandoned(&mut self, image: &MetadataImage) -> Result<(), StorageError> {
         for (index, mut log) in std::mem::take(&mut self.futures) {
-            let (dir, name) = (&self.broker.dirs[index], log.partition().clone());
+            let (dir, name) = (&self.log_dirs.opened()[index], log.partition().clone());
             let topic = image.topics.by_name(&name.topic);
             let registration = topic.and_then(|topic| topic.partitions.get(&name.partition));
             let lives_here =
@@ -151,26 +186,22 @@ impl Reconciler {
 
     /// Goes on with the moves that were under way at the last stop. What was copied for others is removed, unless the
     /// partition is only offline.
-    pub fn resume_moves(&mut self) {
+    pub fn resume_moves(&mut self, replacer: &Arc<dyn LogReplacer>) {
         let image = self.broker.image().clone();
         for (index, log) in std::mem::take(&mut self.futures) {
-            let (broker, dir) = (&self.broker, &self.broker.dirs[index]);
+            let (broker, dir) = (&self.broker, &self.log_dirs.opened()[index]);
             let is_ours = lives_here(&image, broker.node_id, log.partition(), log.topic_id());
-            match broker.partition_by_name(&log.partition().topic, log.partition().partition) {
+            match self.partitions.by_name(&log.partition().topic, log.partition().partition) {
                 Ok(handle) if is_ours && handle.dir_id != dir.id => {
                     info!(partition = %handle.name, to = %dir.dir.path().display(), "going on with a move");
-                    broker.log_dir_moves.start(broker, &handle, dir.id, Some(log));
+                    self.moves.start(&handle, dir.id, Some(log), Arc::clone(replacer));
                 }
                 Err(_) if is_ours => {
                     warn!(path = %log.path().display(), "cannot go on with a move: the partition is offline");
                 }
                 _ => {
                     warn!(path = %log.path().display(), "nothing to move here: removing it");
-                    crate::broker::log_dirs::maintenance::remove_later(
-                        dir.dir.clone(),
-                        vec![log.path().to_owned()],
-                        0,
-                    );
+                    log_dirs::remove_later(dir.dir.clone(), vec![log.path().to_owned()], 0);
                 }
             }
         }
@@ -179,11 +210,11 @@ impl Reconciler {
     /// Closes every log and marks the directories as cleanly stopped by the broker's incarnation `epoch`. One that
     /// fails does not keep the others from it.
     pub fn close(&mut self, epoch: BrokerEpoch) -> Result<(), StorageError> {
-        self.broker.fetchers.stop();
-        let table = self.broker.table();
+        self.fetchers.stop();
+        let table = self.partitions.table();
         let mut first_error = None;
         // What failed is not marked as whole: the next start looks through it.
-        for dir in self.broker.online_dirs() {
+        for dir in self.log_dirs.online() {
             let here = table.partitions().filter(|handle| handle.dir_id == dir.id);
             let closed = dir
                 .dir
@@ -195,49 +226,58 @@ impl Reconciler {
     }
 
     /// Does what an image asks for beyond the one before.
-    pub fn apply(&mut self, image: &MetadataImage, changes: &MetadataChanges) {
+    pub fn apply(&mut self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
+        let deleted_topics = self.apply_to_partitions(image, changes);
+        let update = ImageUpdate { image, changes, deleted_topics: &deleted_topics };
+        for coordinators in &self.coordinators {
+            coordinators.on_image(&update);
+        }
+    }
+
+    /// Creates, updates and deletes partitions. Returns the names and ids of the deleted topics.
+    fn apply_to_partitions(&mut self, image: &MetadataImage, changes: &MetadataChanges) -> Vec<(Str, Uuid)> {
         self.delete_found(image);
         if !changes.brokers.is_empty() {
-            for handle in self.broker.table().partitions().filter(|handle| handle.standing().leads) {
+            for handle in self.partitions.table().partitions().filter(|handle| handle.leadership().leads) {
                 if handle.replicas.load().all.iter().any(|replica| changes.brokers.contains(replica)) {
                     handle.submit(|partition| partition.brokers_changed(clock::steady()));
                 }
             }
         }
         if changes.topics.is_empty() && changes.configs.is_empty() {
-            return;
+            return Vec::new();
         }
-        let layers = self.layers(image);
+        let mut deleted = Vec::new();
+        let layers = self.broker.layers_of(image);
         if !changes.topics.is_empty() {
-            let mut table = PartitionTable::clone(&self.broker.table.load());
+            let mut table = PartitionTable::clone(&self.partitions.table());
             // What goes first: a topic of the same name may have come since, with the same directories.
-            let deleted = self.delete_gone(image, changes, &mut table);
+            deleted = self.delete_gone(image, changes, &mut table);
             for (id, change) in &changes.topics {
                 if let Some(topic) = image.topics.by_id(*id) {
                     self.apply_topic(image, &layers, (topic, change), &mut table);
                 }
             }
-            self.broker.table.store(Arc::new(table));
-            if !deleted.is_empty() {
-                self.broker.groups.topics_deleted(&deleted);
-            }
+            self.partitions.publish(table);
         }
         self.apply_configs(image, &layers, changes);
+        deleted
+    }
+
+    /// Returns the coordinator runtime of `topic`, if it is an internal topic that has one.
+    fn coordinators_of(&self, topic: &str) -> Option<&Arc<dyn Coordinators>> {
+        self.coordinators.iter().find(|coordinators| coordinators.topic() == topic)
     }
 
     /// Deletes logs that were found on disk, and whose partitions have gone since.
     fn delete_found(&mut self, image: &MetadataImage) {
         let node_id = self.broker.node_id;
-        for (index, dir) in self.broker.dirs.iter().enumerate() {
+        for (index, dir) in self.log_dirs.opened().iter().enumerate() {
             let gone = self.loaded.extract_if(.., |name, (lies_in, log)| {
                 *lies_in == index && !lives_here(image, node_id, name, log.topic_id())
             });
             delete_logs(dir, gone.map(|(_, (_, log))| log).collect());
         }
-    }
-
-    fn layers(&self, image: &MetadataImage) -> Layers {
-        image.configs.layers(self.broker.node_id, self.broker.config.static_broker.clone())
     }
 
     /// Deletes the partitions that do not live here any more; names and ids of the topics that are deleted.
@@ -289,7 +329,7 @@ impl Reconciler {
                 }
                 // No other log is made for one that nobody can look at, or that may be half made.
                 None if lives_here
-                    && !self.broker.lies_offline(registration)
+                    && !self.log_dirs.may_be_offline(registration)
                     && !self.unmade.contains(&(topic.id, *index)) =>
                 {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
@@ -308,11 +348,11 @@ impl Reconciler {
                 _ => None,
             };
         }
-        if &*topic.name == internal_topics::CONSUMER_OFFSETS {
+        if let Some(coordinators) = self.coordinators_of(&topic.name) {
             for (index, registration) in &topic.partitions {
                 let handle = partitions[*index as usize].as_ref();
                 let leads = registration.leader == self.broker.node_id;
-                self.broker.groups.follow(*index, handle.filter(|_| leads), registration.leader_epoch);
+                coordinators.follow(*index, handle.filter(|_| leads), registration.leader_epoch);
             }
         }
         table.insert(TopicPartitions { name: Arc::clone(&topic.name), id: topic.id, partitions });
@@ -328,7 +368,7 @@ impl Reconciler {
         settings: &TopicSettings,
     ) -> Result<Arc<PartitionHandle>, StorageError> {
         let (dir, log) = match self.loaded.remove(name) {
-            Some((index, log)) => (&self.broker.dirs[index], Ok(log)),
+            Some((index, log)) => (&self.log_dirs.opened()[index], Ok(log)),
             None => {
                 let dir = self.choose_dir(registration);
                 (dir, dir.dir.create_log(name, topic_id, settings.log.clone(), clock::now()))
@@ -336,17 +376,17 @@ impl Reconciler {
         };
         let named = log.and_then(|mut log| log.set_topic_id(topic_id).map(|()| log));
         let log = named.inspect_err(|error| {
-            let log_dirs = &self.broker.log_dirs;
+            let log_dirs = &self.log_dirs;
             if error.is_disk_fault() {
-                log_dirs.fail(&self.broker, dir.id, error);
+                log_dirs.fail(dir.id, error);
             }
             log_dirs.assign(topic_id, name.partition, Uuid::LOST_DIRECTORY);
         })?;
-        let shard = Arc::clone(self.broker.shard_of(name));
+        let shard = Arc::clone(self.partitions.shard_of(name));
         let dir = (dir.id, Arc::clone(&dir.syncer));
         let is_internal = internal_topics::is_internal(&name.topic);
         let (settings, owner) = (settings.clone(), Arc::clone(&shard));
-        let context = Arc::clone(&self.broker.replica_context);
+        let context = Arc::clone(&self.replica_context);
         let handle = shard.run_blocking(move |state| {
             let slot = state.add(|slot| {
                 let mut partition =
@@ -362,14 +402,14 @@ impl Reconciler {
     /// Puts a caught-up log of the directory `to` in the place of a partition's log, which is deleted. Gives the log
     /// back if it is not what the other is by now. Who reads is told to come again, who waits for an answer waits on.
     /// After an error the partition stays where it was.
-    pub fn replace_log(
+    fn replace_log(
         &mut self,
         handle: &Arc<PartitionHandle>,
         mut log: Log,
         to: usize,
     ) -> Result<Option<Log>, StorageError> {
         let image = self.broker.image().clone();
-        let mut table = PartitionTable::clone(&self.broker.table.load());
+        let mut table = PartitionTable::clone(&self.partitions.table());
         let (Some(topic), Some(known)) =
             (image.topics.by_id(handle.topic_id), table.topic_by_id(handle.topic_id).cloned())
         else {
@@ -377,10 +417,10 @@ impl Reconciler {
         };
         let index = handle.name.partition;
         let Some(registration) = topic.partitions.get(&index) else { return Ok(Some(log)) };
-        if self.broker.log_dirs.has_failed(self.broker.dirs[to].id) {
+        if self.log_dirs.has_failed(self.log_dirs.opened()[to].id) {
             return Ok(Some(log));
         }
-        let from = self.broker.dirs.iter().position(|dir| dir.id == handle.dir_id);
+        let from = self.log_dirs.opened().iter().position(|dir| dir.id == handle.dir_id);
         let from = from.expect("invariant: a partition lies in one of the broker's directories");
         let (slot, last, epoch) = (handle.slot, last_record(&log), registration.partition_epoch);
         let removed = handle.shard.run_blocking(move |state| {
@@ -391,30 +431,29 @@ impl Reconciler {
             Some((partition.log, waiting))
         });
         let Some((old, waiting)) = removed else { return Ok(Some(log)) };
-        self.broker.fetchers.forget(handle);
+        self.fetchers.forget(handle);
         log.set_high_watermark(old.high_watermark());
         log.increment_log_start(old.log_start_offset());
         // Synced before the other, which may be durable, goes.
-        let synced = crate::broker::log_dirs::moves::sync(&mut log);
-        let promoted = synced.and_then(|()| self.broker.dirs[to].dir.promote_future_log(&mut log));
+        let synced = log_dirs::sync(&mut log);
+        let promoted = synced.and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
         let taken_up = if promoted.is_ok() {
-            let (dir, delay_ms) = (&self.broker.dirs[from].dir, old.config().file_delete_delay_ms);
+            let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
             match dir.delete_log(old) {
-                Ok(path) => {
-                    crate::broker::log_dirs::maintenance::remove_later(dir.clone(), vec![path], delay_ms)
-                }
-                Err(error) => self.broker.log_dirs.fail(&self.broker, handle.dir_id, &error),
+                Ok(path) => log_dirs::remove_later(dir.clone(), vec![path], delay_ms),
+                Err(error) => self.log_dirs.fail(handle.dir_id, &error),
             }
             (to, log)
         } else {
             (from, old)
         };
         self.loaded.insert(handle.name.clone(), taken_up);
-        let settings = TopicSettings::resolve(&self.layers(&image), &image.configs.topic(&topic.name));
+        let settings =
+            TopicSettings::resolve(&self.broker.layers_of(&image), &image.configs.topic(&topic.name));
         let moved = match self.create(&handle.name, topic.id, registration, &settings) {
             Ok(moved) => moved,
             Err(error) => {
-                waiting.into_iter().for_each(|written| written.refuse(error.error_code()));
+                waiting.into_iter().for_each(|written| written.reject(error.error_code()));
                 return Err(error);
             }
         };
@@ -422,29 +461,29 @@ impl Reconciler {
         self.apply_registration(&moved, registration);
         let mut partitions = known.partitions.clone();
         partitions[index as usize] = Some(Arc::clone(&moved));
-        if &*topic.name == internal_topics::CONSUMER_OFFSETS {
+        if let Some(coordinators) = self.coordinators_of(&topic.name) {
             let leads = registration.leader == self.broker.node_id;
-            self.broker.groups.resign(index);
-            self.broker.groups.follow(index, Some(&moved).filter(|_| leads), registration.leader_epoch);
+            coordinators.resign(index);
+            coordinators.follow(index, Some(&moved).filter(|_| leads), registration.leader_epoch);
         }
         table.insert(TopicPartitions { name: Arc::clone(&known.name), id: known.id, partitions });
-        self.broker.table.store(Arc::new(table));
+        self.partitions.publish(table);
         promoted.map(|()| None)
     }
 
     /// The directory that the controller chose, else the one with the fewest logs of those that take new ones.
     fn choose_dir(&self, registration: &PartitionRegistration) -> &BrokerDir {
         let assigned = registration.directory(self.broker.node_id);
-        let online = || self.broker.online_dirs();
+        let online = || self.log_dirs.online();
         online()
             .find(|dir| Some(dir.id) == assigned)
             .or_else(|| {
-                let cordoned = self.broker.cordoned_dirs();
+                let cordoned = self.log_dirs.cordoned();
                 let open = online().filter(|dir| !cordoned.contains(&dir.id));
                 open.min_by_key(|dir| dir.dir.log_count())
             })
             .or_else(|| online().next())
-            .or(self.broker.dirs.first())
+            .or(self.log_dirs.opened().first())
             .expect("a broker has a log directory")
     }
 
@@ -463,7 +502,7 @@ impl Reconciler {
             && registration.directory(self.broker.node_id) != Some(handle.dir_id)
             && self.broker.image().metadata_version().supports_directories()
         {
-            self.broker.log_dirs.assign(handle.topic_id, handle.name.partition, handle.dir_id);
+            self.log_dirs.assign(handle.topic_id, handle.name.partition, handle.dir_id);
         }
         self.apply_leader(handle, registration);
     }
@@ -472,22 +511,22 @@ impl Reconciler {
     fn apply_leader(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
         let is_online = !handle.view().is_offline();
         if is_online && registration.has_leader() && registration.leader != self.broker.node_id {
-            self.broker.fetchers.follow(&self.broker, handle, registration.leader, registration.leader_epoch);
+            self.fetchers.follow(handle, registration.leader, registration.leader_epoch);
         } else {
-            self.broker.fetchers.forget(handle);
+            self.fetchers.forget(handle);
         }
     }
 
     /// Stops partitions and renames their directories, all at once; the files go after `file.delete.delay.ms`.
     fn delete(&self, handles: Vec<Arc<PartitionHandle>>) {
-        for dir in &self.broker.dirs {
+        for dir in self.log_dirs.opened() {
             let mut logs = Vec::new();
             for handle in handles.iter().filter(|handle| handle.dir_id == dir.id) {
-                if &*handle.name.topic == internal_topics::CONSUMER_OFFSETS {
-                    self.broker.groups.resign(handle.name.partition);
+                if let Some(coordinators) = self.coordinators_of(&handle.name.topic) {
+                    coordinators.resign(handle.name.partition);
                 }
-                self.broker.fetchers.forget(handle);
-                self.broker.log_dir_moves.cancel(&handle.name);
+                self.fetchers.forget(handle);
+                self.moves.cancel(&handle.name);
                 logs.extend(take_log(handle));
             }
             delete_logs(dir, logs);
@@ -511,7 +550,7 @@ impl Reconciler {
                 continue;
             }
             let settings = TopicSettings::resolve(layers, &image.configs.topic(&topic.name));
-            let table = self.broker.table.load();
+            let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
                 let settings = settings.clone();
@@ -525,12 +564,25 @@ impl Reconciler {
     }
 }
 
+impl LogReplacer for Mutex<Reconciler> {
+    fn replace_log(
+        &self,
+        handle: &Arc<PartitionHandle>,
+        future: Log,
+        to: usize,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<Option<Log>, StorageError> {
+        let mut reconciler = self.lock();
+        if is_wanted() { reconciler.replace_log(handle, future, to) } else { Ok(Some(future)) }
+    }
+}
+
 /// Renames the logs' directories, all at once; the files go after `file.delete.delay.ms`.
 fn delete_logs(dir: &BrokerDir, logs: Vec<Log>) {
     let Some(delay_ms) = logs.iter().map(|log| log.config().file_delete_delay_ms).max() else { return };
     logs.iter().for_each(|log| info!(partition = %log.partition(), "deleting"));
     match dir.dir.delete_logs(logs) {
-        Ok(paths) => crate::broker::log_dirs::maintenance::remove_later(dir.dir.clone(), paths, delay_ms),
+        Ok(paths) => log_dirs::remove_later(dir.dir.clone(), paths, delay_ms),
         Err(error) => warn!(%error, "cannot delete logs"),
     }
 }

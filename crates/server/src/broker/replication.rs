@@ -1,6 +1,39 @@
-//! Replication between brokers.
+//! Replication between brokers: the follower's fetchers, the leader's fetch sessions, throttles and ISR changes.
 
-pub mod fetchers;
-pub mod isr_changes;
-pub mod quota;
-pub mod sessions;
+mod fetcher;
+mod fetcher_inbox;
+mod fetcher_session;
+mod fetchers;
+mod isr_changes;
+mod quota;
+mod sessions;
+
+use std::sync::Arc;
+
+use ottla_rpc::RpcNetwork;
+
+use super::context::BrokerContext;
+
+pub use fetchers::ReplicaFetchers;
+pub use isr_changes::IsrChanges;
+pub use quota::{Meter, ReplicationQuotas};
+pub use sessions::{ReplicaFetch, ReplicaSessions, SessionPartition};
+
+/// Both sides of replication on one broker.
+pub struct Replication {
+    /// Fetches the partitions that this broker follows.
+    pub fetchers: Arc<ReplicaFetchers>,
+    /// The fetch sessions of the followers of partitions that this broker leads.
+    pub sessions: Arc<ReplicaSessions>,
+    /// The replication throttles of both sides.
+    pub quotas: Arc<ReplicationQuotas>,
+}
+
+impl Replication {
+    /// Must be called inside a runtime. `seed` determines the fetch session ids.
+    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, seed: u64) -> Self {
+        let quotas = Arc::<ReplicationQuotas>::default();
+        let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network);
+        Self { fetchers, sessions: Arc::new(ReplicaSessions::new(seed)), quotas }
+    }
+}

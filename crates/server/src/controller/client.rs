@@ -102,7 +102,7 @@ impl ControllerClient {
     }
 
     /// Makes later requests use new connections. If one connection got no response, the idle ones may be dead too.
-    pub fn connect_anew(&self) {
+    pub fn drop_idle_connections(&self) {
         self.0.idle.lock().clear();
     }
 

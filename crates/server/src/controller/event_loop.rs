@@ -268,7 +268,7 @@ impl ControllerThread {
     }
 
     fn send(&mut self) {
-        for (token, reply) in self.driver.take_answers() {
+        for (token, reply) in self.driver.take_replies() {
             if let Some(waiting) = self.waiting.remove(&token) {
                 // The requester may have disconnected.
                 let _ = waiting.send(reply);

@@ -281,7 +281,7 @@ impl ControllerHandle {
     }
 
     /// Handles a quorum request from another node. The response may take as long as the request allows.
-    pub async fn ask_quorum(&self, request: Request) -> Result<Reply, ControllerError> {
+    pub async fn call_quorum(&self, request: Request) -> Result<Reply, ControllerError> {
         let (sender, receiver) = oneshot::channel();
         self.send(Message::Quorum(request, sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)

@@ -281,7 +281,7 @@ mod tests {
             let (epoch, leader) = (LeaderEpoch(7), NodeId(2));
             let begin = BeginQuorumEpoch { epoch, leader, voter: None, endpoints: vec![endpoint] };
             let controller = node.controller.clone();
-            let mut begin_epoch = Box::pin(controller.ask_quorum(Request::BeginQuorumEpoch(begin)));
+            let mut begin_epoch = Box::pin(controller.call_quorum(Request::BeginQuorumEpoch(begin)));
             assert!(!is_ready(&mut begin_epoch));
             node.pass(now).unwrap();
             let job = node.take_sync().expect("the deferred sync is started");

@@ -16,15 +16,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
+use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Decoder, RequestHeader, Str};
 use ottla_transport::{Connection, Received};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::api::produce::PendingProduce;
-use crate::api::{Answer, Intervention, ListenerContext, Rejected, RequestContext, broker_heartbeat};
-use crate::net::listeners::Stopping;
+use super::stopping::Stopping;
+use crate::api::pipeline::{self, Admission};
+use crate::api::{
+    self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
+};
 
 /// Produce requests of one connection whose answers are outstanding.
 const PIPELINED_MAX: usize = 128;
@@ -43,19 +46,21 @@ pub async fn serve(
     connection: Connection,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
+    idle_max: Duration,
     stopping: Arc<Stopping>,
 ) {
     let mut session = Session {
         connection,
         peer,
         listener,
+        principal: api::anonymous(),
         client_id: None,
         heard: None,
         pending: VecDeque::new(),
         completed: Arc::new(Notify::new()),
-        hurry: Arc::new(Notify::new()),
+        more_received: Arc::new(Notify::new()),
     };
-    match session.run(&stopping).await {
+    match session.run(idle_max, &stopping).await {
         Ok(()) => {}
         Err(error) => {
             // What was asked before the frame that broke the protocol is done, and answered.
@@ -75,6 +80,8 @@ struct Session {
     connection: Connection,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
+    /// Every listener is PLAINTEXT, so this is always `User:ANONYMOUS`.
+    principal: Arc<DefaultPrincipalData>,
     /// The last client id seen; clients send the same one again and again.
     client_id: Option<Str>,
     /// The broker whose heartbeats come this way.
@@ -83,7 +90,7 @@ struct Session {
     /// Told when one of `pending` completes on another thread.
     completed: Arc<Notify>,
     /// Told when something comes behind a fetch that waits.
-    hurry: Arc<Notify>,
+    more_received: Arc<Notify>,
 }
 
 /// What ended a wait.
@@ -99,10 +106,9 @@ fn closed_by_hook() -> io::Error {
 }
 
 impl Session {
-    async fn run(&mut self, stopping: &Stopping) -> io::Result<()> {
+    async fn run(&mut self, idle_max: Duration, stopping: &Stopping) -> io::Result<()> {
         let mut stop = pin!(stopping.begun());
         let mut hears_of_stop = false;
-        let idle_max = self.listener.idle_max;
         // When the last wait began that something was received or sent before.
         let mut last_active = Instant::now();
         let mut is_active = false;
@@ -198,9 +204,7 @@ impl Session {
         {
             let (context, mut body) = self.parse(frame)?;
             let mut lose_answer = false;
-            if let Some(hook) = &self.listener.hook
-                && let Some(intervention) = hook.intervene(&context, body.rest())
-            {
+            if let Some(intervention) = pipeline::intervene(&self.listener, &context, &body) {
                 self.enter_shards(entered);
                 self.wait_for_pending().await?;
                 entered = 0;
@@ -219,15 +223,15 @@ impl Session {
                     }
                     Intervention::Replace(other) => body = Decoder::new(other),
                     Intervention::Answer(answer) => {
-                        self.queue(Answer::of_other_node(answer));
+                        self.queue(EncodedResponse::from_bytes(answer));
                         continue;
                     }
                 }
             }
-            if context.api_key == ApiKey::Produce && self.listener.serves(&context) {
+            let admission = pipeline::admit(&self.listener, &context)?;
+            if admission.is_pipelined() {
                 let pending =
-                    crate::api::produce::dispatch(&self.listener.node, context, body, &self.completed)
-                        .map_err(io::Error::from)?;
+                    pipeline::start_produce(&self.listener, admission, context, body, &self.completed)?;
                 self.pending.push_back(pending);
                 if lose_answer {
                     self.enter_shards(entered);
@@ -239,10 +243,10 @@ impl Session {
             self.enter_shards(entered);
             self.wait_for_pending().await?;
             entered = 0;
-            if context.api_key == ApiKey::BrokerHeartbeat && self.listener.serves(&context) {
-                self.heard = broker_heartbeat::broker_of(&context, body.rest());
+            if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
+                self.heard = api::heartbeat_sender(&context, body.rest());
             }
-            let answer = self.answer(context, body).await?;
+            let answer = self.answer(admission, context, body).await?;
             if lose_answer {
                 return Err(closed_by_hook());
             }
@@ -259,13 +263,18 @@ impl Session {
     /// Handles a request to its end, also when the peer has gone meanwhile. What was queued before is not held up. A
     /// fetch may wait for long: what comes behind it is taken in meanwhile, a follower that has sent more is answered
     /// at once, and for a peer that has gone nobody waits.
-    async fn answer(&mut self, mut context: RequestContext, body: Decoder) -> io::Result<Answer> {
-        let Self { connection, listener, hurry, .. } = self;
+    async fn answer(
+        &mut self,
+        admission: Admission,
+        mut context: RequestContext,
+        body: Decoder,
+    ) -> io::Result<EncodedResponse> {
+        let Self { connection, listener, more_received, .. } = self;
         let mut looks_behind = context.api_key == ApiKey::Fetch;
         if looks_behind {
-            context.hurry = Some(Arc::clone(hurry));
+            context.more_received = Some(Arc::clone(more_received));
         }
-        let mut answering = pin!(crate::api::dispatch(listener, context, body));
+        let mut answering = pin!(pipeline::handle(listener, admission, context, body));
         poll_fn(|cx| {
             if let Poll::Ready(answer) = answering.as_mut().poll(cx) {
                 return Poll::Ready(answer.map_err(io::Error::from));
@@ -277,7 +286,7 @@ impl Session {
                 if matches!(more, Ok(Received::Closed)) {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
                 }
-                hurry.notify_one();
+                more_received.notify_one();
             }
             Poll::Pending
         })
@@ -297,9 +306,10 @@ impl Session {
             correlation_id: header.correlation_id,
             client_id: self.client_id.clone(),
             peer: self.peer,
-            principal: crate::api::anonymous(),
+            principal: Arc::clone(&self.principal),
             listener: Arc::clone(&self.listener.name),
-            hurry: None,
+            is_forwarded: false,
+            more_received: None,
         };
         Ok((context, body))
     }
@@ -314,7 +324,7 @@ impl Session {
     /// Queues the answers of the oldest produce requests that are complete.
     fn answer_completed(&mut self) -> io::Result<()> {
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.is_complete()) {
-            if let Some(answer) = pending.answer().map_err(io::Error::from)? {
+            if let Some(answer) = pipeline::finish_produce(pending)? {
                 self.queue(answer);
             }
         }
@@ -339,7 +349,7 @@ impl Session {
         }
     }
 
-    fn queue(&mut self, answer: Answer) {
+    fn queue(&mut self, answer: EncodedResponse) {
         answer.append_to(self.connection.outgoing());
     }
 

@@ -1,9 +1,8 @@
 //! Listeners and connections of a node: opens the ports, lets clients in, ends them when the node stops.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -11,13 +10,11 @@ use ottla_transport::{
     AcceptLimits, Acceptor, Admission, BoundPort, Budget, BufferPool, Connection, ConnectionLimits,
     ListenError, ListenOptions,
 };
-use rustix::process::{Resource, getrlimit};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use ottla_metadata::configs::{ConfigValue, Layers};
-
+use super::limits::node_limits;
+use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, NetworkConfig};
 
@@ -40,6 +37,8 @@ pub struct Network {
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
     frame_bytes_max: usize,
+    /// `connections.max.idle.ms`
+    idle_max: Duration,
     clients: Arc<Admission>,
     nodes: Arc<Admission>,
     /// Follows the dynamic broker configs.
@@ -47,32 +46,11 @@ pub struct Network {
     stopping: Arc<Stopping>,
 }
 
-/// Tells everyone who serves the node's connections that it stops, in the order in which they came. Every request looks
-/// whether it does: one load of what nobody changes.
-#[derive(Default)]
-pub struct Stopping {
-    has_begun: AtomicBool,
-    begins: Notify,
-}
-
-impl Stopping {
-    pub fn has_begun(&self) -> bool {
-        self.has_begun.load(Ordering::Acquire)
-    }
-
-    /// Waits until the node stops.
-    pub async fn begun(&self) {
-        // Told also if the node stops between the look and the wait.
-        let begins = self.begins.notified();
-        if !self.has_begun() {
-            begins.await;
-        }
-    }
-
-    fn begin(&self) {
-        self.has_begun.store(true, Ordering::Release);
-        self.begins.notify_waiters();
-    }
+/// The peers of a listener. As in Apache Kafka, clients cannot use up the connections that are reserved for nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peers {
+    Clients,
+    Nodes,
 }
 
 /// A port that is this node's, and where connections are refused.
@@ -102,6 +80,10 @@ impl Network {
             pool: BufferPool::new(POOL_BYTES_MAX),
             budget: Budget::new(budget_bytes),
             frame_bytes_max: config.request_bytes_max.max(0) as usize,
+            idle_max: match config.connections_idle_ms_max {
+                ..0 => Duration::MAX / 4,
+                idle_ms => Duration::from_millis(idle_ms as u64),
+            },
             clients: Arc::default(),
             nodes: Arc::default(),
             accept_limits: Arc::new(ArcSwap::from_pointee(accept_limits)),
@@ -133,11 +115,16 @@ impl Network {
     }
 
     /// Serves a port until the node stops.
-    pub fn serve(self: &Arc<Self>, port: OpenPort, context: Arc<ListenerContext>) {
-        tokio::spawn(Arc::clone(self).accept_loop(port.listener, context));
+    pub fn serve(self: &Arc<Self>, port: OpenPort, context: Arc<ListenerContext>, peers: Peers) {
+        tokio::spawn(Arc::clone(self).accept_loop(port.listener, context, peers));
     }
 
-    async fn accept_loop(self: Arc<Self>, listener: Box<dyn Acceptor>, context: Arc<ListenerContext>) {
+    async fn accept_loop(
+        self: Arc<Self>,
+        listener: Box<dyn Acceptor>,
+        context: Arc<ListenerContext>,
+        peers: Peers,
+    ) {
         let mut warned: Option<Instant> = None;
         loop {
             let accepted = tokio::select! {
@@ -147,9 +134,9 @@ impl Network {
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let (admission, limits, told) = match context.is_for_nodes {
-                        true => (&self.nodes, Arc::new(node_limits()), "a quarter"),
-                        false => (
+                    let (admission, limits, told) = match peers {
+                        Peers::Nodes => (&self.nodes, Arc::new(node_limits()), "a quarter"),
+                        Peers::Clients => (
                             &self.clients,
                             self.accept_limits.load_full(),
                             "max.connections, max.connections.per.ip or half",
@@ -175,8 +162,9 @@ impl Network {
                         Arc::clone(&self.budget),
                     );
                     let (context, stopping) = (Arc::clone(&context), Arc::clone(&self.stopping));
+                    let idle_max = self.idle_max;
                     tokio::spawn(async move {
-                        super::connection::serve(connection, peer, context, stopping).await;
+                        super::connection::serve(connection, peer, context, idle_max, stopping).await;
                         drop(admitted);
                     });
                 }
@@ -204,44 +192,4 @@ const DEFAULT_SOCKET_BYTES: usize = 102_400;
 
 fn is_of_peer(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
-}
-
-/// How many files and connections the process may have open.
-pub fn descriptors_max() -> usize {
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
-}
-
-/// What is kept for other nodes.
-fn node_limits() -> AcceptLimits {
-    AcceptLimits { connections_max: descriptors_max() / 4, ..AcceptLimits::default() }
-}
-
-/// The limits on connections that the broker's settings ask for, and the system allows.
-pub fn accept_limits(layers: &Layers) -> AcceptLimits {
-    let number = |name: &str| {
-        layers.broker(name).and_then(|value| value.as_i64()).map_or(usize::MAX, |value| value.max(0) as usize)
-    };
-    let overrides = match layers.broker("max.connections.per.ip.overrides") {
-        Some(ConfigValue::String(text)) => text,
-        _ => String::new(),
-    };
-    AcceptLimits {
-        // Each may be sent a log file of its own.
-        connections_max: number("max.connections").min(descriptors_max() / 2),
-        per_ip_max: number("max.connections.per.ip"),
-        // `address:count`, separated by commas. Of a host's addresses the first counts, IPv4 before IPv6, as in Java.
-        per_ip_overrides: overrides
-            .split(',')
-            .filter_map(|entry| {
-                let (address, count) = entry.trim().rsplit_once(':')?;
-                let found =
-                    (address, 0).to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
-                if found.is_none() {
-                    warn!(address, "max.connections.per.ip.overrides: no such host; its limit does not hold");
-                }
-                Some((found?.ip(), count.parse().ok()?))
-            })
-            .collect(),
-    }
 }

@@ -32,7 +32,7 @@ async fn a_log_that_could_not_be_cleaned_is_tried_again() {
             vec![PartitionProduceData { index, records: Some(Records::Bytes(builder.build())) }];
         assert_eq!(error_of(&client.send(&request, 13).await).0.unwrap().code(), 0);
     }
-    let dir = &node.running.node.broker().dirs[0].dir;
+    let dir = &node.running.node.broker().log_dirs.opened()[0].dir;
     let is_clean = |partition| dir.cleaner_offset(&TopicPartition::new("t", partition)).is_some();
     let mut again = tokio::time::interval(Duration::from_millis(5));
     let cleaned = async {

@@ -17,7 +17,7 @@ use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Records, Str};
 use ottla_record::{BatchBuilder, Compression};
-use ottla_server::broker::partition::replica::Durability;
+use ottla_server::broker::partition::Durability;
 
 use crate::node::{Client, TestNode};
 
@@ -95,7 +95,7 @@ async fn a_change_takes_effect_at_once() {
     let node = TestNode::start("log.segment.bytes=2000000").await;
     let mut client = node.client().await;
     create(&mut client, "t", 1).await;
-    let partition = node.running.node.broker().partition_by_name("t", 0).unwrap();
+    let partition = node.running.node.broker().partitions.by_name("t", 0).unwrap();
     let slot = partition.slot;
     let seen = || {
         let shard = partition.shard.clone();
@@ -295,7 +295,7 @@ async fn flush_messages_syncs_before_the_acknowledgement() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     create(&mut client, "t", 1).await;
-    let partition = node.running.node.broker().partition_by_name("t", 0).unwrap();
+    let partition = node.running.node.broker().partitions.by_name("t", 0).unwrap();
     let slot = partition.slot;
     let offsets = || {
         partition.shard.run(move |state| {

@@ -9,7 +9,7 @@ use ottla_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use ottla_server::broker::Broker;
-use ottla_server::broker::log_dirs::moves::Move;
+use ottla_server::broker::log_dirs::Move;
 use tempfile::TempDir;
 use tokio::runtime::Builder;
 
@@ -29,9 +29,9 @@ async fn a_partition_moves_between_log_directories_with_everything_in_it() {
     let mut client = node.client().await;
     let mut count = 0;
     let broker = node.running.node.broker().clone();
-    let dir_of = || broker.partition_by_id(topic_id, 0).unwrap().dir_id;
+    let dir_of = || broker.partitions.by_id(topic_id, 0).unwrap().dir_id;
     for path in paths.iter().chain(&paths) {
-        let id = broker.dirs.iter().find(|dir| dir.dir.path().ends_with(path)).unwrap().id;
+        let id = broker.log_dirs.opened().iter().find(|dir| dir.dir.path().ends_with(path)).unwrap().id;
         let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
         let dir = AlterReplicaLogDir { path: path.as_str().into(), topics: vec![topic] };
         let answer = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
@@ -116,8 +116,8 @@ async fn a_partition_whose_move_fails_stays_where_it_was() {
     let response = client.send(&produce(topic_id, b"v", -1, 1000), 13).await;
     assert_eq!(error_of(&response), (Some(ErrorCode::None), 1));
     let broker = node.running.node.broker();
-    let id_of = |path: &Path| broker.dirs.iter().find(|dir| dir.dir.path() == path).unwrap().id;
-    assert_eq!(broker.partition_by_id(topic_id, 0).unwrap().dir_id, id_of(&paths[0]));
+    let id_of = |path: &Path| broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == path).unwrap().id;
+    assert_eq!(broker.partitions.by_id(topic_id, 0).unwrap().dir_id, id_of(&paths[0]));
     assert_eq!(broker.log_dirs.failed(), [id_of(&paths[1])]);
     assert!(!names(&paths[1]).iter().any(|name| name.ends_with("-future")), "nothing of it is left");
     assert_eq!(ask_for_move(&node, &paths[2]).await, ErrorCode::KafkaStorageError.code());
@@ -136,8 +136,8 @@ async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
     let mut client = node.client().await;
     client.send(&produce(topic_id, &[0; 1000], -1, 1000), 13).await;
     let broker = node.running.node.broker().clone();
-    let from = broker.partition_by_id(topic_id, 0).unwrap().dir_id;
-    let to = broker.dirs.iter().find(|dir| dir.id != from).unwrap();
+    let from = broker.partitions.by_id(topic_id, 0).unwrap().dir_id;
+    let to = broker.log_dirs.opened().iter().find(|dir| dir.id != from).unwrap();
     let moving = tokio::spawn({
         let (broker, to) = (broker.clone(), to.id);
         async move {
@@ -145,7 +145,7 @@ async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
             while broker.log_dir_moves.running().iter().all(|moving| moving.log_end_offset() == Offset(0)) {
                 again.tick().await;
             }
-            broker.log_dirs.fail(&broker, to, &"the test says so");
+            broker.log_dirs.fail(to, &"the test says so");
         }
     });
     let (moved, failed) = tokio::join!(move_to(&node, to.dir.path()), async {
@@ -153,7 +153,7 @@ async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
         set(&mut client, BROKER, "1", rate, "1000000000").await
     });
     assert_eq!((moved, failed.0), ((), 0));
-    assert_eq!(broker.partition_by_id(topic_id, 0).unwrap().dir_id, from);
+    assert_eq!(broker.partitions.by_id(topic_id, 0).unwrap().dir_id, from);
     let response = client.send(&produce(topic_id, b"v", -1, 1000), 13).await;
     assert_eq!(error_of(&response), (Some(ErrorCode::None), 1));
     node.running.stop().await;
@@ -199,7 +199,7 @@ async fn who_waits_for_an_acknowledgement_waits_on_after_a_move() {
         let response = producer.send(&produce(topic_id, b"v", -1, 60_000), 13).await;
         error_of(&response)
     });
-    let former = node.running.node.broker().partition_by_id(topic_id, 0).unwrap();
+    let former = node.running.node.broker().partitions.by_id(topic_id, 0).unwrap();
     let mut again = tokio::time::interval(Duration::from_millis(5));
     while former.view().log_end_offset() == Offset(0) {
         again.tick().await;
@@ -241,15 +241,15 @@ async fn a_move_that_a_stop_interrupted_goes_on() {
         })
         .await;
     let broker = node.running.node.broker().clone();
-    let target = broker.dirs.iter().find(|dir| dir.dir.path() == paths[to]).unwrap().id;
+    let target = broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == paths[to]).unwrap().id;
     let mut again = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
-        while broker.partition_by_id(topic_id, 0).is_ok_and(|handle| handle.dir_id != target) {
+        while broker.partitions.by_id(topic_id, 0).is_ok_and(|handle| handle.dir_id != target) {
             again.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("it moves");
-    let moved = broker.partition_by_id(topic_id, 0).unwrap();
+    let moved = broker.partitions.by_id(topic_id, 0).unwrap();
     assert_eq!(moved.view().recovery_point(), Offset(5), "the copy is durable when the other is deleted");
     let mut client = node.client().await;
     assert_eq!(latest(&mut client).await, 5);
@@ -324,9 +324,9 @@ async fn start_slow(dirs: &TempDir, partitions: i32) -> (TestNode, Uuid) {
 
 /// Has a partition move to the other one of two directories.
 fn begin_move(broker: &Arc<Broker>, topic_id: Uuid, index: i32) {
-    let handle = broker.partition_by_id(topic_id, index).unwrap();
-    let to = broker.dirs.iter().find(|dir| dir.id != handle.dir_id).unwrap().id;
-    broker.log_dir_moves.start(broker, &handle, to, None);
+    let handle = broker.partitions.by_id(topic_id, index).unwrap();
+    let to = broker.log_dirs.opened().iter().find(|dir| dir.id != handle.dir_id).unwrap().id;
+    broker.start_move(&handle, to);
 }
 
 /// Partitions that move at the same time are copied no faster together than one may be.

@@ -14,8 +14,9 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_rpc::RpcNetwork;
-use ottla_server::broker::lifecycle::heartbeat::{BrokerLifecycle, Registration, Session};
-use ottla_server::broker::log_dirs::states::LogDirStates;
+use ottla_server::broker::Broker;
+use ottla_server::broker::context::BrokerContext;
+use ottla_server::broker::lifecycle::{BrokerLifecycle, Registration};
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{self, ControllerClient, ControllerError, Options, Running};
 use ottla_server::quorum::snapshot;
@@ -67,7 +68,10 @@ async fn join(
     previous: BrokerEpoch,
 ) -> BrokerLifecycle {
     let controller = ControllerClient::new(config, running.controller.clone(), RpcNetwork::new());
-    let (log_dirs, session) = (LogDirStates::new(Vec::new()), Session::new(config));
+    let context =
+        BrokerContext::new(config.clone().into(), CLUSTER, controller.clone(), running.metadata.shared());
+    let broker = Broker::new(context, RpcNetwork::new(), Vec::new(), Vec::new());
+    let (log_dirs, session) = (broker.log_dirs.clone(), broker.session.clone());
     let lifecycle = BrokerLifecycle::new(config, controller, running.metadata.clone(), log_dirs, session);
     let registration = Registration {
         node_id: NodeId(1),

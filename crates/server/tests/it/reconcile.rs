@@ -28,7 +28,17 @@ impl Told {
     }
 
     fn load(&self) -> Reconciler {
-        Reconciler::load(self.node.running.node.broker(), &self.image).unwrap().0
+        let broker = self.node.running.node.broker();
+        let mut reconciler = Reconciler::new(
+            broker.context.clone(),
+            broker.partitions.clone(),
+            broker.log_dirs.clone(),
+            broker.log_dir_moves.clone(),
+            broker.replication.fetchers.clone(),
+            vec![broker.groups.clone()],
+        );
+        reconciler.load(&self.image).unwrap();
+        reconciler
     }
 
     /// The image with `records`; who acts on it is told what they change.
@@ -37,7 +47,7 @@ impl Told {
         records.iter().for_each(|record| delta.replay(record).unwrap());
         self.image = delta.apply(self.image.provenance);
         if let Some(reconciler) = reconciler {
-            reconciler.apply(&self.image, &delta.into_changes());
+            reconciler.apply(&self.image.clone().into(), &delta.into_changes());
         }
     }
 
@@ -50,7 +60,7 @@ impl Told {
             leader: 1,
             leader_epoch: 0,
             partition_epoch: 0,
-            directories: vec![self.node.running.node.broker().dirs[0].id],
+            directories: vec![self.node.running.node.broker().log_dirs.opened()[0].id],
             ..Default::default()
         };
         vec![TopicRecord { name: "t".into(), topic_id }.into(), partition.into()]
@@ -91,7 +101,7 @@ async fn a_topic_in_the_place_of_another_begins_empty_and_stays() {
 async fn a_log_that_was_found_goes_with_its_topic() {
     for successor in [None, Some(IDS[1])] {
         let mut told = Told::new().await;
-        let dir = &told.node.running.node.broker().dirs[0].dir;
+        let dir = &told.node.running.node.broker().log_dirs.opened()[0].dir;
         let name = TopicPartition::new("t", 0);
         let mut log = dir.create_log(&name, IDS[0], LogConfig::default(), Millis(1)).unwrap();
         log.append_as_follower([Batch::parse(&stamped(b"v", 0, 0)).unwrap()], Millis(1)).unwrap();

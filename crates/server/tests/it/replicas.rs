@@ -103,7 +103,7 @@ fn is_whole(cluster: &Cluster) -> bool {
         })
         && (0..PARTITIONS).all(|partition| {
             let mut ends = cluster.running().map(|(_, running)| {
-                let handle = running.node.broker().partition_by_name("orders", partition).unwrap();
+                let handle = running.node.broker().partitions.by_name("orders", partition).unwrap();
                 (handle.view().log_end_offset(), handle.view().high_watermark())
             });
             let first = ends.next().unwrap();

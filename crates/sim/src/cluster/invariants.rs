@@ -52,7 +52,7 @@ impl Invariants {
     }
 
     fn check_leader(&mut self, node: &Node, (topic, id): (&str, Uuid), partition: i32) -> Result<(), String> {
-        let Ok(handle) = node.broker().partition_by_id(id, partition) else { return Ok(()) };
+        let Ok(handle) = node.broker().partitions.by_id(id, partition) else { return Ok(()) };
         let epoch = handle.leader_epoch();
         if !epoch.is_some() {
             return Ok(());
@@ -88,7 +88,7 @@ impl Invariants {
             && is_registered(node, image)
             && let Some(committed) =
                 self.committed_before.get(&id).and_then(|all| all.get(&(topic_id, partition)))
-            && let Ok(replica) = node.broker().partition_by_id(topic_id, partition)
+            && let Ok(replica) = node.broker().partitions.by_id(topic_id, partition)
             && let end = replica.view().log_end_offset()
             && !replica.view().is_offline()
             && end < *committed
@@ -111,7 +111,7 @@ fn check_in_sync(
     (topic, topic_id): (&str, Uuid),
     partition: i32,
 ) -> Result<(), String> {
-    let Ok(handle) = leader.broker().partition_by_id(topic_id, partition) else { return Ok(()) };
+    let Ok(handle) = leader.broker().partitions.by_id(topic_id, partition) else { return Ok(()) };
     let known = image.topics.partition(topic_id, partition);
     let Some(known) = known.filter(|known| known.leader_epoch == handle.leader_epoch()) else {
         return Ok(());
@@ -130,7 +130,7 @@ fn check_in_sync(
         if image.provenance.offset < follows.provenance.offset {
             continue;
         }
-        let Ok(replica) = follower.broker().partition_by_id(topic_id, partition) else { continue };
+        let Ok(replica) = follower.broker().partitions.by_id(topic_id, partition) else { continue };
         let end = replica.view().log_end_offset();
         if !replica.view().is_offline() && end < committed {
             return Err(format!(
@@ -144,5 +144,5 @@ fn check_in_sync(
 
 /// Since its last start.
 fn is_registered(node: &Node, image: &MetadataImage) -> bool {
-    image.cluster.broker(node.id()).is_some_and(|broker| broker.epoch == node.broker().epoch())
+    image.cluster.broker(node.id()).is_some_and(|broker| broker.epoch == node.broker().context.epoch())
 }

@@ -99,9 +99,9 @@ impl RequestHook for Tamper {
                 let request: OffsetFetchRequest = decode(context, body)?;
                 let group = request.groups.first()?;
                 let partition = partition_for(&group.group_id, OFFSETS_PARTITIONS);
-                let handle = node(&self.life)?.broker().partition_by_name(OFFSETS_TOPIC, partition).ok()?;
+                let handle = node(&self.life)?.broker().partitions.by_name(OFFSETS_TOPIC, partition).ok()?;
                 let is_loading =
-                    handle.standing().leads && handle.view().high_watermark() < handle.epoch_start();
+                    handle.leadership().leads && handle.view().high_watermark() < handle.epoch_start();
                 if is_loading { answer(context, &nothing_committed(&request)) } else { None }
             }
             (PlantedBug::SkipFencing, ApiKey::SyncGroup) => {

@@ -445,7 +445,7 @@ impl World {
             let image = node.image();
             for topic in image.topics.iter() {
                 for (index, known) in &topic.partitions {
-                    let handle = node.broker().partition_by_name(&topic.name, *index).ok();
+                    let handle = node.broker().partitions.by_name(&topic.name, *index).ok();
                     let log = handle.map(|handle| {
                         let view = handle.view();
                         (view.log_start_offset(), view.high_watermark(), view.log_end_offset())
@@ -466,7 +466,7 @@ impl World {
 
 /// A replica's log from its beginning to its end.
 fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
-    let handle = node.broker().partition_by_id(topic, partition).map_err(|code| code.name().to_owned())?;
+    let handle = node.broker().partitions.by_id(topic, partition).map_err(|code| code.name().to_owned())?;
     let view = handle.view();
     let (mut at, end) = (view.log_start_offset(), view.log_end_offset());
     let mut content = Vec::new();

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_controller::LOST_SESSION_PART;
 use ottla_metadata::BrokerRegistration;
 use ottla_metadata::features::SUPPORTED;
 use ottla_model::{BrokerEpoch, ErrorCode, NodeId, Offset, Uuid};
@@ -17,7 +16,8 @@ use ottla_protocol::api::broker_registration::{
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::broker::log_dirs::states::LogDirStates;
+use crate::broker::log_dirs::LogDirs;
+use crate::broker::session::Session;
 use crate::config::{Endpoint, ServerConfig};
 use crate::controller::{ControllerClient, ControllerError};
 use crate::metadata::MetadataHandle;
@@ -68,50 +68,12 @@ pub struct BrokerLifecycle {
     interval: Duration,
     registration_timeout: Duration,
     election_timeout: Duration,
-    log_dirs: Arc<LogDirStates>,
+    log_dirs: Arc<LogDirs>,
     session: Arc<Session>,
     heartbeat_timeout: Duration,
-    wish: Arc<watch::Sender<Wish>>,
+    wish: Arc<watch::Sender<Intent>>,
     /// Held while a heartbeat is under way.
-    turn: Arc<Mutex<watch::Receiver<Wish>>>,
-}
-
-/// Whether the controller still counts this broker among the living, as far as the broker can know by itself.
-///
-/// A broker that is not heard of for `broker.session.timeout.ms`, or a part of it after its connection ended, is fenced
-/// and others lead, and it may be the last to learn of it. The controller counts from when it hears a heartbeat or that
-/// the connection ended, this from when the heartbeat was sent. And the controller that took it may have been deposed
-/// for a while, such as the one on this node if the node is cut off: it waits half as long again as
-/// `controller.quorum.fetch.timeout.ms`, after which the others elect one, before it gives up.
-#[derive(Debug)]
-pub struct Session {
-    timeout: Duration,
-    /// When the last heartbeat was sent that the controller took from an unfenced broker.
-    last_heard: parking_lot::Mutex<Option<Instant>>,
-}
-
-impl Session {
-    pub fn new(config: &ServerConfig) -> Arc<Self> {
-        let lifecycle = &config.lifecycle;
-        // Half of it, and as much for what was under way. A session as short as that is alive from one heartbeat to the
-        // next, or nobody would ever be told that an offset does not exist.
-        let sure_ms = i64::from(lifecycle.session_timeout_ms) - i64::from(config.quorum.fetch_timeout_ms);
-        let sure_ms = sure_ms.max(2 * i64::from(lifecycle.heartbeat_interval_ms));
-        let lost_ms = i64::from(lifecycle.session_timeout_ms) / LOST_SESSION_PART;
-        let timeout = Duration::from_millis(sure_ms.min(lost_ms).max(0) as u64);
-        Arc::new(Self { timeout, last_heard: parking_lot::Mutex::default() })
-    }
-
-    /// Not fenced at `now`, unless clocks run at different speeds.
-    pub fn is_alive(&self, now: Instant) -> bool {
-        self.last_heard.lock().is_some_and(|sent| now.saturating_duration_since(sent) < self.timeout)
-    }
-
-    fn answered(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
-        if response.error_code == 0 && !response.is_fenced {
-            *self.last_heard.lock() = Some(sent);
-        }
-    }
+    turn: Arc<Mutex<watch::Receiver<Intent>>>,
 }
 
 impl BrokerLifecycle {
@@ -119,7 +81,7 @@ impl BrokerLifecycle {
         config: &ServerConfig,
         controller: ControllerClient,
         metadata: MetadataHandle,
-        log_dirs: Arc<LogDirStates>,
+        log_dirs: Arc<LogDirs>,
         session: Arc<Session>,
     ) -> Self {
         let interval = Duration::from_millis(config.lifecycle.heartbeat_interval_ms.max(1) as u64);
@@ -129,7 +91,7 @@ impl BrokerLifecycle {
         let node_id = config.node_id;
         let heartbeat_timeout_ms =
             config.network.controller_socket_timeout_ms.min(config.lifecycle.session_timeout_ms / 2);
-        let (wish, wishes) = watch::channel(Wish::Load);
+        let (wish, wishes) = watch::channel(Intent::Load);
         let election_timeout = Duration::from_millis(config.quorum.election_timeout_ms.max(0) as u64);
         Self {
             controller,
@@ -221,7 +183,7 @@ impl BrokerLifecycle {
         while !self.log_dirs.failed().is_empty() && self.heartbeat().await?.error_code != 0 {
             tokio::time::sleep(EAGER_INTERVAL).await;
         }
-        self.wish.send_replace(Wish::Serve);
+        self.wish.send_replace(Intent::Serve);
         let mut metadata = self.metadata.clone();
         loop {
             let response = self.heartbeat().await?;
@@ -292,7 +254,7 @@ impl BrokerLifecycle {
     /// no other broker is left to lead, or no controller to answer.
     pub async fn controlled_shutdown(&self) -> Result<(), LifecycleError> {
         let let_go = async {
-            self.wish.send_replace(Wish::ShutDown);
+            self.wish.send_replace(Intent::ShutDown);
             loop {
                 let response = self.heartbeat().await?;
                 if response.should_shut_down || response.error_code != 0 {
@@ -340,8 +302,8 @@ impl BrokerLifecycle {
                 broker_id: self.node_id.0,
                 broker_epoch: self.epoch().0,
                 current_metadata_offset: self.metadata.offset().0,
-                want_fence: wish == Wish::Load,
-                want_shut_down: wish == Wish::ShutDown,
+                want_fence: wish == Intent::Load,
+                want_shut_down: wish == Intent::ShutDown,
                 offline_log_dirs: self.log_dirs.failed(),
                 cordoned_log_dirs: Some(self.log_dirs.cordoned()),
             };
@@ -362,39 +324,14 @@ impl BrokerLifecycle {
                 () = outdated => {}
             }
             tracing::debug!("no answer to a heartbeat");
-            self.controller.connect_anew();
+            self.controller.drop_idle_connections();
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wish {
+enum Intent {
     Load,
     Serve,
     ShutDown,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_session_lives_as_long_as_the_controller_counts_it() {
-        let session = Session { timeout: Duration::from_secs(9), last_heard: parking_lot::Mutex::default() };
-        let begun = Instant::now();
-        let after = |seconds| begun + Duration::from_secs(seconds);
-        let taken = BrokerHeartbeatResponse { error_code: 0, is_fenced: false, ..Default::default() };
-        let fenced = BrokerHeartbeatResponse { is_fenced: true, ..taken.clone() };
-        let stale =
-            BrokerHeartbeatResponse { error_code: ErrorCode::StaleBrokerEpoch.code(), ..taken.clone() };
-        assert!(!session.is_alive(begun), "nobody knows of it");
-        session.answered(begun, &taken);
-        assert!(session.is_alive(after(8)));
-        assert!(!session.is_alive(after(9)));
-        session.answered(after(8), &fenced);
-        session.answered(after(8), &stale);
-        assert!(!session.is_alive(after(9)), "neither answer keeps it");
-        session.answered(after(8), &taken);
-        assert!(session.is_alive(after(16)));
-    }
 }

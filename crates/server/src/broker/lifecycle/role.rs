@@ -4,22 +4,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use ottla_commit_log::StorageError;
-use ottla_metadata::configs::ConfigValue;
 use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{BrokerEpoch, ConfigResourceType};
-use ottla_transport::AcceptLimits;
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
-use crate::broker::Broker;
+use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
+use crate::broker::coordinator_runtime::Coordinators;
 use crate::broker::internal_topics;
-use crate::broker::lifecycle::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
-use crate::broker::log_dirs::cleaner::Cleaner;
-use crate::broker::log_dirs::maintenance::{self as background, Background};
-use crate::broker::reconcile::Reconciler;
+use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer};
+use crate::broker::parts::Broker;
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::{MetadataHandle, Publisher};
 use ottla_runtime::loops::{self, Loop};
@@ -54,34 +50,19 @@ pub struct BrokerRole {
     broker: Arc<Broker>,
     registration: Registration,
     lifecycle: BrokerLifecycle,
-    reconciler: Arc<Mutex<Reconciler>>,
+    heartbeats: Option<JoinHandle<()>>,
     background: Option<(mpsc::UnboundedSender<()>, Loop)>,
 }
 
-/// The settings that limit connections.
-const LIMITS: [&str; 3] = ["max.connections", "max.connections.per.ip", "max.connections.per.ip.overrides"];
-
-/// Tells the broker of new images.
-struct BrokerPublisher {
-    reconciler: Arc<Mutex<Reconciler>>,
-    broker: Arc<Broker>,
-    accept_limits: Arc<ArcSwap<AcceptLimits>>,
-    /// The settings that they were made of.
-    limits_asked: [Option<ConfigValue>; 3],
-}
+/// Applies each new metadata image to the broker.
+struct BrokerPublisher(Arc<Broker>);
 
 impl Publisher for BrokerPublisher {
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
-        self.reconciler.lock().apply(image, changes);
+        self.0.reconciler.lock().apply(image, changes);
+        // `cordoned.log.dirs` may have changed.
         if changes.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
-            let layers = image.configs.layers(self.broker.node_id, self.broker.config.static_broker.clone());
-            // Making them may ask the network for addresses.
-            let asked = LIMITS.map(|name| layers.broker(name));
-            if self.limits_asked != asked {
-                self.limits_asked = asked;
-                self.accept_limits.store(Arc::new(crate::net::listeners::accept_limits(&layers)));
-            }
-            self.broker.log_dirs.changed.notify_one();
+            self.0.log_dirs.changed.notify_one();
         }
     }
 }
@@ -94,12 +75,11 @@ impl BrokerRole {
         mut registration: Registration,
         metadata: &MetadataHandle,
         publishing: &ControllerHandle,
-        accept_limits: Arc<ArcSwap<AcceptLimits>>,
     ) -> Result<Self, StartError> {
         registration.previous_epoch = previous_epoch(broker);
         let lifecycle = BrokerLifecycle::new(
-            &broker.config,
-            broker.controller.clone(),
+            &broker.context.config,
+            broker.context.controller.clone(),
             metadata.clone(),
             Arc::clone(&broker.log_dirs),
             Arc::clone(&broker.session),
@@ -116,17 +96,9 @@ impl BrokerRole {
                 );
             }
         }
-        let (reconciler, loaded) = loops::run_long_here(|| Reconciler::load(broker, &broker.image()))?;
-        let reconciler = Arc::new(Mutex::new(reconciler));
-        broker.log_dir_moves.serve(&reconciler);
-        let publisher = BrokerPublisher {
-            reconciler: Arc::clone(&reconciler),
-            broker: Arc::clone(broker),
-            accept_limits,
-            limits_asked: LIMITS.map(|name| broker.config.layers().broker(name)),
-        };
-        publishing.add_publisher(Box::new(publisher)).await?;
-        for dir in broker.online_dirs() {
+        let loaded = loops::run_long_here(|| broker.reconciler.lock().load(&broker.image()))?;
+        publishing.add_publisher(Box::new(BrokerPublisher(Arc::clone(broker)))).await?;
+        for dir in broker.log_dirs.online() {
             info!("data in {}", absolute(dir.dir.path().to_owned()).display());
         }
         info!(
@@ -138,15 +110,16 @@ impl BrokerRole {
                 format!(" after a crash, {} MiB looked through", loaded.bytes_scanned >> 20)
             }
         );
-        Ok(Self { broker: Arc::clone(broker), registration, lifecycle, reconciler, background: None })
+        Ok(Self { broker: Arc::clone(broker), registration, lifecycle, heartbeats: None, background: None })
     }
 
     /// Is unfenced: others are told of this broker, and come to it. Clients may be served when it returns.
     pub async fn join(&mut self) -> Result<(), StartError> {
         self.lifecycle.unfence().await?;
-        self.reconciler.lock().resume_moves();
+        let replacer: Arc<dyn LogReplacer> = self.broker.reconciler.clone();
+        self.broker.reconciler.lock().resume_moves(&replacer);
         let (alive, registration) = (self.lifecycle.clone(), self.registration.clone());
-        tokio::spawn(async move { alive.keep_alive(&registration).await });
+        self.heartbeats = Some(tokio::spawn(async move { alive.keep_alive(&registration).await }));
         self.background = Some(start_background(&self.broker));
         Ok(())
     }
@@ -176,10 +149,15 @@ impl BrokerRole {
     }
 
     /// Closes the logs, and says on disk that they are whole. No image may come any more.
-    pub async fn close(self) {
+    pub async fn close(mut self) {
+        // The task holds the log directories, and with them the locks of those that have failed.
+        if let Some(heartbeats) = self.heartbeats.take() {
+            heartbeats.abort();
+            let _ = heartbeats.await;
+        }
         self.broker.log_dir_moves.stop().await;
         let epoch = self.lifecycle.epoch();
-        let closed = loops::run_long(move || self.reconciler.lock().close(epoch)).await;
+        let closed = loops::run_long(move || self.broker.reconciler.lock().close(epoch)).await;
         if let Ok(Err(error)) = closed {
             error!(%error, "a log could not be closed cleanly; the next start will recover it");
         }
@@ -189,7 +167,7 @@ impl BrokerRole {
 /// The epoch at which the broker stopped cleanly, if all directories of `log.dirs` are there and say the same.
 fn previous_epoch(broker: &Broker) -> BrokerEpoch {
     // One that cannot be read says nothing; that it is offline is found when its logs are loaded.
-    let mut epochs = broker.dirs.iter().map(|dir| dir.dir.clean_marker().ok().flatten());
+    let mut epochs = broker.log_dirs.opened().iter().map(|dir| dir.dir.clean_marker().ok().flatten());
     let first = epochs.next().flatten().filter(|_| !broker.log_dirs.any_offline());
     if epochs.all(|epoch| epoch == first) { first.unwrap_or(BrokerEpoch::NONE) } else { BrokerEpoch::NONE }
 }
@@ -198,15 +176,18 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
     let (stop, stopped) = mpsc::unbounded_channel();
     let (stop_cleaner, cleaner_stopped) = mpsc::unbounded_channel();
     let (stop_watch, watch_stopped) = mpsc::unbounded_channel();
-    let background = Background::new(broker);
+    let Broker { context, partitions, log_dirs, log_dir_moves, replication, .. } = &**broker;
+    let background =
+        Background::new(&context.config, partitions.clone(), log_dirs.clone(), replication.sessions.clone());
     let running = loops::spawn("ottla-background", async move {
         background.run(stopped).await;
         drop((stop_cleaner, stop_watch));
     });
-    let cleaner = Cleaner::new(broker);
+    let cleaner = Cleaner::new(context.clone(), partitions.clone(), log_dirs.clone(), log_dir_moves.clone());
     // Nobody waits for these: a cleaning that has not ended when its log is closed leaves nothing behind.
     loops::spawn("ottla-cleaner", cleaner.run(cleaner_stopped)).expect("start the cleaner's thread");
-    let watch = background::watch(Arc::clone(broker), watch_stopped);
+    let lag_ms_max = context.config.replication.lag_time_ms_max;
+    let watch = log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), watch_stopped);
     loops::spawn("ottla-watch", watch).expect("start a thread that watches");
     (stop, running.expect("start the background thread"))
 }

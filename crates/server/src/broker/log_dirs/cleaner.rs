@@ -16,8 +16,11 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
-use crate::broker::Broker;
-use crate::broker::partition::replica::PartitionHandle;
+use super::moves::LogDirMoves;
+use super::states::LogDirs;
+use crate::broker::context::BrokerContext;
+use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::Partitions;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
@@ -31,7 +34,10 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// One of the threads.
 #[derive(Clone)]
 pub struct Cleaner {
-    broker: Arc<Broker>,
+    broker: Arc<BrokerContext>,
+    partitions: Arc<Partitions>,
+    log_dirs: Arc<LogDirs>,
+    moves: Arc<LogDirMoves>,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -62,8 +68,13 @@ struct Candidate {
 }
 
 impl Cleaner {
-    pub fn new(broker: &Arc<Broker>) -> Self {
-        Self { broker: Arc::clone(broker), shared: Arc::default() }
+    pub fn new(
+        broker: Arc<BrokerContext>,
+        partitions: Arc<Partitions>,
+        log_dirs: Arc<LogDirs>,
+        moves: Arc<LogDirMoves>,
+    ) -> Self {
+        Self { broker, partitions, log_dirs, moves, shared: Arc::default() }
     }
 
     /// Cleans until `stop` is signalled or dropped, and keeps the other threads, which end with it. Blocks its thread.
@@ -141,7 +152,7 @@ impl Cleaner {
         if let Err(error) = cleaned {
             warn!(partition = %candidate.handle.name, %error, "cannot clean");
             if error.is_failed_disk() {
-                self.broker.log_dirs.fail(&self.broker, candidate.handle.dir_id, &error);
+                self.log_dirs.fail(candidate.handle.dir_id, &error);
             }
             if !matches!(error, StorageError::Corrupt { .. }) {
                 failed.push(key);
@@ -154,9 +165,9 @@ impl Cleaner {
 
     /// The dirtiest log that no other thread has in hand.
     fn claim_dirtiest(&self) -> Option<Candidate> {
-        let table = self.broker.table();
+        let table = self.partitions.table();
         // The copy that a move makes may have a record whose deletion it has not come to yet.
-        let moving = self.broker.log_dir_moves.running();
+        let moving = self.moves.running();
         let is_moving =
             |handle: &PartitionHandle| moving.iter().any(|moving| moving.partition == handle.name);
         let is_free = |shared: &Shared, handle: &PartitionHandle| !shared.busy.contains(&key(handle));
@@ -173,7 +184,7 @@ impl Cleaner {
     }
 
     fn candidate(&self, handle: &Arc<PartitionHandle>) -> Option<Candidate> {
-        let dir = self.broker.dir(handle.dir_id)?.dir.clone();
+        let dir = self.log_dirs.by_id(handle.dir_id)?.dir.clone();
         let checkpoint = dir.cleaner_offset(&handle.name);
         let dirty_ratio = handle.run_blocking(move |partition| {
             let cleanable = partition.log.cleanable(checkpoint, clock::now()).ok()??;

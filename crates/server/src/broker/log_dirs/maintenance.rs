@@ -3,18 +3,20 @@
 //! One thread per broker takes turns, and another looks after what must not wait for disks; nothing here is on a
 //! request's way. A fault is logged and left to the log, which is offline then.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use ottla_commit_log::{LogDir, SyncJob, SyncKind};
+use ottla_commit_log::{SyncJob, SyncKind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::broker::Broker;
-use crate::broker::partition::replica::PartitionHandle;
+use super::states::LogDirs;
+use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::Partitions;
+use crate::broker::replication::ReplicaSessions;
+use crate::config::ServerConfig;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
@@ -26,7 +28,9 @@ const DIRTY_BYTES_MAX: u64 = 1 << 30;
 
 /// Runs the turns until the broker stops. Blocks its thread.
 pub struct Background {
-    broker: Arc<Broker>,
+    partitions: Arc<Partitions>,
+    log_dirs: Arc<LogDirs>,
+    replica_sessions: Arc<ReplicaSessions>,
     retention: Turn,
     recovery_points: Turn,
     log_starts: Turn,
@@ -55,10 +59,16 @@ impl Turn {
 }
 
 impl Background {
-    pub fn new(broker: &Arc<Broker>) -> Self {
-        let config = &broker.config;
+    pub fn new(
+        config: &ServerConfig,
+        partitions: Arc<Partitions>,
+        log_dirs: Arc<LogDirs>,
+        replica_sessions: Arc<ReplicaSessions>,
+    ) -> Self {
         Self {
-            broker: Arc::clone(broker),
+            partitions,
+            log_dirs,
+            replica_sessions,
             retention: Turn::every_ms(config.log_manager.retention_check_interval_ms),
             recovery_points: Turn::every_ms(config.log_manager.recovery_point_checkpoint_interval_ms.into()),
             log_starts: Turn::every_ms(config.log_manager.start_offset_checkpoint_interval_ms.into()),
@@ -76,12 +86,12 @@ impl Background {
 
     fn tick(&mut self, now: Instant) {
         let retention = self.retention.is_due(now);
-        self.broker.replica_sessions.forget_idle(clock::steady());
+        self.replica_sessions.forget_idle(clock::steady());
         // What lies dirty is what a restart after a crash has to look at.
         let dirty_bytes: u64 =
-            self.broker.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();
+            self.partitions.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();
         let dirty = self.dirty.is_due(now) || dirty_bytes > DIRTY_BYTES_MAX;
-        for handle in self.broker.table().partitions() {
+        for handle in self.partitions.table().partitions() {
             if retention {
                 apply_retention(handle);
             }
@@ -95,7 +105,7 @@ impl Background {
             self.log_starts.is_due(now) || retention,
             self.high_watermarks.is_due(now),
         );
-        for dir in self.broker.online_dirs() {
+        for dir in self.log_dirs.online() {
             let written = [
                 recovery_points.then(|| dir.dir.checkpoint_recovery_points()),
                 log_starts.then(|| dir.dir.checkpoint_log_starts()),
@@ -104,7 +114,7 @@ impl Background {
             for error in written.into_iter().flatten().filter_map(Result::err) {
                 match error.is_disk_fault() {
                     // Nobody knows what is on the disk now.
-                    true => self.broker.log_dirs.fail(&self.broker, dir.id, &error),
+                    true => self.log_dirs.fail(dir.id, &error),
                     false => warn!(dir = %dir.dir.path().display(), %error, "cannot write a checkpoint"),
                 }
             }
@@ -115,14 +125,19 @@ impl Background {
 /// Looks for logs that a disk has failed and for followers that have fallen behind, until `stop` is signalled or
 /// dropped. Blocks its thread, but asks no disk for anything of its own: one that hangs keeps nobody from leaving the
 /// others' in-sync sets, except where it holds up a shard.
-pub async fn watch(broker: Arc<Broker>, mut stop: mpsc::UnboundedReceiver<()>) {
-    let mut in_sync = Turn::every_ms(broker.config.replication.lag_time_ms_max / 2);
+pub async fn watch(
+    lag_ms_max: i64,
+    partitions: Arc<Partitions>,
+    log_dirs: Arc<LogDirs>,
+    mut stop: mpsc::UnboundedReceiver<()>,
+) {
+    let mut in_sync = Turn::every_ms(lag_ms_max / 2);
     while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
-        broker.log_dirs.check(&broker);
+        log_dirs.check();
         if !in_sync.is_due(Instant::now()) {
             continue;
         }
-        for handle in broker.table().partitions() {
+        for handle in partitions.table().partitions() {
             if handle.replicas.load().in_sync.len() > 1 && handle.leader_epoch().is_some() {
                 handle.submit(|partition| partition.check_followers(clock::steady()));
             }
@@ -173,27 +188,5 @@ fn maintain(handle: &Arc<PartitionHandle>) {
     }
     if let Some(Err(error)) = delete.map(|job| job.run()) {
         warn!(partition = %handle.name, %error, "cannot remove deleted segments");
-    }
-}
-
-/// Removes the directories of deleted partitions.
-pub fn remove(dir: &LogDir, paths: &[PathBuf]) {
-    for path in paths {
-        if let Err(error) = dir.remove_dir(path) {
-            warn!(path = %path.display(), %error, "cannot remove a deleted partition");
-        }
-    }
-}
-
-/// Removes the directories of deleted partitions after a delay. Called inside the runtime; without one the node is
-/// stopping, and the next start removes them.
-pub fn remove_later(dir: LogDir, paths: Vec<PathBuf>, delay_ms: i64) {
-    let delay = Duration::from_millis(delay_ms.max(0) as u64);
-    let removal = move || remove(&dir, &paths);
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        runtime.spawn(async move {
-            tokio::time::sleep(delay).await;
-            let _ = loops::run_long(removal).await;
-        });
     }
 }

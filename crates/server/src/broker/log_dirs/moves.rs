@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,11 +18,12 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::broker::Broker;
-use crate::broker::partition::replica::PartitionHandle;
-use crate::broker::partition::settings::TopicSettings;
-use crate::broker::reconcile::Reconciler;
-use crate::broker::replication::quota::Meter;
+use super::states::LogDirs;
+use crate::broker::context::BrokerContext;
+use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::Partitions;
+use crate::broker::partition::TopicSettings;
+use crate::broker::replication::Meter;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
@@ -42,10 +43,26 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// After a change of places that came too late.
 const BEHIND_PAUSE: Duration = Duration::from_millis(1);
 
+/// Completes a move by making the future log the partition's log.
+pub trait LogReplacer: Send + Sync {
+    /// Replaces the partition's log with `future`, which is stored in the opened directory with index `to`.
+    ///
+    /// Returns `future` unchanged if it has fallen behind, or if `is_wanted` returns false once no metadata change can
+    /// intervene. After an error the partition keeps its log.
+    fn replace_log(
+        &self,
+        handle: &Arc<PartitionHandle>,
+        future: Log,
+        to: usize,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<Option<Log>, StorageError>;
+}
+
 /// The moves that are under way, and the threads that work on them.
-#[derive(Default)]
 pub struct LogDirMoves {
-    reconciler: OnceLock<Weak<Mutex<Reconciler>>>,
+    broker: Arc<BrokerContext>,
+    partitions: Arc<Partitions>,
+    log_dirs: Arc<LogDirs>,
     running: watch::Sender<Vec<Arc<Move>>>,
     queue: Mutex<Queue>,
     /// A move is to end.
@@ -118,9 +135,16 @@ enum MoveError {
 }
 
 impl LogDirMoves {
-    /// Tells who changes the places. Called once.
-    pub fn serve(&self, reconciler: &Arc<Mutex<Reconciler>>) {
-        let _ = self.reconciler.set(Arc::downgrade(reconciler));
+    pub fn new(broker: Arc<BrokerContext>, partitions: Arc<Partitions>, log_dirs: Arc<LogDirs>) -> Arc<Self> {
+        Arc::new(Self {
+            broker,
+            partitions,
+            log_dirs,
+            running: watch::Sender::default(),
+            queue: Mutex::default(),
+            told: Condvar::new(),
+            copied: Meter::default(),
+        })
     }
 
     pub fn running(&self) -> Vec<Arc<Move>> {
@@ -152,7 +176,13 @@ impl LogDirMoves {
 
     /// Moves a partition to the directory `to`, from where an earlier attempt had come if there was one. A move to
     /// elsewhere is given up. Called inside a runtime.
-    pub fn start(&self, broker: &Arc<Broker>, handle: &Arc<PartitionHandle>, to: Uuid, begun: Option<Log>) {
+    pub fn start(
+        self: &Arc<Self>,
+        handle: &Arc<PartitionHandle>,
+        to: Uuid,
+        begun: Option<Log>,
+        replacer: Arc<dyn LogReplacer>,
+    ) {
         if self.running.borrow().iter().any(|known| known.partition == handle.name && known.to == to) {
             return;
         }
@@ -165,29 +195,29 @@ impl LogDirMoves {
             end_wanted: OnceLock::new(),
         });
         self.running.send_modify(|running| running.push(Arc::clone(&moving)));
-        let threads = broker.layers().broker("num.replica.alter.log.dirs.threads");
+        let threads = self.broker.layers().broker("num.replica.alter.log.dirs.threads");
         let threads = threads.and_then(|value| value.as_i64());
-        let threads = threads.map_or(broker.dirs.len(), |count| count.max(1) as usize);
+        let threads = threads.map_or(self.log_dirs.opened().len(), |count| count.max(1) as usize);
         let mut queue = self.queue.lock();
         queue.waiting.push_back(Task { moving, handle: Arc::clone(handle), future: begun, unsynced: 0 });
         if queue.threads < threads {
             queue.threads += 1;
-            let broker = Arc::clone(broker);
-            let work = async move { broker.log_dir_moves.work(&broker) };
+            let moves = Arc::clone(self);
+            let work = async move { moves.work(&*replacer) };
             loops::spawn("ottla-move", work).expect("start a thread for moves");
         }
     }
 
     /// Works on moves until there are none.
-    fn work(&self, broker: &Arc<Broker>) {
-        while let Some(mut task) = self.next(broker) {
-            task.future = self.go_on(broker, &mut task).unwrap_or_else(|error| {
+    fn work(&self, replacer: &dyn LogReplacer) {
+        while let Some(mut task) = self.next() {
+            task.future = self.go_on(replacer, &mut task).unwrap_or_else(|error| {
                 let (moving, handle) = (&task.moving, &task.handle);
                 warn!(partition = %handle.name, %error, "cannot move the partition");
                 if let MoveError::Storage(error) | MoveError::Append(AppendError::Storage(error)) = error
                     && error.is_disk_fault()
                 {
-                    broker.log_dirs.fail(broker, moving.to, &error);
+                    self.log_dirs.fail(moving.to, &error);
                 }
                 None
             });
@@ -200,11 +230,11 @@ impl LogDirMoves {
     }
 
     /// What to go on with as soon as the limit lets it; `None` if there is nothing, and the thread ends.
-    fn next(&self, broker: &Broker) -> Option<Task> {
+    fn next(&self) -> Option<Task> {
         let mut queue = self.queue.lock();
         loop {
             let urgent = queue.waiting.iter().position(Task::is_urgent);
-            let is_held = || self.copied.is_exceeded(broker, RATE, RATE_WINDOW, clock::steady());
+            let is_held = || self.copied.is_exceeded(&self.broker, RATE, RATE_WINDOW, clock::steady());
             if urgent.is_some() || queue.waiting.is_empty() || !is_held() {
                 let task = queue.waiting.remove(urgent.unwrap_or(0));
                 queue.threads -= usize::from(task.is_none());
@@ -215,19 +245,21 @@ impl LogDirMoves {
     }
 
     /// Makes a move's next step. Gives the future log back unless the move has ended.
-    fn go_on(&self, broker: &Arc<Broker>, task: &mut Task) -> Result<Option<Log>, MoveError> {
+    fn go_on(&self, replacer: &dyn LogReplacer, task: &mut Task) -> Result<Option<Log>, MoveError> {
         let (moving, handle) = (&task.moving, &task.handle);
-        let Some(index) = broker.dirs.iter().position(|dir| dir.id == moving.to) else { return Ok(None) };
-        let dir = &broker.dirs[index].dir;
+        let Some(index) = self.log_dirs.opened().iter().position(|dir| dir.id == moving.to) else {
+            return Ok(None);
+        };
+        let dir = &self.log_dirs.opened()[index].dir;
         let Some(future) = task.future.take() else {
             let config = {
-                let image = broker.image();
-                TopicSettings::resolve(&broker.layers(), &image.configs.topic(&handle.name.topic)).log
+                let image = self.broker.image();
+                TopicSettings::resolve(&self.broker.layers(), &image.configs.topic(&handle.name.topic)).log
             };
             return Ok(Some(dir.create_future_log(&handle.name, handle.topic_id, config, clock::now())?));
         };
         let path = future.path().to_owned();
-        self.fill(broker, task, future, index).inspect_err(|_| {
+        self.fill(replacer, task, future, index).inspect_err(|_| {
             // Apache Kafka does not start where several are left of one partition.
             if let Err(error) = dir.remove_dir(&path) {
                 warn!(path = %path.display(), %error, "cannot remove what was copied");
@@ -238,14 +270,14 @@ impl LogDirMoves {
     /// Copies what comes next. When that is nothing, `future` takes the partition's place.
     fn fill(
         &self,
-        broker: &Broker,
+        replacer: &dyn LogReplacer,
         task: &mut Task,
         mut future: Log,
         index: usize,
     ) -> Result<Option<Log>, MoveError> {
-        let (moving, dir) = (&task.moving, &broker.dirs[index].dir);
+        let (moving, dir) = (&task.moving, &self.log_dirs.opened()[index].dir);
         let end = moving.end_wanted.get();
-        if broker.log_dirs.has_failed(moving.to) {
+        if self.log_dirs.has_failed(moving.to) {
             warn!(partition = %moving.partition, dir = %dir.path().display(), "not moved: the log directory has failed");
             return Ok(None);
         }
@@ -254,7 +286,7 @@ impl LogDirMoves {
             return Ok(None);
         }
         // A move that ended while this one was asked for has given the partition another log.
-        let current = broker.table().by_id(task.handle.topic_id, moving.partition.partition).ok();
+        let current = self.partitions.table().by_id(task.handle.topic_id, moving.partition.partition).ok();
         let current = current.filter(|handle| handle.dir_id != moving.to && !handle.view().is_offline());
         let Some(handle) = current.filter(|_| end != Some(&MoveEnd::Cancelled)) else {
             let path = future.path().to_owned();
@@ -274,15 +306,9 @@ impl LogDirMoves {
         if copied > 0 {
             return Ok(Some(future));
         }
-        let Some(reconciler) = self.reconciler.get().and_then(Weak::upgrade) else { return Ok(None) };
-        let behind = {
-            let mut reconciler = reconciler.lock();
-            // Somebody may have said so while it had something else to do.
-            if moving.end_wanted.get().is_some() {
-                return Ok(Some(future));
-            }
-            reconciler.replace_log(&handle, future, index)?
-        };
+        // The move may be cancelled while the replacer is busy with a metadata change.
+        let is_wanted = || moving.end_wanted.get().is_none();
+        let behind = replacer.replace_log(&handle, future, index, &is_wanted)?;
         match behind {
             None => info!(partition = %handle.name, dir = %dir.path().display(), "moved"),
             // Written to, or cut, in the meantime: there is nothing else to wait for (tidy: thread::sleep).
@@ -293,7 +319,7 @@ impl LogDirMoves {
 }
 
 /// Makes everything durable; blocks.
-pub(crate) fn sync(log: &mut Log) -> Result<(), StorageError> {
+pub fn sync(log: &mut Log) -> Result<(), StorageError> {
     log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))
 }
 
@@ -368,8 +394,8 @@ mod tests {
     use ottla_replication::Registration;
 
     use super::*;
-    use crate::broker::partition::replica::tests::{durable_partition, log_dir, name, registration, stamped};
-    use crate::broker::partition::replica::{Correction, Partition, Replicated};
+    use crate::broker::partition::tests::{durable_partition, log_dir, name, registration, stamped};
+    use crate::broker::partition::{Correction, Partition, Replicated};
 
     /// Has a follower take records from a leader in `epoch`.
     fn replicate(partition: &mut Partition, epoch: i32, offsets: Range<i64>, high_watermark: i64) {

@@ -1,81 +1,96 @@
-//! The condition of the log directories, and what the controller is told of them: which have failed, and which replica
-//! lies where.
+//! The log directories of a broker, and which of them have failed.
 //!
-//! A directory fails as a whole, and for good: one log that the disk has failed takes all others with it, as nobody
-//! knows what else is lost. Kafka's own rule.
+//! As in Apache Kafka, a directory fails as a whole and until the next start: after one disk error it is unknown what
+//! else in the directory was lost.
 
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
-use ottla_commit_log::StorageError;
+use ottla_commit_log::{LogDir, StorageError};
+use ottla_metadata::PartitionRegistration;
 use ottla_model::Uuid;
-use ottla_protocol::api::assign_replicas_to_dirs::{
-    AssignReplicasToDirsRequest, AssignReplicasToDirsRequestDirectoryData,
-    AssignReplicasToDirsRequestPartitionData, AssignReplicasToDirsRequestTopicData,
-};
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tracing::{debug, error};
+use tracing::error;
 
-use crate::broker::partition::replica::{Partition, PartitionHandle};
-use crate::broker::{Broker, BrokerDir};
+use super::assignments::DirAssignments;
+use crate::broker::context::BrokerContext;
+use crate::broker::partition::{Partition, PartitionHandle, Partitions, Syncer};
+use crate::broker::replication::ReplicaFetchers;
 
-/// How long to wait before replicas' directories are told again.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Replicas in one request, as Kafka's controller takes no more.
-const ASSIGNMENTS_MAX: usize = 2_250;
+/// One log directory that was opened at the start.
+pub struct BrokerDir {
+    /// `directory.id`
+    pub id: Uuid,
+    pub dir: LogDir,
+    pub syncer: Arc<Syncer>,
+}
 
-/// A replica's topic and partition, and the directory it lies in.
-type Assignment = (Uuid, i32, Uuid);
+impl BrokerDir {
+    pub fn new(id: Uuid, dir: LogDir) -> Self {
+        Self { id, dir, syncer: Syncer::new() }
+    }
+}
 
-/// See the module's head.
-pub struct LogDirStates {
-    broker: OnceLock<Weak<Broker>>,
-    runtime: Handle,
-    /// Those of `log.dirs` that could not be opened at the start: the controller has never heard of them.
+/// All directories of `log.dirs`.
+pub struct LogDirs {
+    broker: Arc<BrokerContext>,
+    partitions: Arc<Partitions>,
+    fetchers: Arc<ReplicaFetchers>,
+    opened: Vec<BrokerDir>,
+    /// Directories that could not be opened at the start. They are not part of the broker's registration.
     unopened: Vec<PathBuf>,
     failed: Mutex<Vec<Uuid>>,
-    /// Told when a directory has failed or is cordoned: the controller is to know at once.
+    /// Notified when a directory fails or is cordoned, so that the next heartbeat is sent at once.
     pub changed: Notify,
-    /// Why the broker cannot go on.
+    /// Why the broker cannot continue.
     fault: watch::Sender<Option<String>>,
-    assignments: Mutex<Assignments>,
+    assignments: Arc<DirAssignments>,
 }
 
-#[derive(Default)]
-struct Assignments {
-    waiting: Vec<Assignment>,
-    /// A task sends what waits.
-    sending: bool,
-}
-
-impl LogDirStates {
+impl LogDirs {
     /// Must be called inside a runtime.
-    pub fn new(unopened: Vec<PathBuf>) -> Arc<Self> {
+    pub fn new(
+        broker: Arc<BrokerContext>,
+        partitions: Arc<Partitions>,
+        fetchers: Arc<ReplicaFetchers>,
+        opened: Vec<BrokerDir>,
+        unopened: Vec<PathBuf>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            broker: OnceLock::new(),
-            runtime: Handle::current(),
+            assignments: DirAssignments::new(Arc::clone(&broker)),
+            broker,
+            partitions,
+            fetchers,
+            opened,
             unopened,
             failed: Mutex::default(),
             changed: Notify::new(),
             fault: watch::Sender::default(),
-            assignments: Mutex::default(),
         })
     }
 
-    /// Tells who asks the controller. Called once, before anything is assigned.
-    pub fn serve(&self, broker: &Arc<Broker>) {
-        let _ = self.broker.set(Arc::downgrade(broker));
+    /// Returns the directories that were opened at the start, including those that have failed since.
+    pub fn opened(&self) -> &[BrokerDir] {
+        &self.opened
     }
 
+    /// Returns the paths that could not be opened at the start.
     pub fn unopened(&self) -> &[PathBuf] {
         &self.unopened
     }
 
-    /// Those that were opened and have failed.
+    /// Returns the opened directories that have not failed.
+    pub fn online(&self) -> impl Iterator<Item = &BrokerDir> {
+        self.opened.iter().filter(|dir| !self.has_failed(dir.id))
+    }
+
+    pub fn by_id(&self, id: Uuid) -> Option<&BrokerDir> {
+        self.opened.iter().find(|dir| dir.id == id)
+    }
+
+    /// Returns the ids of the opened directories that have failed.
     pub fn failed(&self) -> Vec<Uuid> {
         self.failed.lock().clone()
     }
@@ -84,132 +99,91 @@ impl LogDirStates {
         self.failed.lock().contains(&id)
     }
 
-    /// Those that get no new replicas.
+    /// Returns the directories that get no new replicas: `cordoned.log.dirs` (KIP-1066).
     pub fn cordoned(&self) -> Vec<Uuid> {
-        self.broker.get().and_then(Weak::upgrade).map(|broker| broker.cordoned_dirs()).unwrap_or_default()
+        let config = self.broker.layers().broker("cordoned.log.dirs");
+        let names = config.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
+        let is_cordoned = |dir: &&BrokerDir| {
+            names.iter().any(|name| name == "*" || dir.dir.path().as_os_str() == name.as_str())
+        };
+        self.opened.iter().filter(is_cordoned).map(|dir| dir.id).collect()
     }
 
-    /// Whether replicas may lie where nobody can look.
+    /// Returns whether any directory could not be opened or has failed.
     pub fn any_offline(&self) -> bool {
         !self.unopened.is_empty() || !self.failed.lock().is_empty()
     }
 
-    /// Takes a directory out of service whose logs cannot be loaded.
+    /// Returns whether this broker's replica may be stored in an offline directory: some directory is offline, and the
+    /// metadata names one that is not online. A replica without an assigned directory (`Uuid::ONE`) is not.
+    pub fn may_be_offline(&self, registration: &PartitionRegistration) -> bool {
+        self.any_offline()
+            && registration
+                .directory(self.broker.node_id)
+                .is_some_and(|id| id != Uuid::ONE && !self.online().any(|dir| dir.id == id))
+    }
+
+    /// Marks a directory whose logs cannot be loaded as failed.
     pub fn fail_at_load(&self, dir: &BrokerDir, error: &StorageError) {
         error!(dir = %dir.dir.path().display(), %error, "the log directory is offline: its logs cannot be loaded");
         self.failed.lock().push(dir.id);
         self.changed.notify_one();
     }
 
-    /// Why the broker cannot go on, once all directories have failed.
+    /// Returns a channel that receives a reason when all directories have failed.
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.fault.subscribe()
     }
 
-    /// Looks for logs that the disk has failed, and takes their directories out of service.
-    pub fn check(&self, broker: &Broker) {
+    /// Fails the directory of every log that has gone offline after a disk error.
+    pub fn check(&self) {
         let failed = self.failed();
-        for handle in broker.table().partitions() {
+        for handle in self.partitions.table().partitions() {
             if handle.view().is_offline() {
-                self.fail(broker, handle.dir_id, &format_args!("the log of {} is offline", handle.name));
+                self.fail(handle.dir_id, &format_args!("the log of {} is offline", handle.name));
             } else if failed.contains(&handle.dir_id) {
-                // Taken up while the directory failed.
-                retire(broker, handle);
+                // The log was opened while its directory was failing.
+                self.retire(handle);
             }
         }
     }
 
-    /// Takes a directory out of service, with all that lies in it.
-    pub fn fail(&self, broker: &Broker, id: Uuid, reason: &dyn Display) {
-        let Some(dir) = broker.dir(id) else { return };
+    /// Takes a directory and all of its replicas offline.
+    pub fn fail(&self, id: Uuid, reason: &dyn Display) {
+        let Some(dir) = self.by_id(id) else { return };
         let all_failed = {
             let mut failed = self.failed.lock();
             if failed.contains(&id) {
                 return;
             }
             failed.push(id);
-            failed.len() == broker.dirs.len()
+            failed.len() == self.opened.len()
         };
         error!(dir = %dir.dir.path().display(), %reason, "the log directory has failed");
-        broker.table().partitions().filter(|known| known.dir_id == id).for_each(|lost| retire(broker, lost));
+        let table = self.partitions.table();
+        table.partitions().filter(|known| known.dir_id == id).for_each(|lost| self.retire(lost));
         self.changed.notify_one();
         if all_failed {
             self.fault.send_replace(Some("all log directories have failed".to_owned()));
         }
     }
 
-    /// Has the controller know where a replica lies.
-    pub fn assign(self: &Arc<Self>, topic_id: Uuid, partition: i32, dir: Uuid) {
-        let mut assignments = self.assignments.lock();
-        assignments.waiting.retain(|(topic, index, _)| (*topic, *index) != (topic_id, partition));
-        assignments.waiting.push((topic_id, partition, dir));
-        if !std::mem::replace(&mut assignments.sending, true) {
-            let directories = Arc::clone(self);
-            self.runtime.spawn(async move { directories.send_all().await });
-        }
+    /// Takes a replica offline. New requests fail at once, and pending ones when the shard runs the task.
+    fn retire(&self, lost: &Arc<PartitionHandle>) {
+        lost.view().retire();
+        self.fetchers.forget(lost);
+        lost.submit(Partition::lose_storage);
     }
 
-    /// Has the controller know where every replica lies: it did not care before.
-    pub fn assign_all(self: &Arc<Self>) {
-        let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return };
-        for handle in broker.table().partitions().filter(|handle| !handle.view().is_offline()) {
+    /// Reports a replica's directory to the controller, in the background.
+    pub fn assign(&self, topic_id: Uuid, partition: i32, dir: Uuid) {
+        self.assignments.submit(topic_id, partition, dir);
+    }
+
+    /// Reports the directories of all online replicas, after `metadata.version` has begun to track them.
+    pub fn assign_all(&self) {
+        for handle in self.partitions.table().partitions().filter(|handle| !handle.view().is_offline()) {
             self.assign(handle.topic_id, handle.name.partition, handle.dir_id);
         }
     }
-
-    async fn send_all(&self) {
-        loop {
-            let batch: Vec<Assignment> = {
-                let mut assignments = self.assignments.lock();
-                if assignments.waiting.is_empty() {
-                    assignments.sending = false;
-                    return;
-                }
-                let count = assignments.waiting.len().min(ASSIGNMENTS_MAX);
-                assignments.waiting.drain(..count).collect()
-            };
-            let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return };
-            match broker.controller.assign_replicas_to_dirs(request(&broker, &batch)).await {
-                // A partition that the controller refuses is gone, or moved again.
-                Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => debug!(code = response.error_code, "replicas' directories were refused"),
-                Err(error) => debug!(%error, "replicas' directories could not be told"),
-            }
-            drop(broker);
-            tokio::time::sleep(RETRY_AFTER).await;
-            let mut assignments = self.assignments.lock();
-            let newer = std::mem::take(&mut assignments.waiting);
-            let is_newer =
-                |old: &Assignment| newer.iter().any(|(topic, index, _)| (*topic, *index) == (old.0, old.1));
-            assignments.waiting = batch.into_iter().filter(|old| !is_newer(old)).collect();
-            assignments.waiting.extend(newer);
-        }
-    }
-}
-
-/// Ends a replica whose directory has failed: at once for who asks it, and for who waits when its shard comes to it.
-fn retire(broker: &Broker, lost: &Arc<PartitionHandle>) {
-    lost.view().retire();
-    broker.fetchers.forget(lost);
-    lost.submit(Partition::lose_storage);
-}
-
-fn request(broker: &Broker, batch: &[Assignment]) -> AssignReplicasToDirsRequest {
-    let mut directories: Vec<AssignReplicasToDirsRequestDirectoryData> = Vec::new();
-    for (topic_id, partition_index, dir) in batch {
-        let at = directories.iter().position(|known| known.id == *dir).unwrap_or_else(|| {
-            directories.push(AssignReplicasToDirsRequestDirectoryData { id: *dir, topics: Vec::new() });
-            directories.len() - 1
-        });
-        let topics = &mut directories[at].topics;
-        let partition = AssignReplicasToDirsRequestPartitionData { partition_index: *partition_index };
-        match topics.iter_mut().find(|topic| topic.topic_id == *topic_id) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(AssignReplicasToDirsRequestTopicData {
-                topic_id: *topic_id,
-                partitions: vec![partition],
-            }),
-        }
-    }
-    AssignReplicasToDirsRequest { broker_id: broker.node_id.0, broker_epoch: broker.epoch().0, directories }
 }

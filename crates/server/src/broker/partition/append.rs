@@ -1,12 +1,15 @@
 //! Appends on their way into a partition: what their producers wait for, and who is told.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use ottla_commit_log::AppendOrigin;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis};
-use ottla_record::validate::ValidBatch;
-
-use crate::api::produce::{AppendOutcome, ProduceTicket};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_protocol::Str;
+use ottla_protocol::api::produce::BatchIndexAndErrorMessage;
+use ottla_record::validate::{InvalidBatch, ValidBatch};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// What a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,11 +57,11 @@ pub enum Completion {
     /// A part of a produce request.
     Produce { ticket: Arc<ProduceTicket>, index: u32 },
     /// A coordinator. If there is an `epoch`, it appends only while the partition is led in that.
-    Coordinator { epoch: Option<LeaderEpoch>, origin: AppendOrigin, told: Told },
+    Coordinator { epoch: Option<LeaderEpoch>, origin: AppendOrigin, on_complete: AppendCallback },
 }
 
 /// Called inside the shard; must not block.
-pub type Told = Box<dyn FnOnce(AppendOutcome) + Send>;
+pub type AppendCallback = Box<dyn FnOnce(AppendOutcome) + Send>;
 
 impl Completion {
     /// Whether the append is meant for a leader in `epoch`.
@@ -69,13 +72,98 @@ impl Completion {
     pub fn complete(self, outcome: AppendOutcome) {
         match self {
             Completion::Produce { ticket, index } => ticket.complete(index, outcome),
-            Completion::Coordinator { told, .. } => told(outcome),
+            Completion::Coordinator { on_complete, .. } => on_complete(outcome),
         }
     }
 }
 
 impl StagedAppend {
-    pub fn refuse(self, error: ErrorCode) {
+    pub fn reject(self, error: ErrorCode) {
         self.completion.complete(AppendOutcome::failed(error));
+    }
+}
+
+/// What became of one partition's batch.
+#[derive(Clone, Debug)]
+pub struct AppendOutcome {
+    pub error: ErrorCode,
+    pub base_offset: Offset,
+    pub log_append_time: Millis,
+    pub log_start_offset: Offset,
+    pub message: Option<Str>,
+    pub record_errors: Vec<BatchIndexAndErrorMessage>,
+}
+
+impl AppendOutcome {
+    pub fn failed(error: ErrorCode) -> Self {
+        Self {
+            error,
+            base_offset: Offset::NONE,
+            log_append_time: Millis::NONE,
+            log_start_offset: Offset::NONE,
+            message: None,
+            record_errors: Vec::new(),
+        }
+    }
+}
+
+impl From<InvalidBatch> for AppendOutcome {
+    fn from(invalid: InvalidBatch) -> Self {
+        Self {
+            message: invalid.message.map(Str::from),
+            record_errors: invalid
+                .record_errors
+                .into_iter()
+                .map(|error| BatchIndexAndErrorMessage {
+                    batch_index: error.index,
+                    batch_index_error_message: error.message.map(Str::from),
+                })
+                .collect(),
+            ..Self::failed(invalid.error)
+        }
+    }
+}
+
+/// The outcomes of one request, filled in by the shards.
+#[derive(Debug)]
+pub struct ProduceTicket {
+    remaining: AtomicU32,
+    outcomes: Mutex<Vec<Option<AppendOutcome>>>,
+    completed: Arc<Notify>,
+}
+
+impl ProduceTicket {
+    /// Returns a ticket for `count` partitions that notifies `completed`. It stays incomplete until [`Self::seal`].
+    pub fn new(count: usize, completed: Arc<Notify>) -> Arc<Self> {
+        let outcomes = Mutex::new(vec![None; count]);
+        Arc::new(Self { remaining: AtomicU32::new(count as u32 + 1), outcomes, completed })
+    }
+
+    /// Marks that every partition of the request was pushed or has failed.
+    pub fn seal(&self) {
+        self.count_down();
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.remaining.load(Ordering::Acquire) == 0
+    }
+
+    /// Removes and returns the outcomes of a complete ticket, in the order of the request.
+    pub fn take_outcomes(&self) -> impl Iterator<Item = AppendOutcome> + use<> {
+        std::mem::take(&mut *self.outcomes.lock()).into_iter().flatten()
+    }
+
+    /// Notes what became of the `index`th partition of the request.
+    pub fn complete(&self, index: u32, outcome: AppendOutcome) {
+        let slot = &mut self.outcomes.lock()[index as usize];
+        debug_assert!(slot.is_none(), "a partition of a request completes once");
+        *slot = Some(outcome);
+        self.count_down();
+    }
+
+    fn count_down(&self) {
+        if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.completed.notify_one();
+        }
     }
 }

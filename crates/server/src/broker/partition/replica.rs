@@ -2,37 +2,40 @@
 //!
 //! Owns the log, the role in which the metadata has put this replica, and the acknowledgements that wait. What the
 //! rules of replication are `ottla-replication` says; this does what follows from them.
-//!
-//! Long because everything that changes a partition happens in one place, in order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
-use ottla_commit_log::{AppendError, AppendOrigin, Log, LogView, Staged, StorageError};
+use ottla_commit_log::{AppendOrigin, Log, LogView, Staged, StorageError, SyncKind};
 use ottla_metadata::MetadataImage;
 use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, TopicPartition, Uuid,
 };
-use ottla_record::Batch;
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
-    AlterAnswer, AlterIsr, EpochEnd, FollowerFetch, FollowerProgress, Leader, LeaderConfig, LogOffsets,
-    Moved, Purgatory, Registration, truncation_offset,
+    AlterAnswer, AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderConfig, LogOffsets, Moved,
+    Purgatory, Registration,
 };
+use ottla_runtime::clock;
 use parking_lot::Mutex;
-use tracing::{info, warn};
+use tracing::info;
 
-use crate::api::produce::AppendOutcome;
-use crate::broker::partition::settings::TopicSettings;
-use crate::broker::partition::shard::{Shard, Slot};
-use crate::broker::partition::syncer::Syncer;
-use crate::broker::partition::waiters::{Followers, News, Waiters};
-use crate::broker::replication::isr_changes::IsrChanges;
-use crate::broker::replication::quota::Side;
+use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
+use super::settings::{Side, TopicSettings};
+use super::shard::{self, ShardedPartition, Slot};
+use super::syncer::{self, Syncable};
+use super::waiters::{Followers, Urgency, Waiters};
 
-pub use crate::broker::partition::append::{Acks, Completion, Durability, StagedAppend};
+/// A shard of this broker's partitions.
+pub type Shard = shard::Shard<Partition>;
+/// The partitions of a [`Shard`].
+pub type ShardState = shard::ShardState<Partition>;
+/// An entry of a [`Shard`]'s queue.
+pub type Work = shard::Work<Partition>;
+/// Syncs the partitions of one log directory.
+pub type Syncer = syncer::Syncer<PartitionHandle>;
 
 /// What the rest of the node knows of a partition.
 pub struct PartitionHandle {
@@ -57,7 +60,7 @@ pub struct PartitionHandle {
     durable: AtomicBool,
     /// Whether copying from here, and to here, is held back while the copy is not in sync.
     throttled: [AtomicBool; 2],
-    standing: AtomicI64,
+    leadership: AtomicI64,
     /// Where the epoch begins that this broker leads in.
     epoch_start: AtomicI64,
     view: LogView,
@@ -72,7 +75,7 @@ pub struct ReplicaSets {
 
 /// In which role, and in which leader epoch, a broker holds a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct LeadershipState {
     /// -1: nobody is known to lead.
     pub epoch: LeaderEpoch,
     pub leads: bool,
@@ -85,7 +88,7 @@ pub enum Served {
     ByAnyReplica,
 }
 
-impl Standing {
+impl LeadershipState {
     const NONE: Self = Self { epoch: LeaderEpoch::NONE, leads: false };
 
     fn pack(self) -> i64 {
@@ -116,14 +119,14 @@ impl PartitionHandle {
         self.view.log_start_offset()
     }
 
-    pub fn standing(&self) -> Standing {
-        Standing::unpack(self.standing.load(Ordering::Acquire))
+    pub fn leadership(&self) -> LeadershipState {
+        LeadershipState::unpack(self.leadership.load(Ordering::Acquire))
     }
 
     /// -1 while this broker does not lead the partition.
     pub fn leader_epoch(&self) -> LeaderEpoch {
-        let standing = self.standing();
-        if standing.leads { standing.epoch } else { LeaderEpoch::NONE }
+        let leadership = self.leadership();
+        if leadership.leads { leadership.epoch } else { LeaderEpoch::NONE }
     }
 
     /// Where the epoch begins in which this broker leads.
@@ -145,15 +148,15 @@ impl PartitionHandle {
         if self.view.is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let standing = self.standing();
-        let known = standing.epoch;
+        let leadership = self.leadership();
+        let known = leadership.epoch;
         if epoch.is_some() && epoch < known {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         if epoch.is_some() && epoch > known {
             return Err(ErrorCode::UnknownLeaderEpoch);
         }
-        if !known.is_some() || served == Served::ByLeader && !standing.leads {
+        if !known.is_some() || served == Served::ByLeader && !leadership.leads {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(known)
@@ -188,11 +191,17 @@ impl PartitionHandle {
         self.shard.run_blocking(move |state| state.partition(slot).map(task))
     }
 
-    fn set_standing(&self, standing: Standing) {
-        self.standing.store(standing.pack(), Ordering::Release);
+    fn set_leadership(&self, leadership: LeadershipState) {
+        self.leadership.store(leadership.pack(), Ordering::Release);
         self.waiters.wake();
-        self.followers.tell(News::AtOnce);
+        self.followers.notify(Urgency::AtOnce);
     }
+}
+
+/// Sends a leader's ISR changes to the controller.
+pub trait IsrChangeSink: Send + Sync {
+    /// Queues a change without blocking. The outcome arrives through [`Partition::isr_change_completed`].
+    fn submit(&self, partition: &Arc<PartitionHandle>, change: AlterIsr);
 }
 
 /// What partitions need of their broker.
@@ -202,7 +211,7 @@ pub struct ReplicaContext {
     pub lag_ms_max: i64,
     /// Whether consumers may read from followers, which are then told at once how far records are committed.
     pub followers_are_read: bool,
-    pub isr_changes: Arc<IsrChanges>,
+    pub isr_changes: Box<dyn IsrChangeSink>,
     /// Shown before partitions hear of it.
     pub image: Arc<ArcSwap<MetadataImage>>,
 }
@@ -226,7 +235,7 @@ pub struct Written {
 }
 
 impl Written {
-    pub fn refuse(self, error: ErrorCode) {
+    pub fn reject(self, error: ErrorCode) {
         self.completion.complete(AppendOutcome::failed(error));
     }
 }
@@ -248,7 +257,7 @@ pub struct Partition {
     /// Written, and acknowledged once everything below the offset is synced.
     unsynced: VecDeque<Written>,
     /// A fetcher that waits until everything below the offset is synced.
-    sync_awaited: Option<(Offset, SyncTold)>,
+    sync_awaited: Option<(Offset, SyncCallback)>,
     /// Written here, and acknowledged once every in-sync replica has it.
     replicating: Purgatory<Written>,
     /// When a task looks for expired acknowledgements; in the past if none does.
@@ -257,28 +266,8 @@ pub struct Partition {
     context: Arc<ReplicaContext>,
 }
 
-/// How far a follower's log goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FollowerLog {
-    pub end: Offset,
-    /// The epoch of its last record; -1 if none is known.
-    pub last_epoch: LeaderEpoch,
-    /// The leader may hear of all of it.
-    pub counts: bool,
-}
-
 /// Told up to where a log is synced. Called inside the shard; must not block.
-pub type SyncTold = Box<dyn FnOnce(Offset) + Send>;
-
-/// What a leader's answer brings for a follower.
-pub struct Replicated {
-    /// In which the fetch was made.
-    pub epoch: LeaderEpoch,
-    /// Their checksums are verified.
-    pub batches: Vec<Batch>,
-    pub high_watermark: Offset,
-    pub log_start: Offset,
-}
+pub type SyncCallback = Box<dyn FnOnce(Offset) + Send>;
 
 impl Partition {
     pub fn new(
@@ -304,7 +293,7 @@ impl Partition {
             replicas: ArcSwap::default(),
             durable: AtomicBool::default(),
             throttled: Default::default(),
-            standing: AtomicI64::new(Standing::NONE.pack()),
+            leadership: AtomicI64::new(LeadershipState::NONE.pack()),
             epoch_start: AtomicI64::new(Offset::NONE.0),
             view: log.view(),
         });
@@ -392,7 +381,7 @@ impl Partition {
     fn publish_replicas(&self, all: &[NodeId], in_sync: &[NodeId]) {
         let sets = ReplicaSets { all: all.to_vec(), in_sync: in_sync.to_vec() };
         self.handle.replicas.store(Arc::new(sets));
-        self.handle.followers.tell(News::WithNextFetch);
+        self.handle.followers.notify(Urgency::WithNextFetch);
     }
 
     fn become_leader(&mut self, registration: &Registration, now: Millis) -> Moved {
@@ -408,22 +397,22 @@ impl Partition {
         let (leader, moved) = Leader::new(self.context.node_id, registration, log, self.leader_config(), now);
         self.handle.epoch_start.store(log.end.0, Ordering::Release);
         self.role = Role::Leads(leader);
-        self.handle.set_standing(Standing { epoch, leads: true });
+        self.handle.set_leadership(LeadershipState { epoch, leads: true });
         self.sync_what_counts();
         moved
     }
 
     fn follow(&mut self, registration: &Registration) {
-        self.refuse_waiting(ErrorCode::NotLeaderOrFollower);
+        self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         self.role = Role::Follows;
-        self.handle.set_standing(Standing { epoch: registration.leader_epoch, leads: false });
+        self.handle.set_leadership(LeadershipState { epoch: registration.leader_epoch, leads: false });
     }
 
     /// Serves no more: waiting acknowledgements and fetches are told.
     pub fn resign(&mut self) {
         self.role = Role::Follows;
-        self.refuse_waiting(ErrorCode::NotLeaderOrFollower);
-        self.handle.set_standing(Standing::NONE);
+        self.reject_waiting(ErrorCode::NotLeaderOrFollower);
+        self.handle.set_leadership(LeadershipState::NONE);
     }
 
     /// Whether metadata of `epoch` has all that this replica, as the leader, may have agreed on with the controller.
@@ -452,14 +441,14 @@ impl Partition {
     pub fn lose_storage(&mut self) {
         self.log.retire();
         self.role = Role::Follows;
-        self.refuse_waiting(ErrorCode::KafkaStorageError);
-        self.handle.set_standing(Standing { leads: false, ..self.handle.standing() });
+        self.reject_waiting(ErrorCode::KafkaStorageError);
+        self.handle.set_leadership(LeadershipState { leads: false, ..self.handle.leadership() });
     }
 
-    fn refuse_waiting(&mut self, error: ErrorCode) {
+    fn reject_waiting(&mut self, error: ErrorCode) {
         let unsynced = self.unsynced.drain(..);
         for written in unsynced.chain(self.replicating.take_all()) {
-            written.refuse(error);
+            written.reject(error);
         }
     }
 
@@ -508,7 +497,7 @@ impl Partition {
             let log_end = self.log.log_end_offset();
             if let Role::Leads(leader) = &mut self.role {
                 let high_watermark = leader.appended(log_end, now);
-                self.handle.followers.tell(News::Records(info.written_bytes));
+                self.handle.followers.notify(Urgency::Records(info.written_bytes));
                 self.follow_up(Moved { high_watermark, ..Moved::default() });
             }
         }
@@ -575,7 +564,7 @@ impl Partition {
         self.replicating.push(written.last_offset, deadline, written);
         if deadline < Millis::MAX && (self.expiry == Millis::NONE || deadline < self.expiry) {
             self.expiry = deadline;
-            self.handle.shard.expire_later(&self.handle, deadline);
+            self.handle.shard.submit_at(self.handle.slot, deadline, Self::expire);
         }
     }
 
@@ -590,12 +579,12 @@ impl Partition {
         self.expiry = Millis::NONE;
         if let Some(deadline) = self.replicating.next_deadline().filter(|deadline| *deadline < Millis::MAX) {
             self.expiry = deadline;
-            self.handle.shard.expire_later(&self.handle, deadline);
+            self.handle.shard.submit_at(self.handle.slot, deadline, Self::expire);
         }
     }
 
     /// Has a fetcher told when everything that is written by now is synced.
-    pub fn tell_when_synced(&mut self, told: SyncTold) {
+    pub fn on_synced(&mut self, told: SyncCallback) {
         self.sync_awaited = Some((self.log.log_end_offset(), told));
         self.syncer.request(&self.handle);
     }
@@ -647,7 +636,7 @@ impl Partition {
             self.log.set_high_watermark(high_watermark);
             self.handle.waiters.wake();
             if self.context.followers_are_read {
-                self.handle.followers.tell(News::AtOnce);
+                self.handle.followers.notify(Urgency::AtOnce);
             }
             while let Some(written) = self.replicating.pop_reached(high_watermark) {
                 self.acknowledge(written);
@@ -690,7 +679,7 @@ impl Partition {
     }
 
     /// The controller has answered what was `asked`.
-    pub fn isr_change_answered(&mut self, asked: &AlterIsr, answer: AlterAnswer, now: Millis) {
+    pub fn isr_change_completed(&mut self, asked: &AlterIsr, answer: AlterAnswer, now: Millis) {
         let Role::Leads(leader) = &mut self.role else { return };
         let moved = leader.answered(asked, answer, now);
         let isr = leader.isr().to_vec();
@@ -704,7 +693,7 @@ impl Partition {
         if let Role::Leads(leader) = &mut self.role {
             leader.log_started(self.log.log_start_offset());
         }
-        self.handle.followers.tell(News::AtOnce);
+        self.handle.followers.notify(Urgency::AtOnce);
         Ok(())
     }
 
@@ -716,107 +705,36 @@ impl Partition {
         }
     }
 
-    /// Whether a fetcher that works in `epoch` may write. Errors: FENCED_LEADER_EPOCH.
-    fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), FollowError> {
-        match &self.role {
-            Role::Follows if self.handle.standing().epoch == epoch => Ok(()),
-            _ => Err(FollowError::Fenced),
-        }
-    }
-
-    fn follower_log(&self) -> FollowerLog {
-        let (end, synced) = (self.log.log_end_offset(), self.log.synced_offset());
-        let must_be_synced =
-            self.durability == Durability::Fsync || end - synced >= self.log.config().flush_messages;
-        FollowerLog {
-            end,
-            counts: end <= synced || !must_be_synced,
-            last_epoch: self.log.latest_epoch().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
-        }
-    }
-
-    /// Writes what the leader sent, as it is, and takes over how far it is committed and where it begins.
-    pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
-        self.check_follows(replicated.epoch)?;
-        if !replicated.batches.is_empty() {
-            self.log.append_as_follower(replicated.batches, now)?;
-        }
-        let high_watermark = replicated.high_watermark.min(self.log.log_end_offset());
-        if high_watermark > self.log.high_watermark() {
-            self.log.set_high_watermark(high_watermark);
-            self.handle.waiters.wake();
-        }
-        self.log.increment_log_start(replicated.log_start);
-        Ok(self.follower_log())
-    }
-
-    /// How far the log goes.
-    pub fn look(&self, epoch: LeaderEpoch) -> Result<FollowerLog, FollowError> {
-        self.check_follows(epoch)?;
-        Ok(self.follower_log())
-    }
-
-    /// Gives up what the leader does not have.
-    pub fn correct(
-        &mut self,
-        epoch: LeaderEpoch,
-        correction: Correction,
-        now: Millis,
-    ) -> Result<FollowerLog, FollowError> {
-        self.check_follows(epoch)?;
-        match correction {
-            Correction::Diverged(leader, log_start) => {
-                let local = self.log.view().end_offset_for_epoch(leader.epoch);
-                let local = local.map(|(epoch, end)| EpochEnd { epoch, end });
-                let offset = truncation_offset(leader, local, self.log.log_end_offset());
-                if offset <= log_start && log_start > Offset::ZERO {
-                    // It may lie within a batch, which could not be appended to what is left.
-                    self.log.truncate_fully_and_start_at(log_start, now)?;
-                } else {
-                    self.cut(offset, now)?;
-                }
-            }
-            Correction::EndsAt(offset) => self.cut(offset, now)?,
-            Correction::BeginsAt(offset) => {
-                let partition = &self.handle.name;
-                info!(%partition, %offset, "the leader's log begins behind the end of this one: starting anew");
-                self.log.truncate_fully_and_start_at(offset, now)?;
-            }
-        }
-        Ok(self.follower_log())
-    }
-
-    fn cut(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
-        let (log_end, high_watermark) = (self.log.log_end_offset(), self.log.high_watermark());
-        if offset < high_watermark {
-            warn!(partition = %self.handle.name, %offset, %high_watermark, "cutting the log below its high watermark");
-        } else if offset < log_end {
-            info!(partition = %self.handle.name, %offset, %log_end, "cutting what the leader does not have");
-        }
-        self.log.truncate_to(offset, now)
+    /// Returns whether this replica is a follower in `epoch`.
+    pub(super) fn follows_in(&self, epoch: LeaderEpoch) -> bool {
+        matches!(self.role, Role::Follows) && self.handle.leadership().epoch == epoch
     }
 }
 
-/// Where a follower's log differs from its leader's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Correction {
-    /// The leader has this end of the last epoch that the follower knows, or of the one before, and begins there.
-    Diverged(EpochEnd, Offset),
-    /// The leader's log ends there, before the follower's.
-    EndsAt(Offset),
-    /// The leader's log begins there, behind the follower's end.
-    BeginsAt(Offset),
+impl ShardedPartition for Partition {
+    fn stage(&mut self, append: StagedAppend, now: Millis) -> bool {
+        Partition::stage(self, append, now)
+    }
+
+    fn write_staged(&mut self, now: Millis) {
+        Partition::write_staged(self, now);
+    }
+
+    fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
+        Partition::fetched(self, fetch, now);
+    }
 }
 
-/// Why a follower did not take what its fetcher brought.
-#[derive(Debug, thiserror::Error)]
-pub enum FollowError {
-    #[error("the partition has another leader epoch by now")]
-    Fenced,
-    #[error(transparent)]
-    Append(#[from] AppendError),
-    #[error(transparent)]
-    Storage(#[from] StorageError),
+impl Syncable for PartitionHandle {
+    fn sync(&self) {
+        let job = self.run_blocking(|partition| partition.log.sync_job(SyncKind::Commit));
+        // Waiters are notified even if nothing was left to sync.
+        let outcome = job.flatten().map(|job| job.run());
+        self.submit(|partition| {
+            let result = outcome.map_or(Ok(()), |outcome| partition.log.complete_sync(outcome));
+            partition.synced(result, clock::steady());
+        });
+    }
 }
 
 #[cfg(test)]

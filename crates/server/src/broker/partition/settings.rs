@@ -7,7 +7,7 @@ use ottla_model::NodeId;
 use ottla_record::validate::ProduceRules;
 use ottla_record::{Codec, Compression, TimestampType};
 
-use crate::broker::partition::replica::Durability;
+use super::append::Durability;
 
 /// What a partition is told of its topic's settings.
 #[derive(Clone, Debug)]
@@ -21,6 +21,13 @@ pub struct TopicSettings {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
     pub throttled_followers: ThrottledReplicas,
+}
+
+/// The side of replication that a throttle applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Leader,
+    Follower,
 }
 
 /// Entries of the form `partition:broker`, or `*`.

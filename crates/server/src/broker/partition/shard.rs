@@ -18,30 +18,44 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use crate::broker::partition::replica::{Partition, PartitionHandle, StagedAppend};
+use super::append::StagedAppend;
 use ottla_runtime::clock;
 
 /// Work that one caller does for others before a helper takes over, so that its own answers are not held up.
 const DRAIN_ITEMS_MAX: usize = 1024;
+
+/// The operations on a partition that a shard calls without boxing a task, because every batch needs them.
+pub trait ShardedPartition: Send + 'static {
+    /// Accepts a batch. Returns whether it is the first since the last [`Self::write_staged`].
+    fn stage(&mut self, append: StagedAppend, now: Millis) -> bool;
+
+    /// Writes all staged batches.
+    fn write_staged(&mut self, now: Millis);
+
+    /// Records a follower's fetch position.
+    fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
+}
 
 /// Where in its shard a partition lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Slot(pub u32);
 
 /// What a shard is asked to do.
-pub enum Work {
+pub enum Work<P> {
     /// Append a validated batch and complete its part of a produce request.
     Append { slot: Slot, append: StagedAppend },
     /// Note what a follower has.
     Fetched { slot: Slot, fetch: FollowerFetch },
     /// Anything else that needs a partition's owner.
-    Task(Box<dyn FnOnce(&mut ShardState) + Send>),
+    Task(Task<P>),
 }
 
+type Task<P> = Box<dyn FnOnce(&mut ShardState<P>) + Send>;
+
 /// The queue of a shard and, behind a lock that is only ever tried, its partitions.
-pub struct Shard {
-    queue: Mutex<VecDeque<Work>>,
-    state: Mutex<ShardState>,
+pub struct Shard<P> {
+    queue: Mutex<VecDeque<Work<P>>>,
+    state: Mutex<ShardState<P>>,
     /// Of the disks that partitions are on.
     stalls: Stalls,
     /// Where a helper runs.
@@ -49,27 +63,30 @@ pub struct Shard {
 }
 
 /// The partitions of a shard, in slots.
-#[derive(Default)]
-pub struct ShardState {
-    partitions: Vec<Option<Box<Partition>>>,
+pub struct ShardState<P> {
+    partitions: Vec<Option<Box<P>>>,
     /// Partitions with staged appends that are not written yet.
     staged: Vec<Slot>,
-    batch: VecDeque<Work>,
+    batch: VecDeque<Work<P>>,
 }
 
-impl Shard {
+impl<P: ShardedPartition> Shard<P> {
     /// A shard without partitions. Must be called inside a runtime.
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             queue: Mutex::default(),
-            state: Mutex::default(),
+            state: Mutex::new(ShardState {
+                partitions: Vec::new(),
+                staged: Vec::new(),
+                batch: VecDeque::new(),
+            }),
             stalls: Stalls::default(),
             runtime: Handle::current(),
         })
     }
 
     /// Puts work into the queue without doing it; [`Shard::enter`] must follow.
-    pub fn push(&self, work: Work) {
+    pub fn push(&self, work: Work<P>) {
         self.queue.lock().push_back(work);
     }
 
@@ -97,7 +114,7 @@ impl Shard {
     /// Runs `task` inside the shard, in turn, and returns what it returned.
     pub async fn run<T: Send + 'static>(
         self: &Arc<Self>,
-        task: impl FnOnce(&mut ShardState) -> T + Send + 'static,
+        task: impl FnOnce(&mut ShardState<P>) -> T + Send + 'static,
     ) -> T {
         let (done, result) = oneshot::channel();
         self.submit(move |state| {
@@ -110,7 +127,7 @@ impl Shard {
     /// As [`Shard::run`], for threads outside the runtime.
     pub fn run_blocking<T: Send + 'static>(
         self: &Arc<Self>,
-        task: impl FnOnce(&mut ShardState) -> T + Send + 'static,
+        task: impl FnOnce(&mut ShardState<P>) -> T + Send + 'static,
     ) -> T {
         let (done, result) = mpsc::sync_channel(1);
         self.submit(move |state| {
@@ -120,33 +137,33 @@ impl Shard {
     }
 
     /// Runs `task` inside the shard, in turn, and does not wait for it.
-    pub fn submit(self: &Arc<Self>, task: impl FnOnce(&mut ShardState) + Send + 'static) {
+    pub fn submit(self: &Arc<Self>, task: impl FnOnce(&mut ShardState<P>) + Send + 'static) {
         self.push(Work::Task(Box::new(task)));
         self.enter();
     }
 
-    /// Has a partition look for expired acknowledgements at `deadline`.
-    pub fn expire_later(self: &Arc<Self>, partition: &Arc<PartitionHandle>, deadline: Millis) {
+    /// Runs `task` on the partition in `slot` at `deadline` of the monotonic clock, unless it was removed by then.
+    pub fn submit_at(self: &Arc<Self>, slot: Slot, deadline: Millis, task: fn(&mut P, Millis)) {
         let delay = Duration::from_millis((deadline - clock::steady()).max(0) as u64);
-        let (shard, slot) = (Arc::clone(self), partition.slot);
+        let shard = Arc::clone(self);
         self.runtime.spawn(async move {
             tokio::time::sleep(delay).await;
             shard.submit(move |state| {
                 if let Some(partition) = state.partition(slot) {
-                    partition.expire(clock::steady().max(deadline));
+                    task(partition, clock::steady().max(deadline));
                 }
             });
         });
     }
 
     /// Moves the queue into the state's batch; whether there is anything to do.
-    fn drain(&self, state: &mut MutexGuard<'_, ShardState>) -> bool {
+    fn drain(&self, state: &mut MutexGuard<'_, ShardState<P>>) -> bool {
         std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
         !state.batch.is_empty()
     }
 }
 
-impl ShardState {
+impl<P: ShardedPartition> ShardState<P> {
     fn run(&mut self) -> usize {
         let (now, steady) = (clock::now(), clock::steady());
         let mut batch = std::mem::take(&mut self.batch);
@@ -178,7 +195,7 @@ impl ShardState {
                     self.staged.push(slot);
                 }
             }
-            None => append.refuse(ErrorCode::NotLeaderOrFollower),
+            None => append.reject(ErrorCode::NotLeaderOrFollower),
         }
     }
 
@@ -191,12 +208,12 @@ impl ShardState {
     }
 
     /// The partition in `slot`, unless it was removed.
-    pub fn partition(&mut self, slot: Slot) -> Option<&mut Partition> {
+    pub fn partition(&mut self, slot: Slot) -> Option<&mut P> {
         self.partitions.get_mut(slot.0 as usize)?.as_deref_mut()
     }
 
     /// Takes a partition in; its slot is never given to another, so that late work finds nobody.
-    pub fn add(&mut self, partition: impl FnOnce(Slot) -> Partition) -> Slot {
+    pub fn add(&mut self, partition: impl FnOnce(Slot) -> P) -> Slot {
         let slot = Slot(self.partitions.len() as u32);
         self.partitions.push(Some(Box::new(partition(slot))));
         slot
@@ -209,7 +226,7 @@ impl ShardState {
     }
 
     /// Takes a partition out.
-    pub fn take(&mut self, slot: Slot) -> Option<Partition> {
+    pub fn take(&mut self, slot: Slot) -> Option<P> {
         self.partitions.get_mut(slot.0 as usize)?.take().map(|partition| *partition)
     }
 }
@@ -218,11 +235,23 @@ impl ShardState {
 mod tests {
     use super::*;
 
+    enum NoPartition {}
+
+    impl ShardedPartition for NoPartition {
+        fn stage(&mut self, _: StagedAppend, _: Millis) -> bool {
+            match *self {}
+        }
+
+        fn write_staged(&mut self, _: Millis) {}
+
+        fn fetched(&mut self, _: FollowerFetch, _: Millis) {}
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn what_many_push_runs_once_and_each_ones_work_in_order() {
         const CALLERS: usize = 8;
         const TASKS: usize = 5_000;
-        let shard = Shard::new();
+        let shard = Shard::<NoPartition>::new();
         let seen: Arc<Mutex<Vec<Vec<usize>>>> = Arc::new(Mutex::new(vec![Vec::new(); CALLERS]));
         let callers: Vec<_> = (0..CALLERS)
             .map(|caller| {
@@ -250,7 +279,7 @@ mod tests {
 
     #[tokio::test]
     async fn work_for_a_partition_that_is_gone_finds_nobody() {
-        let shard = Shard::new();
+        let shard = Shard::<NoPartition>::new();
         assert!(shard.run(|state| state.partition(Slot(3)).is_none() && state.take(Slot(3)).is_none()).await);
     }
 }

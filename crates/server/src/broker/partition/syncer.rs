@@ -8,35 +8,37 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ottla_commit_log::SyncKind;
 use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
-use crate::broker::partition::replica::PartitionHandle;
-use ottla_runtime::clock;
 use ottla_runtime::loops;
 
 /// Threads per directory.
 const WORKERS_MAX: usize = 16;
 
+/// A partition whose log a [`Syncer`] can sync.
+pub trait Syncable: Send + Sync + 'static {
+    /// Syncs the log and reports the outcome to the partition. Blocks.
+    fn sync(&self);
+}
+
 /// The partitions of one log directory that wait for a sync.
-pub struct Syncer {
-    state: Mutex<State>,
+pub struct Syncer<P> {
+    state: Mutex<State<P>>,
     requested: Condvar,
 }
 
-#[derive(Default)]
-struct State {
-    waiting: VecDeque<Arc<PartitionHandle>>,
-    running: Vec<Arc<PartitionHandle>>,
+struct State<P> {
+    waiting: VecDeque<Arc<P>>,
+    running: Vec<Arc<P>>,
     workers: usize,
     idle: usize,
 }
 
-impl State {
+impl<P> State<P> {
     /// Takes the first waiting partition that nobody syncs at the moment.
-    fn take(&mut self) -> Option<Arc<PartitionHandle>> {
-        let is_free = |partition: &Arc<PartitionHandle>| !contains(self.running.iter(), partition);
+    fn take(&mut self) -> Option<Arc<P>> {
+        let is_free = |partition: &Arc<P>| !contains(self.running.iter(), partition);
         let at = self.waiting.iter().position(is_free)?;
         let partition = self.waiting.remove(at)?;
         self.running.push(Arc::clone(&partition));
@@ -44,20 +46,18 @@ impl State {
     }
 }
 
-fn contains<'a>(
-    mut partitions: impl Iterator<Item = &'a Arc<PartitionHandle>>,
-    partition: &Arc<PartitionHandle>,
-) -> bool {
+fn contains<'a, P: 'a>(mut partitions: impl Iterator<Item = &'a Arc<P>>, partition: &Arc<P>) -> bool {
     partitions.any(|known| Arc::ptr_eq(known, partition))
 }
 
-impl Syncer {
+impl<P: Syncable> Syncer<P> {
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { state: Mutex::default(), requested: Condvar::new() })
+        let state = State { waiting: VecDeque::new(), running: Vec::new(), workers: 0, idle: 0 };
+        Arc::new(Self { state: Mutex::new(state), requested: Condvar::new() })
     }
 
     /// Asks for what `partition` has written to be synced; its shard is told when it is.
-    pub fn request(self: &Arc<Self>, partition: &Arc<PartitionHandle>) {
+    pub fn request(self: &Arc<Self>, partition: &Arc<P>) {
         let mut state = self.state.lock();
         if contains(state.waiting.iter(), partition) {
             return;
@@ -87,7 +87,7 @@ impl Syncer {
     /// Syncs whatever waits.
     fn work_off(&self) {
         let waiting = std::mem::take(&mut self.state.lock().waiting);
-        waiting.iter().for_each(sync);
+        waiting.iter().for_each(|partition| partition.sync());
     }
 
     fn work(&self) {
@@ -100,19 +100,9 @@ impl Syncer {
                 continue;
             };
             drop(state);
-            sync(&partition);
+            partition.sync();
             state = self.state.lock();
             state.running.retain(|running| !Arc::ptr_eq(running, &partition));
         }
     }
-}
-
-fn sync(partition: &Arc<PartitionHandle>) {
-    let job = partition.run_blocking(|partition| partition.log.sync_job(SyncKind::Commit));
-    // Also with nothing to sync (any more): whoever waits finds out.
-    let outcome = job.flatten().map(|job| job.run());
-    partition.submit(|partition| {
-        let result = outcome.map_or(Ok(()), |outcome| partition.log.complete_sync(outcome));
-        partition.synced(result, clock::steady());
-    });
 }

@@ -7,7 +7,7 @@ use foldhash::fast::{FixedState, RandomState};
 use hashbrown::HashMap;
 use ottla_model::{ErrorCode, Uuid};
 
-use crate::broker::partition::replica::PartitionHandle;
+use super::replica::PartitionHandle;
 
 /// Every topic of the cluster, with the partitions that live on this broker.
 #[derive(Clone, Default)]

@@ -43,7 +43,7 @@ impl Waiters {
 
 /// What followers are to learn, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum Urgency {
     /// With whatever they fetch next.
     WithNextFetch,
     /// So many bytes of records: soon, and together with others where there are many.
@@ -106,7 +106,7 @@ impl Followers {
     }
 
     /// There is something for the followers.
-    pub fn tell(&self, news: News) {
+    pub fn notify(&self, news: Urgency) {
         fence(Ordering::SeqCst);
         if self.any.load(Ordering::Relaxed) {
             for subscription in &*self.subscriptions.lock() {
@@ -117,20 +117,20 @@ impl Followers {
 }
 
 impl Subscription {
-    fn list(&self, news: News) {
+    fn list(&self, news: Urgency) {
         let known = self.listed.swap(true, Ordering::Relaxed);
         let bytes = match news {
-            News::WithNextFetch if known => return,
-            News::WithNextFetch => 0,
-            News::Records(bytes) => bytes,
-            News::AtOnce => 1,
+            Urgency::WithNextFetch if known => return,
+            Urgency::WithNextFetch => 0,
+            Urgency::Records(bytes) => bytes,
+            Urgency::AtOnce => 1,
         };
         let mut state = self.ready.state.lock();
         if !known {
             state.indexes.push(self.index);
         }
         state.bytes += bytes;
-        state.urgent |= news == News::AtOnce;
+        state.urgent |= news == Urgency::AtOnce;
         if state.awaited.is_some_and(|awaited| state.bytes >= awaited) {
             state.awaited = None;
             drop(state);
@@ -146,7 +146,7 @@ impl Subscription {
 
     /// Left for the next fetch.
     pub fn keep(&self) {
-        self.list(News::WithNextFetch);
+        self.list(Urgency::WithNextFetch);
     }
 }
 

@@ -4,7 +4,7 @@
 //! made again until it is: a leader whose change is undecided makes no other.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, Uuid};
@@ -17,8 +17,9 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tracing::{debug, info, warn};
 
-use crate::broker::Broker;
-use crate::broker::partition::replica::PartitionHandle;
+use crate::broker::context::BrokerContext;
+use crate::broker::partition::{IsrChangeSink, PartitionHandle};
+use crate::controller::ControllerError;
 use ottla_runtime::clock;
 
 /// How long to wait before a request that failed is made again.
@@ -29,40 +30,42 @@ const RECOVERED: i8 = 0;
 /// By topic and partition: a newer change replaces the one before, and a response has one answer for each.
 type Changes = BTreeMap<(Uuid, i32), (Arc<PartitionHandle>, AlterIsr)>;
 
-/// See the module's head.
+/// Sends the ISR changes of all partitions that this broker leads, one AlterPartition request at a time.
+#[derive(Clone)]
 pub struct IsrChanges {
-    broker: OnceLock<Weak<Broker>>,
+    broker: Arc<BrokerContext>,
     runtime: Handle,
-    state: Mutex<State>,
+    state: Arc<Mutex<State>>,
 }
 
 #[derive(Default)]
 struct State {
     waiting: Changes,
-    /// A task sends what waits.
+    /// Whether a task is sending the waiting changes.
     sending: bool,
+}
+
+impl State {
+    fn queue(&mut self, partition: &Arc<PartitionHandle>, change: AlterIsr) {
+        self.waiting.insert((partition.topic_id, partition.name.partition), (Arc::clone(partition), change));
+    }
+}
+
+impl IsrChangeSink for IsrChanges {
+    fn submit(&self, partition: &Arc<PartitionHandle>, change: AlterIsr) {
+        let mut state = self.state.lock();
+        state.queue(partition, change);
+        if !std::mem::replace(&mut state.sending, true) {
+            let changes = self.clone();
+            self.runtime.spawn(async move { changes.send_all().await });
+        }
+    }
 }
 
 impl IsrChanges {
     /// Must be called inside a runtime.
-    pub fn new() -> Arc<Self> {
-        Arc::new(Self { broker: OnceLock::new(), runtime: Handle::current(), state: Mutex::default() })
-    }
-
-    /// Tells who asks the controller. Called once, before any partition leads.
-    pub fn serve(&self, broker: &Arc<Broker>) {
-        let _ = self.broker.set(Arc::downgrade(broker));
-    }
-
-    /// Asks the controller for a change; the partition is told of the answer.
-    pub fn submit(self: &Arc<Self>, partition: &Arc<PartitionHandle>, change: AlterIsr) {
-        let mut state = self.state.lock();
-        let key = (partition.topic_id, partition.name.partition);
-        state.waiting.insert(key, (Arc::clone(partition), change));
-        if !std::mem::replace(&mut state.sending, true) {
-            let changes = Arc::clone(self);
-            self.runtime.spawn(async move { changes.send_all().await });
-        }
+    pub fn new(broker: Arc<BrokerContext>) -> Self {
+        Self { broker, runtime: Handle::current(), state: Arc::default() }
     }
 
     async fn send_all(&self) {
@@ -75,8 +78,7 @@ impl IsrChanges {
                 }
                 std::mem::take(&mut state.waiting)
             };
-            let Some(broker) = self.broker.get().and_then(Weak::upgrade) else { return };
-            let answer = broker.controller.alter_partition(request(&broker, &changes)).await;
+            let answer = self.broker.controller.alter_partition(request(&self.broker, &changes)).await;
             match answer {
                 Ok(response) if response.error_code == 0 => {
                     if tell(changes, &response) == Outcome::SomeRefused {
@@ -89,6 +91,7 @@ impl IsrChanges {
                     warn!(?code, "the controller refused to change in-sync sets");
                     self.again(changes).await;
                 }
+                Err(ControllerError::Stopping) => return self.state.lock().waiting.clear(),
                 Err(error) => {
                     debug!(%error, "no answer to a change of in-sync sets");
                     self.again(changes).await;
@@ -108,7 +111,7 @@ impl IsrChanges {
     }
 }
 
-fn request(broker: &Broker, changes: &Changes) -> AlterPartitionRequest {
+fn request(broker: &BrokerContext, changes: &Changes) -> AlterPartitionRequest {
     let (node_id, epoch) = (broker.node_id, broker.epoch());
     let mut topics: Vec<AlterPartitionRequestTopicData> = Vec::new();
     for (partition, change) in changes.values() {
@@ -159,7 +162,7 @@ fn tell(changes: Changes, response: &AlterPartitionResponse) -> Outcome {
             }
         }
         partition.submit(move |partition| {
-            partition.isr_change_answered(&change, answer, clock::steady());
+            partition.isr_change_completed(&change, answer, clock::steady());
         });
     }
     outcome
@@ -190,20 +193,19 @@ mod tests {
     use ottla_commit_log::SimDisk;
 
     use super::*;
-    use crate::broker::partition::replica::tests::durable_partition;
+    use crate::broker::partition::tests::durable_partition;
 
     /// Both in one request, the second would be given the first one's answer.
     #[tokio::test]
     async fn a_change_takes_the_place_of_the_one_before() {
         let (shard, slot) = durable_partition(&SimDisk::new()).await;
         let partition = shard.run(move |state| Arc::clone(&state.partition(slot).unwrap().handle)).await;
-        let changes = IsrChanges::new();
+        let mut state = State::default();
         for epoch in [0, 1] {
             let (leader_epoch, partition_epoch) = (LeaderEpoch(0), PartitionEpoch(epoch));
-            changes.submit(&partition, AlterIsr { leader_epoch, partition_epoch, isr: Vec::new() });
+            state.queue(&partition, AlterIsr { leader_epoch, partition_epoch, isr: Vec::new() });
         }
-        let waiting = std::mem::take(&mut changes.state.lock().waiting);
-        let epochs: Vec<i32> = waiting.values().map(|(_, change)| change.partition_epoch.0).collect();
+        let epochs: Vec<i32> = state.waiting.values().map(|(_, change)| change.partition_epoch.0).collect();
         assert_eq!(epochs, [1]);
     }
 }

@@ -8,14 +8,8 @@ use std::collections::VecDeque;
 use ottla_model::Millis;
 use parking_lot::Mutex;
 
-use crate::broker::Broker;
-
-/// Which side of a copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
-    Leader,
-    Follower,
-}
+use crate::broker::context::BrokerContext;
+use crate::broker::partition::Side;
 
 /// The bytes of throttled replicas, both ways.
 #[derive(Default)]
@@ -37,7 +31,7 @@ impl ReplicationQuotas {
     }
 
     /// Whether throttled replicas that are not in sync have to wait now.
-    pub fn is_exceeded(&self, broker: &Broker, side: Side, now: Millis) -> bool {
+    pub fn is_exceeded(&self, broker: &BrokerContext, side: Side, now: Millis) -> bool {
         let name = match side {
             Side::Leader => "leader.replication.throttled.rate",
             Side::Follower => "follower.replication.throttled.rate",
@@ -60,7 +54,7 @@ const SAMPLES_MAX: usize = 10_000;
 
 impl Meter {
     /// Whether more came than the setting `rate` allows, over the window that those beginning with `window` describe.
-    pub fn is_exceeded(&self, broker: &Broker, rate: &str, window: &str, now: Millis) -> bool {
+    pub fn is_exceeded(&self, broker: &BrokerContext, rate: &str, window: &str, now: Millis) -> bool {
         let layers = broker.layers();
         let setting = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
         let samples = setting(&format!("{window}.num")).unwrap_or(11);

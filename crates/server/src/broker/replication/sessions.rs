@@ -1,7 +1,7 @@
 //! Fetch sessions of followers, on their leader.
 //!
 //! Owns what each session fetches and what it was told. A partition that changes puts itself on its sessions' lists
-//! ([`crate::broker::waiters`]), so a fetch looks at what changed and at what it names, however many partitions the session
+//! ([`ReadyList`]), so a fetch looks at what changed and at what it names, however many partitions the session
 //! has. Knows nothing of logs; what a partition has is read by `api/replica_fetch`.
 //!
 //! A high watermark goes with the partition's next records. So that it also gets there without any, the session keeps
@@ -18,9 +18,9 @@ use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicRes
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::broker::fetch_session::{TopicKey, by_topic, targets_of};
-use crate::broker::partition::replica::PartitionHandle;
-use crate::broker::partition::shard::Slot;
-use crate::broker::partition::waiters::{ReadyList, Subscription};
+use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::Slot;
+use crate::broker::partition::{ReadyList, Subscription};
 
 /// A session of a follower that has gone is forgotten after this.
 const IDLE_MAX_MS: i64 = 120_000;

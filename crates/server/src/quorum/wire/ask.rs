@@ -459,7 +459,7 @@ mod tests {
             let mut d = Decoder::new(bytes(&frame["response"]));
             ResponseHeader::decode(&mut d, R::KEY.response_header_version(version)).unwrap();
             let response = R::Response::decode(&mut d, version).unwrap();
-            let again = R::answer(read(&requester, response.clone()).unwrap(), "CONTROLLER", version);
+            let again = R::response(read(&requester, response.clone()).unwrap(), "CONTROLLER", version);
             assert_eq!(again.encode_to_bytes(version), response.encode_to_bytes(version), "{:?}", R::KEY);
             count += 1;
         }

@@ -42,10 +42,10 @@ pub trait QuorumRequest: Request {
     fn read(&self) -> Option<ottla_raft::Request>;
 
     /// Builds the error response for a request that never reached the quorum.
-    fn refused(error: ErrorCode) -> Self::Response;
+    fn error_response(error: ErrorCode) -> Self::Response;
 
     /// Builds the response to a request of `version` that arrived on `listener`.
-    fn answer(reply: Reply, listener: &str, version: i16) -> Self::Response;
+    fn response(reply: Reply, listener: &str, version: i16) -> Self::Response;
 }
 
 /// The only entry, if there is only one.
@@ -102,7 +102,7 @@ macro_rules! cluster_id_and_error_response {
             self.cluster_id.as_deref()
         }
 
-        fn refused(error: ErrorCode) -> $response {
+        fn error_response(error: ErrorCode) -> $response {
             $response { error_code: error.code(), ..Default::default() }
         }
     };
@@ -139,7 +139,7 @@ impl QuorumRequest for VoteRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, version: i16) -> VoteResponse {
+    fn response(reply: Reply, listener: &str, version: i16) -> VoteResponse {
         let partition = VoteResponsePartitionData {
             partition_index: 0,
             error_code: reply.response.error.code(),
@@ -172,7 +172,7 @@ impl QuorumRequest for BeginQuorumEpochRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, version: i16) -> BeginQuorumEpochResponse {
+    fn response(reply: Reply, listener: &str, version: i16) -> BeginQuorumEpochResponse {
         let partition = BeginQuorumEpochResponsePartitionData {
             partition_index: 0,
             error_code: reply.response.error.code(),
@@ -209,7 +209,7 @@ impl QuorumRequest for EndQuorumEpochRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, version: i16) -> EndQuorumEpochResponse {
+    fn response(reply: Reply, listener: &str, version: i16) -> EndQuorumEpochResponse {
         let partition = EndQuorumEpochResponsePartitionData {
             partition_index: 0,
             error_code: reply.response.error.code(),
@@ -249,7 +249,7 @@ impl QuorumRequest for FetchRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, version: i16) -> FetchResponse {
+    fn response(reply: Reply, listener: &str, version: i16) -> FetchResponse {
         let current_leader =
             LeaderIdAndEpoch { leader_id: leader_id(&reply), leader_epoch: leader_epoch(&reply) };
         let node_endpoints = node_endpoints!(fetch, &reply, listener, version >= 16, rack: None);
@@ -307,7 +307,7 @@ impl QuorumRequest for FetchSnapshotRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, version: i16) -> FetchSnapshotResponse {
+    fn response(reply: Reply, listener: &str, version: i16) -> FetchSnapshotResponse {
         let current_leader = fetch_snapshot::LeaderIdAndEpoch {
             leader_id: leader_id(&reply),
             leader_epoch: leader_epoch(&reply),
@@ -351,7 +351,7 @@ impl QuorumRequest for AddRaftVoterRequest {
         }))
     }
 
-    fn answer(reply: Reply, _: &str, _: i16) -> AddRaftVoterResponse {
+    fn response(reply: Reply, _: &str, _: i16) -> AddRaftVoterResponse {
         AddRaftVoterResponse {
             throttle_time_ms: 0,
             error_code: reply.response.error.code(),
@@ -367,7 +367,7 @@ impl QuorumRequest for RemoveRaftVoterRequest {
         Some(ottla_raft::Request::RemoveVoter(replica(self.voter_id, self.voter_directory_id)))
     }
 
-    fn answer(reply: Reply, _: &str, _: i16) -> RemoveRaftVoterResponse {
+    fn response(reply: Reply, _: &str, _: i16) -> RemoveRaftVoterResponse {
         RemoveRaftVoterResponse {
             throttle_time_ms: 0,
             error_code: reply.response.error.code(),
@@ -394,7 +394,7 @@ impl QuorumRequest for UpdateRaftVoterRequest {
         }))
     }
 
-    fn answer(reply: Reply, listener: &str, _: i16) -> UpdateRaftVoterResponse {
+    fn response(reply: Reply, listener: &str, _: i16) -> UpdateRaftVoterResponse {
         let endpoint = leader_endpoint(&reply, listener).map(|(_, endpoint)| endpoint);
         UpdateRaftVoterResponse {
             throttle_time_ms: 0,

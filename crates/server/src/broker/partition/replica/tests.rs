@@ -7,11 +7,29 @@ use ottla_commit_log::disk::{CrashImage, SimFault};
 use ottla_commit_log::{Disposition, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
 use ottla_model::PartitionEpoch;
 use ottla_record::validate::{self, ValidBatch};
-use ottla_record::{BatchBuilder, Compression, StampedBatch};
+use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
+use ottla_replication::EpochEnd;
 use tokio::sync::{Notify, oneshot};
 
 use super::*;
-use crate::broker::partition::shard::ShardState;
+use crate::broker::partition::follower::{Correction, Replicated};
+
+struct NoController;
+
+impl IsrChangeSink for NoController {
+    fn submit(&self, _: &Arc<PartitionHandle>, _: AlterIsr) {}
+}
+
+/// Returns the context of broker 1, whose ISR changes never get a response.
+pub fn replica_context() -> Arc<ReplicaContext> {
+    Arc::new(ReplicaContext {
+        node_id: NodeId(1),
+        lag_ms_max: 30_000,
+        followers_are_read: false,
+        isr_changes: Box::new(NoController),
+        image: Arc::default(),
+    })
+}
 
 fn built() -> Bytes {
     let mut builder = BatchBuilder::new(Compression::NONE);
@@ -38,13 +56,7 @@ pub async fn durable_partition(disk: &SimDisk) -> (Arc<Shard>, Slot) {
     let owner = Arc::clone(&shard);
     let add = move |state: &mut ShardState| {
         let slot = state.add(|slot| {
-            let context = Arc::new(ReplicaContext {
-                node_id: NodeId(1),
-                lag_ms_max: 30_000,
-                followers_are_read: false,
-                isr_changes: IsrChanges::new(),
-                image: Arc::default(),
-            });
+            let context = replica_context();
             let (rules, place) = (ProduceRules::default(), (Uuid::ONE, Syncer::new()));
             Partition::new(log, Uuid::ONE, false, rules, (owner, slot), place, context)
         });
@@ -85,7 +97,8 @@ pub fn registration(leader: NodeId) -> Registration {
 
 fn append(partition: &mut Partition, acks: Acks, told: impl FnOnce(AppendOutcome) + Send + 'static) {
     let origin = AppendOrigin::Coordinator { verification: None };
-    let completion = Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, told: Box::new(told) };
+    let completion =
+        Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, on_complete: Box::new(told) };
     let append = StagedAppend { batch: batch(), acks, deadline: Millis::MAX, completion };
     partition.stage(append, Millis(1));
     partition.write_staged(Millis(1));
@@ -157,12 +170,14 @@ async fn what_a_follower_has_counts_when_it_is_synced() {
             let log = partition.replicate(replicated, Millis(1)).unwrap();
             assert_eq!((log.end, log.counts), (Offset(1), false));
             assert_eq!(end_after_power_loss(&disk), Offset::ZERO);
-            partition.tell_when_synced(Box::new(|end| told.send(end).unwrap()));
+            partition.on_synced(Box::new(|end| told.send(end).unwrap()));
         })
         .await;
     assert_eq!(in_time(synced).await, Offset(1));
     assert_eq!(end_after_power_loss(&after), Offset(1));
-    let log = shard.run(move |state| state.partition(slot).unwrap().look(LeaderEpoch(0)).unwrap()).await;
+    let log = shard
+        .run(move |state| state.partition(slot).unwrap().follower_position(LeaderEpoch(0)).unwrap())
+        .await;
     assert!(log.counts);
 }
 
@@ -183,7 +198,7 @@ async fn who_waits_for_a_sync_does_not_wait_for_what_is_cut_off() {
                 log_start: Offset(0),
             };
             partition.replicate(replicated, Millis(1)).unwrap();
-            partition.tell_when_synced(Box::new(|end| told.send(end).unwrap()));
+            partition.on_synced(Box::new(|end| told.send(end).unwrap()));
             partition.correct(LeaderEpoch(0), Correction::EndsAt(Offset(1)), Millis(1)).unwrap();
         })
         .await;

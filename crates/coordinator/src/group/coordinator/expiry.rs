@@ -1,0 +1,247 @@
+//! What goes away: expired offsets, offsets of deleted topics, groups without a purpose.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_model::{Millis, Uuid};
+use ottla_protocol::Str;
+
+use super::{Body, Group, GroupCoordinator};
+use crate::group::classic::GroupState;
+use crate::group::offsets::{OffsetAndMetadata, Slot};
+use crate::group::other::GroupType;
+use crate::group::outbox::{Effect, Removal};
+use crate::group::records;
+use crate::group::request::Response;
+use crate::group::timers::TimerKey;
+use crate::machine::{Record, Ticket};
+
+/// Tombstones are written in batches of about this many bytes, well below any sensible `max.message.bytes`.
+const BATCH_BYTES_MAX: usize = 512 * 1024;
+
+/// How long after a refusal of tombstones there is another search for what deleted topics have left.
+const RETRY_MS: i64 = 5_000;
+
+/// A record to write, and what its commit removes.
+pub(super) struct Tombstone {
+    record: Record,
+    removal: Option<Removal>,
+}
+
+impl Tombstone {
+    pub fn offset(group: &Str, topic: Str, partition: i32) -> Self {
+        let record = records::offset_tombstone(group, &topic, partition);
+        Self { record, removal: Some(Removal::Offset { group: group.clone(), topic, partition }) }
+    }
+}
+
+impl GroupCoordinator {
+    /// Writes tombstones, in several batches if they are many. The answer waits for the last.
+    pub(super) fn append_tombstones(
+        &mut self,
+        now: Millis,
+        tombstones: Vec<Tombstone>,
+        mut reply: Option<(Ticket, Response)>,
+    ) {
+        let mut tombstones = tombstones.into_iter().peekable();
+        while tombstones.peek().is_some() {
+            let (mut records, mut removals, mut bytes) = (Vec::new(), Vec::new(), 0);
+            while bytes < BATCH_BYTES_MAX
+                && let Some(tombstone) = tombstones.next()
+            {
+                bytes += tombstone.record.key.len();
+                records.push(tombstone.record);
+                removals.extend(tombstone.removal);
+            }
+            let last_reply = if tombstones.peek().is_none() { reply.take() } else { None };
+            self.append(now, records, Effect::Remove(removals), last_reply);
+        }
+        if let Some((ticket, response)) = reply {
+            self.outbox.reply(ticket, response);
+        }
+    }
+
+    /// Adds the tombstones of an empty group itself; it is dead until they are committed.
+    pub(super) fn bury(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
+        match self.groups.get_mut(group_id).and_then(|group| group.body.as_mut()) {
+            None => return,
+            Some(Body::Classic(group)) => {
+                // Not a transition: if this is refused, the group has been empty for as long as before.
+                group.state = GroupState::Dead;
+                let record = records::group_tombstone(&group.id);
+                tombstones.push(Tombstone { record, removal: None });
+            }
+            Some(Body::Other(group)) => {
+                tombstones
+                    .extend(group.tombstones().into_iter().map(|record| Tombstone { record, removal: None }));
+            }
+        }
+        if let Some(last) = tombstones.last_mut() {
+            last.removal = Some(Removal::Group(group_id.clone()));
+        }
+    }
+
+    /// Tombstones are committed.
+    pub(super) fn removed(&mut self, now: Millis, removals: Vec<Removal>) {
+        for removal in removals {
+            match removal {
+                Removal::Offset { group: group_id, topic, partition } => {
+                    self.transactions.remove(&group_id, &topic, partition);
+                    if let Some(group) = self.groups.get_mut(&group_id) {
+                        group.offsets.remove(&topic, partition);
+                    }
+                }
+                Removal::Group(group_id) if self.is_joined_again(&group_id) => {}
+                Removal::Group(group_id) => {
+                    self.with_classic(now, &group_id, |group, step| group.stop_timers(step));
+                    self.drop_body(&group_id);
+                }
+            }
+        }
+    }
+
+    /// Whether somebody has joined a group of this id since the tombstones of the one before were appended.
+    fn is_joined_again(&self, group_id: &str) -> bool {
+        let group = self.groups.get(group_id).and_then(|group| group.classic());
+        group.is_some_and(|group| group.state != GroupState::Dead)
+    }
+
+    /// The group exists no more; what is committed under its id stays.
+    pub(crate) fn drop_body(&mut self, group_id: &str) {
+        if let Some(group) = self.groups.get_mut(group_id) {
+            group.body = None;
+            if group.offsets.is_empty() && group.in_flight == 0 {
+                self.groups.remove(group_id);
+            }
+        }
+    }
+
+    /// The periodic round: what is left of deleted topics, offsets past their retention, then groups that have neither
+    /// members nor offsets.
+    pub(super) fn expire_offsets(&mut self, now: Millis) {
+        self.schedule_expiry(now);
+        let deleted = std::mem::take(&mut self.deleted_topics);
+        self.topics_deleted(now, deleted);
+        let mut tombstones = Vec::new();
+        let mut dead = Vec::new();
+        for (group_id, group) in &self.groups {
+            if group.in_flight > 0 {
+                continue;
+            }
+            let Some(expires) = expiry_rule(group, now, self.config.offsets_retention_ms) else { continue };
+            let mut is_left = self.transactions.slots_of(group_id).next().is_some();
+            for (topic, partition, value) in group.offsets.iter() {
+                if expires(topic, value) && !self.transactions.holds(group_id, topic, partition) {
+                    tombstones.push(Tombstone::offset(group_id, topic.clone(), partition));
+                } else {
+                    is_left = true;
+                }
+            }
+            if !is_left && may_die(group) {
+                dead.push(group_id.clone());
+            }
+        }
+        for group_id in &dead {
+            self.bury(group_id, &mut tombstones);
+        }
+        if !tombstones.is_empty() {
+            tracing::info!(
+                records = tombstones.len(),
+                groups = dead.len(),
+                "removing expired offsets and groups"
+            );
+        }
+        self.append_tombstones(now, tombstones, None);
+    }
+
+    pub(crate) fn schedule_expiry(&mut self, now: Millis) {
+        let due = now + self.config.offsets_retention_check_interval_ms;
+        self.timers.set(&mut self.expiry_timer, due, || TimerKey::Expiry);
+    }
+
+    /// Tombstones were refused, as too few replicas are in sync. Those of deleted topics nobody asks for again, and a
+    /// new topic of the name would be read from where the old one was: the next round comes soon.
+    pub(super) fn search_again(&mut self, now: Millis) {
+        if !self.deleted_topics.is_empty() {
+            self.timers.set(&mut self.expiry_timer, now + RETRY_MS, || TimerKey::Expiry);
+        }
+    }
+
+    /// Topics are gone, and so is what was committed for them.
+    pub(crate) fn topics_deleted(&mut self, now: Millis, topics: Vec<(Str, Uuid)>) {
+        if topics.is_empty() {
+            return;
+        }
+        let names: BTreeSet<&Str> = topics.iter().map(|(name, _)| name).collect();
+        let ids: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect();
+        // A tombstone is for a name: none where something was committed for a new topic of that name.
+        let mut slots: BTreeMap<Slot, bool> = BTreeMap::new();
+        let mut note = |group: &Str, topic: &Str, partition, value: &OffsetAndMetadata| {
+            if names.contains(topic) {
+                let is_gone = value.topic_id.is_zero() || ids.contains(&value.topic_id);
+                *slots.entry((group.clone(), topic.clone(), partition)).or_insert(true) &= is_gone;
+            }
+        };
+        for (group_id, group) in &self.groups {
+            group
+                .offsets
+                .iter()
+                .for_each(|(topic, partition, value)| note(group_id, topic, partition, value));
+        }
+        for ((group, topic, partition), value) in self.transactions.iter() {
+            note(group, topic, *partition, value);
+        }
+        // Commits that are on their way come before the tombstones.
+        for pending in &self.outbox.pending {
+            if let Effect::Commit { group, offsets } = &pending.effect {
+                offsets.iter().for_each(|(topic, partition, value)| note(group, topic, *partition, value));
+            }
+        }
+        let tombstones: Vec<_> = slots
+            .into_iter()
+            .filter(|(_, is_gone)| *is_gone)
+            .map(|((group, topic, partition), _)| Tombstone::offset(&group, topic, partition))
+            .collect();
+        if !tombstones.is_empty() {
+            self.deleted_topics.extend(topics);
+        }
+        self.append_tombstones(now, tombstones, None);
+    }
+}
+
+/// Decides which offsets of a group have expired; `None` while none may.
+fn expiry_rule(
+    group: &Group,
+    now: Millis,
+    retention_ms: i64,
+) -> Option<impl Fn(&Str, &OffsetAndMetadata) -> bool + '_> {
+    // Counted from when an offset was committed, or from when the group became empty.
+    let (classic, empty_since) = match group.body.as_ref()? {
+        Body::Classic(group) => match (&group.protocol_type, group.state) {
+            (None, GroupState::Empty) => (Some(group), None),
+            (Some(_), GroupState::Empty) => (Some(group), group.state_since),
+            (Some(_), GroupState::Stable) if group.subscribed_topics.is_some() => (Some(group), None),
+            _ => return None,
+        },
+        // Members that cannot be heard here are not gone: their offsets wait for them.
+        Body::Other(group) if !group.has_members_on_record() && group.kind != GroupType::Share => {
+            (None, None)
+        }
+        Body::Other(_) => return None,
+    };
+    Some(move |topic: &Str, value: &OffsetAndMetadata| {
+        let has_expired = match value.expire_timestamp {
+            Some(expire_timestamp) => now >= expire_timestamp,
+            None => now - empty_since.unwrap_or(value.commit_timestamp) >= retention_ms,
+        };
+        has_expired && !classic.is_some_and(|group| group.is_subscribed_to(topic))
+    })
+}
+
+/// Whether a group without offsets may be deleted.
+fn may_die(group: &Group) -> bool {
+    match &group.body {
+        Some(Body::Classic(group)) => group.state == GroupState::Empty && group.pending_members.is_empty(),
+        Some(Body::Other(group)) => !group.has_members_on_record() && group.kind != GroupType::Share,
+        None => false,
+    }
+}

@@ -1,0 +1,158 @@
+//! Loading: the state is what the partition's records give, in order.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ottla_model::{Millis, Offset, ProducerId};
+use ottla_protocol::Str;
+use ottla_protocol::records::group::GroupMetadataValue;
+
+use crate::group::classic::{ClassicGroup, GroupState, MemberState, Protocol};
+use crate::group::coordinator::{Body, Group, GroupCoordinator};
+use crate::group::offsets::OffsetAndMetadata;
+use crate::group::other::OtherGroup;
+use crate::group::records::{self, Decoded};
+use crate::group::request::Actions;
+use crate::group::timers::TimerKey;
+use crate::machine::{DecodeRecordError, Replayed, TransactionResult};
+
+/// Kafka's default of `group.consumer.session.timeout.ms`.
+const OTHERS_SESSION_MS: i64 = 45_000;
+
+impl GroupCoordinator {
+    /// Implements [`StateMachine::replay`](crate::StateMachine::replay).
+    pub(super) fn replay_record(
+        &mut self,
+        offset: Offset,
+        producer: Option<ProducerId>,
+        key: &Bytes,
+        value: Option<&Bytes>,
+    ) -> Result<Replayed, DecodeRecordError> {
+        match records::decode(key, value)? {
+            Decoded::Unknown { record_type } => return Ok(Replayed::UnknownType(record_type)),
+            Decoded::Offset { group, topic, partition, value: Some(mut value) } => {
+                value.record_offset = offset;
+                self.put_offset(producer, group, topic, partition, value);
+            }
+            Decoded::Offset { group, topic, partition, value: None } => {
+                self.transactions.remove(&group, &topic, partition);
+                if let Some(group) = self.groups.get_mut(&group) {
+                    group.offsets.remove(&topic, partition);
+                }
+            }
+            Decoded::Group { group, value: Some(value) } => {
+                let body = Body::Classic(Box::new(ClassicGroup::from_record(group.clone(), value)));
+                self.groups.entry(group).or_default().body = Some(body);
+            }
+            Decoded::Group { group, value: None } => {
+                if self.groups.get(&group).is_some_and(|group| group.classic().is_some()) {
+                    self.drop_body(&group);
+                }
+            }
+            Decoded::Other { kind, record_type, group, has_value } => {
+                let entry = self.groups.entry(group.clone()).or_default();
+                match &mut entry.body {
+                    Some(Body::Other(other)) if other.kind == kind => {
+                        other.replay(record_type, key, has_value);
+                        if other.is_gone() {
+                            self.drop_body(&group);
+                        }
+                    }
+                    _ if has_value => {
+                        let mut other = OtherGroup::new(kind);
+                        other.replay(record_type, key, has_value);
+                        entry.body = Some(Body::Other(other));
+                    }
+                    Some(_) => {}
+                    None => self.drop_body(&group),
+                }
+            }
+        }
+        Ok(Replayed::Applied)
+    }
+
+    fn put_offset(
+        &mut self,
+        producer: Option<ProducerId>,
+        group_id: Str,
+        topic: Str,
+        partition: i32,
+        value: OffsetAndMetadata,
+    ) {
+        let group = self.groups.entry(group_id.clone()).or_default();
+        if group.body.is_none() {
+            group.body =
+                Some(Body::Classic(Box::new(ClassicGroup::new(group_id.clone(), value.commit_timestamp))));
+        }
+        match producer {
+            None => group.offsets.put(topic, partition, value),
+            Some(producer) => self.transactions.put(producer, (group_id, topic, partition), value),
+        }
+    }
+
+    /// Applies or discards the offsets that a producer committed in the transaction that has ended.
+    pub(super) fn end_transaction(&mut self, producer: ProducerId, result: TransactionResult) {
+        let written = self.transactions.end(producer);
+        if result == TransactionResult::Abort {
+            return;
+        }
+        for ((group_id, topic, partition), value) in written {
+            let group = self.groups.get(&group_id);
+            let existing = group.and_then(|group| group.offsets.get(&topic, partition));
+            if existing.is_none_or(|existing| existing.record_offset < value.record_offset) {
+                self.put_offset(None, group_id, topic, partition, value);
+            }
+        }
+    }
+
+    /// Restarts all session timers after loading. Groups that exceed `group.max.size` rebalance.
+    pub(super) fn start(&mut self, now: Millis) -> Actions {
+        self.schedule_expiry(now);
+        let is_other = |group: &Group| matches!(&group.body, Some(Body::Other(other)) if !other.is_empty());
+        if self.groups.values().any(is_other) {
+            self.timers.set(&mut self.others_timer, now + OTHERS_SESSION_MS, || TimerKey::Others);
+        }
+        let group_ids: BTreeSet<Str> = self.groups.keys().cloned().collect();
+        for group_id in group_ids {
+            self.with_classic(now, &group_id, |group, step| group.loaded(step));
+        }
+        std::mem::take(&mut self.outbox.actions)
+    }
+}
+
+impl ClassicGroup {
+    /// The group as its record describes it: stable if it has members.
+    pub(crate) fn from_record(id: Str, value: GroupMetadataValue) -> Self {
+        let mut group = Self::new(id, Millis(value.current_state_timestamp));
+        group.state_since =
+            (value.current_state_timestamp != -1).then_some(Millis(value.current_state_timestamp));
+        group.generation = value.generation;
+        group.state = if value.members.is_empty() { GroupState::Empty } else { GroupState::Stable };
+        group.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.detached());
+        group.protocol_name = value.protocol.as_ref().map(Str::detached);
+        group.leader = value.leader.as_ref().map(Str::detached);
+        let protocol_type = value.protocol_type.detached();
+        for member in value.members {
+            // Version 0 has no rebalance timeout.
+            let rebalance_timeout_ms = match member.rebalance_timeout {
+                -1 => member.session_timeout,
+                timeout => timeout,
+            };
+            let state = MemberState {
+                client_id: member.client_id.detached(),
+                client_host: member.client_host.detached(),
+                rebalance_timeout_ms,
+                session_timeout_ms: member.session_timeout,
+                protocols: vec![Protocol {
+                    name: group.protocol_name.clone().unwrap_or_default(),
+                    metadata: records::copied(&member.subscription),
+                }],
+                assignment: records::copied(&member.assignment),
+            };
+            let instance_id = member.group_instance_id.as_ref().map(Str::detached);
+            group.add_loaded(member.member_id.detached(), instance_id, state, &protocol_type);
+        }
+        group.update_subscribed_topics();
+        group
+    }
+}

@@ -1,0 +1,202 @@
+//! What a step puts out, and the appends whose outcome is not known yet.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_protocol::Str;
+use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
+
+use crate::group::classic::MemberState;
+use crate::group::offsets::OffsetAndMetadata;
+use crate::group::other::OtherGroup;
+use crate::group::request::{Actions, Response};
+use crate::machine::{Append, AppendId, Record, Ticket};
+
+/// What the commit of an append changes. Offsets and deletions become visible only then.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    None,
+    /// Offsets of one group, in the order of the records.
+    Commit {
+        group: Str,
+        offsets: Vec<(Str, i32, OffsetAndMetadata)>,
+    },
+    Remove(Vec<Removal>),
+    /// A group without members was written for the first time, on behalf of the join `ticket`.
+    GroupCreated {
+        group: Str,
+        ticket: Ticket,
+        /// The empty group of another type whose records go with this.
+        replaced: Option<OtherGroup>,
+    },
+    /// The leader's assignment of one generation.
+    Assignment {
+        group: Str,
+        generation: i32,
+        assignments: BTreeMap<Str, Bytes>,
+    },
+    /// A static member was replaced without a rebalance; `old` is what to go back to.
+    StaticReplaced(Box<StaticReplaced>),
+}
+
+#[derive(Debug)]
+pub(crate) enum Removal {
+    Offset {
+        group: Str,
+        topic: Str,
+        partition: i32,
+    },
+    /// Comes after the group's offsets. The group is dead while this is pending.
+    Group(Str),
+}
+
+#[derive(Debug)]
+pub(crate) struct StaticReplaced {
+    pub group: Str,
+    pub instance_id: Str,
+    pub old_member_id: Str,
+    pub new_member_id: Str,
+    pub old: MemberState,
+    pub old_leader: Option<Str>,
+    pub generation: i32,
+    pub version: i16,
+}
+
+#[derive(Debug)]
+pub(crate) struct Pending {
+    pub id: AppendId,
+    pub deadline: Millis,
+    pub effect: Effect,
+    /// The answer if all goes well.
+    pub reply: Option<(Ticket, Response)>,
+}
+
+/// A stable read that must see the appends made before it.
+#[derive(Debug)]
+pub(crate) struct WaitingFetch {
+    /// Appends below this id have to be decided first.
+    appends_below: AppendId,
+    deadline: Millis,
+    pub ticket: Ticket,
+    pub request: OffsetFetchRequestGroup,
+}
+
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    pub actions: Actions,
+    pub pending: VecDeque<Pending>,
+    next_append: u64,
+    /// Appends below this id are overdue: their answers have been given, but they may still be committed.
+    overdue_below: u64,
+    /// In the order in which they came.
+    pub fetches: VecDeque<WaitingFetch>,
+    /// The last committed append and its base offset.
+    last_committed: Option<(AppendId, Offset)>,
+}
+
+impl Outbox {
+    pub fn new() -> Self {
+        Self {
+            actions: Actions::default(),
+            pending: VecDeque::new(),
+            next_append: 0,
+            overdue_below: 0,
+            fetches: VecDeque::new(),
+            last_committed: None,
+        }
+    }
+
+    pub fn reply(&mut self, ticket: Ticket, response: Response) {
+        self.actions.replies.push((ticket, response));
+    }
+
+    pub fn append(
+        &mut self,
+        deadline: Millis,
+        records: Vec<Record>,
+        effect: Effect,
+        reply: Option<(Ticket, Response)>,
+    ) {
+        assert!(!records.is_empty(), "an append must have records");
+        let id = AppendId(self.next_append);
+        self.next_append += 1;
+        self.actions.appends.push(Append { id, producer: None, records });
+        self.pending.push_back(Pending { id, deadline, effect, reply });
+    }
+
+    /// Removes and returns an append that was committed at `base_offset`.
+    pub fn committed(&mut self, id: AppendId, base_offset: Offset) -> Option<Pending> {
+        let pending = self.decided(id)?;
+        if let Some((last, last_offset)) = self.last_committed.replace((id, base_offset)) {
+            assert!(
+                last < id && last_offset < base_offset,
+                "appends must commit in order: {id:?} at offset {base_offset} after {last:?} at offset {last_offset}"
+            );
+        }
+        Some(pending)
+    }
+
+    /// Takes the append that has been decided; appends are decided in order, failures may overtake.
+    pub fn decided(&mut self, id: AppendId) -> Option<Pending> {
+        let at = self.pending.binary_search_by_key(&id, |pending| pending.id).ok()?;
+        self.pending.remove(at)
+    }
+
+    /// The next append whose answer is overdue at `now`; it is not given a second time.
+    pub fn next_overdue(&mut self, now: Millis) -> Option<&mut Pending> {
+        let at = self.first_in_time();
+        let pending = self.pending.get_mut(at).filter(|pending| pending.deadline <= now)?;
+        self.overdue_below = pending.id.0 + 1;
+        Some(pending)
+    }
+
+    /// Whether something of a group is being removed.
+    pub fn removes_from(&self, group_id: &str) -> bool {
+        let is_of_group = |removal: &Removal| match removal {
+            Removal::Offset { group, .. } | Removal::Group(group) => &**group == group_id,
+        };
+        self.pending.iter().any(|pending| match &pending.effect {
+            Effect::Remove(removals) => removals.iter().any(is_of_group),
+            _ => false,
+        })
+    }
+
+    /// Has a stable read wait until all appends up to now are decided.
+    pub fn wait_to_fetch(&mut self, deadline: Millis, ticket: Ticket, request: OffsetFetchRequestGroup) {
+        let appends_below = AppendId(self.next_append);
+        self.fetches.push_back(WaitingFetch { appends_below, deadline, ticket, request });
+    }
+
+    /// Takes the next stable read that sees all it must see.
+    pub fn next_ready_fetch(&mut self) -> Option<WaitingFetch> {
+        let undecided = self.pending.front().map(|pending| pending.id);
+        self.fetches.pop_front_if(|fetch| undecided.is_none_or(|id| fetch.appends_below <= id))
+    }
+
+    /// Takes the next stable read that has waited too long at `now`.
+    pub fn next_overdue_fetch(&mut self, now: Millis) -> Option<WaitingFetch> {
+        self.fetches.pop_front_if(|fetch| fetch.deadline <= now)
+    }
+
+    pub fn next_deadline(&self) -> Option<Millis> {
+        let append = self.pending.get(self.first_in_time()).map(|pending| pending.deadline);
+        append.into_iter().chain(self.fetches.front().map(|fetch| fetch.deadline)).min()
+    }
+
+    fn first_in_time(&self) -> usize {
+        self.pending.partition_point(|pending| pending.id.0 < self.overdue_below)
+    }
+}
+
+/// How a failed append is told to clients.
+pub(crate) fn append_error(error: ErrorCode) -> ErrorCode {
+    use ErrorCode::*;
+    match error {
+        UnknownTopicOrPartition | NotEnoughReplicas | RequestTimedOut => CoordinatorNotAvailable,
+        NotLeaderOrFollower | KafkaStorageError => NotCoordinator,
+        NetworkException => CoordinatorLoadInProgress,
+        MessageTooLarge | RecordListTooLarge | InvalidFetchSize => UnknownServerError,
+        other => other,
+    }
+}

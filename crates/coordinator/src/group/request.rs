@@ -1,0 +1,91 @@
+//! The requests and responses of the group coordinator.
+
+use ottla_model::ErrorCode;
+use ottla_protocol::Str;
+use ottla_protocol::api::delete_groups::DeletableGroupResult;
+use ottla_protocol::api::describe_groups::DescribedGroup;
+use ottla_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
+use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
+use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
+use ottla_protocol::api::list_groups::{ListGroupsRequest, ListedGroup};
+use ottla_protocol::api::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ottla_protocol::api::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchResponseGroup};
+use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
+
+use crate::machine;
+
+/// An input of the group coordinator.
+pub type Event = machine::Event<Request>;
+/// The output of one step of the group coordinator.
+pub type Actions = machine::Actions<Response>;
+
+/// A request for groups of this coordinator's partition. Requests of several groups are split by the caller.
+#[derive(Debug)]
+pub enum Request {
+    /// `member_uuid`: 16 random bytes, used if a member id has to be made.
+    JoinGroup {
+        request: JoinGroupRequest,
+        member_uuid: [u8; 16],
+    },
+    SyncGroup(SyncGroupRequest),
+    Heartbeat(HeartbeatRequest),
+    /// Versions 0-2 name one member: the caller moves it to `members`.
+    LeaveGroup(LeaveGroupRequest),
+    DescribeGroups(Vec<Str>),
+    ListGroups(ListGroupsRequest),
+    DeleteGroups(Vec<Str>),
+    /// Only with topics that exist, with name and topic id filled in.
+    OffsetCommit(OffsetCommitRequest),
+    OffsetFetch {
+        group: OffsetFetchRequestGroup,
+        require_stable: bool,
+    },
+    OffsetDelete(OffsetDeleteRequest),
+}
+
+/// The answer to the [`Request`] of the same name.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Response {
+    JoinGroup(JoinGroupResponse),
+    SyncGroup(SyncGroupResponse),
+    Heartbeat(HeartbeatResponse),
+    LeaveGroup(LeaveGroupResponse),
+    DescribeGroups(Vec<DescribedGroup>),
+    ListGroups(Vec<ListedGroup>),
+    DeleteGroups(Vec<DeletableGroupResult>),
+    OffsetCommit(OffsetCommitResponse),
+    OffsetFetch(OffsetFetchResponseGroup),
+    OffsetDelete(OffsetDeleteResponse),
+}
+
+impl Response {
+    /// Turns an answer that could not be made durable into one that says so.
+    pub(crate) fn into_failure(mut self, error: ErrorCode) -> Self {
+        let code = error.code();
+        match &mut self {
+            Self::OffsetCommit(response) => {
+                for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+                    partition.error_code = code;
+                }
+            }
+            Self::LeaveGroup(response) => {
+                *response = LeaveGroupResponse { error_code: code, ..Default::default() };
+            }
+            Self::OffsetDelete(response) => {
+                *response = OffsetDeleteResponse { error_code: code, ..Default::default() };
+            }
+            Self::DeleteGroups(results) => {
+                for result in results {
+                    result.error_code = code;
+                }
+            }
+            Self::JoinGroup(response) => response.error_code = code,
+            Self::SyncGroup(response) => response.error_code = code,
+            Self::Heartbeat(response) => response.error_code = code,
+            Self::OffsetFetch(response) => response.error_code = code,
+            Self::DescribeGroups(_) | Self::ListGroups(_) => {}
+        }
+        self
+    }
+}

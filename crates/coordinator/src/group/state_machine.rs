@@ -1,0 +1,66 @@
+//! The group coordinator as a [`StateMachine`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_metadata::MetadataImage;
+use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
+
+use super::config::CoordinatorConfig;
+use super::coordinator::GroupCoordinator;
+use super::request::{Actions, Event, Request, Response};
+use crate::machine::{DecodeRecordError, ImageUpdate, Replayed, StateMachine, TransactionResult};
+
+impl StateMachine for GroupCoordinator {
+    const NAME: &'static str = "group coordinator";
+
+    type Config = CoordinatorConfig;
+    type Request = Request;
+    type Response = Response;
+
+    fn empty(config: &CoordinatorConfig, hash_seed: u64) -> Self {
+        Self::new(*config, hash_seed)
+    }
+
+    fn validate(config: &CoordinatorConfig, request: &Request) -> Result<(), ErrorCode> {
+        config.validate(request).map_or(Ok(()), Err)
+    }
+
+    /// As in Apache Kafka, groups can be listed and described. Offsets cannot be fetched, because the last
+    /// acknowledged ones may be past the high watermark.
+    fn tolerates_stale_state(request: &Request) -> bool {
+        matches!(request, Request::ListGroups(_) | Request::DescribeGroups(_))
+    }
+
+    fn replay(
+        &mut self,
+        offset: Offset,
+        producer: Option<ProducerId>,
+        key: &Bytes,
+        value: Option<&Bytes>,
+    ) -> Result<Replayed, DecodeRecordError> {
+        self.replay_record(offset, producer, key, value)
+    }
+
+    fn replay_marker(&mut self, producer: ProducerId, result: TransactionResult) {
+        self.end_transaction(producer, result);
+    }
+
+    fn on_loaded(&mut self, now: Millis, _: &Arc<MetadataImage>) -> Actions {
+        self.start(now)
+    }
+
+    fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
+        self.topics_deleted(now, update.deleted_topics.to_vec());
+        self.finish_step(now)
+    }
+
+    fn step(&mut self, now: Millis, event: Event) -> Actions {
+        self.apply(now, event);
+        self.finish_step(now)
+    }
+
+    fn next_deadline(&self) -> Option<Millis> {
+        self.earliest_deadline()
+    }
+}

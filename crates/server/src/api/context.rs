@@ -1,0 +1,43 @@
+//! The header and origin of one request.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, LazyLock};
+
+use ottla_protocol::records::embedded::DefaultPrincipalData;
+use ottla_protocol::{ApiKey, Str};
+use tokio::sync::Notify;
+
+/// Everything about a request except its body.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    pub api_key: ApiKey,
+    pub api_version: i16,
+    pub correlation_id: i32,
+    pub client_id: Option<Str>,
+    /// The client's address. The port is 0 in a forwarded request.
+    pub peer: SocketAddr,
+    /// The principal of the client's connection.
+    pub principal: Arc<DefaultPrincipalData>,
+    /// The name of the listener that received the request.
+    pub listener: Arc<str>,
+    /// Whether a broker forwarded the request inside an Envelope.
+    pub is_forwarded: bool,
+    /// Notified when the peer has sent another request, so that a fetch can stop waiting.
+    pub more_received: Option<Arc<Notify>>,
+}
+
+impl RequestContext {
+    /// Returns the client's address as Apache Kafka writes it into group metadata, such as `/127.0.0.1`.
+    pub fn client_host(&self) -> String {
+        format!("/{}", self.peer.ip())
+    }
+}
+
+/// Returns the principal of a connection that has not authenticated: `User:ANONYMOUS`.
+pub fn anonymous() -> Arc<DefaultPrincipalData> {
+    static ANONYMOUS: LazyLock<Arc<DefaultPrincipalData>> = LazyLock::new(|| {
+        let (kind, name) = ("User".into(), "ANONYMOUS".into());
+        Arc::new(DefaultPrincipalData { r#type: kind, name, token_authenticated: false })
+    });
+    Arc::clone(&ANONYMOUS)
+}

@@ -1,0 +1,86 @@
+//! AlterReplicaLogDirs (34): versions 1 and 2. Moves partitions between this broker's log directories.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_commit_log::names::{NAME_BYTES_MAX, suffixed_dir};
+use ottla_model::{ErrorCode, Uuid};
+use ottla_protocol::Str;
+use ottla_protocol::api::alter_replica_log_dirs::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse,
+};
+
+use crate::api::context::RequestContext;
+use crate::broker::Broker;
+
+pub async fn handle(
+    broker: &Arc<Broker>,
+    _: &RequestContext,
+    request: AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
+    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+    let mut places: HashMap<Str, usize> = HashMap::new();
+    for dir in request.dirs {
+        let to = directory(broker, &dir.path);
+        for topic in dir.topics {
+            let partitions = topic.partitions.iter().map(|&partition_index| {
+                let started = to.and_then(|to| start(broker, &topic.name, partition_index, to));
+                let error_code = started.err().unwrap_or(ErrorCode::None).code();
+                AlterReplicaLogDirPartitionResult { partition_index, error_code }
+            });
+            let place = *places.entry(topic.name.clone()).or_insert(results.len());
+            if place == results.len() {
+                let (topic_name, partitions) = (topic.name.clone(), Vec::new());
+                results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
+            }
+            results[place].partitions.extend(partitions);
+        }
+    }
+    AlterReplicaLogDirsResponse { results, ..Default::default() }
+}
+
+/// The directory of an absolute path, written as DescribeLogDirs writes it.
+///
+/// Errors: LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR.
+fn directory(broker: &Broker, path: &Str) -> Result<Uuid, ErrorCode> {
+    let is_wanted = |known: &Path| {
+        std::path::absolute(known).unwrap_or_else(|_| known.to_owned()).as_os_str() == path.as_str()
+    };
+    if broker.log_dirs.unopened().iter().any(|path| is_wanted(path)) {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    let found = broker.log_dirs.opened().iter().find(|dir| is_wanted(dir.dir.path()));
+    let dir = found.ok_or(ErrorCode::LogDirNotFound)?;
+    if broker.log_dirs.has_failed(dir.id) { Err(ErrorCode::KafkaStorageError) } else { Ok(dir.id) }
+}
+
+/// Errors: UNKNOWN_TOPIC_OR_PARTITION, REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, INVALID_REPLICA_ASSIGNMENT, and
+/// INVALID_TOPIC_EXCEPTION for a name that leaves no room for what a move's target is called.
+fn start(broker: &Arc<Broker>, topic: &str, partition: i32, to: Uuid) -> Result<(), ErrorCode> {
+    let handle = broker.partitions.by_name(topic, partition).map_err(|error| match error {
+        ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
+        error => error,
+    })?;
+    if handle.view().is_offline() {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    if suffixed_dir(&handle.name, 0, "-future").len() > NAME_BYTES_MAX {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    let is_moving_there = || {
+        let running = broker.log_dir_moves.running();
+        running.iter().any(|known| known.partition == handle.name && known.to == to)
+    };
+    match handle.dir_id == to {
+        true => broker.log_dir_moves.cancel(&handle.name),
+        false if broker.log_dirs.cordoned().contains(&to) => return Err(ErrorCode::InvalidReplicaAssignment),
+        // An earlier move's target may lie where nobody can look: with the directory it would come back.
+        false if broker.log_dirs.any_offline() && !is_moving_there() => {
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        false => broker.start_move(&handle, to),
+    }
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Requests that are the controller's alone: they go to it as they came. Where it did not decide, the answer says why:
+//! by its code and, where it has a place for one, a message.
+
+use ottla_protocol::Str;
+use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
+use ottla_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
+use ottla_protocol::api::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use ottla_protocol::api::assign_replicas_to_dirs::{
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
+};
+use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use ottla_protocol::api::controller_registration::{
+    ControllerRegistrationRequest, ControllerRegistrationResponse,
+};
+use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use ottla_protocol::api::list_partition_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
+use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+
+use crate::api::context::RequestContext;
+use crate::controller::ControllerHandle;
+
+/// Declares a handler for each, named as what the controller is asked, with the fields that say why it did not decide.
+macro_rules! decisions {
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident { error_code $(, $message:ident)? };)*) => {$(
+        $(#[$doc])*
+        pub mod $name {
+            use super::*;
+
+            pub async fn handle(controller: &ControllerHandle, _: &RequestContext, request: $request) -> $response {
+                controller.$name(request).await.unwrap_or_else(|error| $response {
+                    error_code: error.error_code().code(),
+                    $($message: Some(Str::from(error.to_string())),)?
+                    ..Default::default()
+                })
+            }
+        }
+    )*};
+}
+
+decisions! {
+    /// AllocateProducerIds (67): version 0. A broker wants the next block of producer ids.
+    allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse { error_code };
+    /// AlterPartition (56): versions 2 and 3. A leader tells who is in sync (KIP-497).
+    alter_partition(AlterPartitionRequest) -> AlterPartitionResponse { error_code };
+    /// AlterPartitionReassignments (45): versions 0 and 1.
+    alter_partition_reassignments(AlterPartitionReassignmentsRequest)
+        -> AlterPartitionReassignmentsResponse { error_code, error_message };
+    /// AssignReplicasToDirs (73): version 0. A broker tells in which log directories replicas lie (KIP-858).
+    assign_replicas_to_dirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse { error_code };
+    /// BrokerRegistration (62): versions 0 to 4. A broker joins, or comes back as a new incarnation.
+    register_broker(BrokerRegistrationRequest) -> BrokerRegistrationResponse { error_code };
+    /// ControllerRegistration (70): version 0. A controller tells its endpoints and features (KIP-919).
+    register_controller(ControllerRegistrationRequest) -> ControllerRegistrationResponse { error_code, error_message };
+    /// ElectLeaders (43): versions 0 to 2. Moves leadership to preferred replicas, or to any that lives.
+    elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse { error_code };
+    /// ListPartitionReassignments (46): version 0.
+    list_partition_reassignments(ListPartitionReassignmentsRequest)
+        -> ListPartitionReassignmentsResponse { error_code, error_message };
+    /// UnregisterBroker (64): version 0. Forgets a broker that will not come back.
+    unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse { error_code, error_message };
+    /// UnregisterController (94): version 0. Forgets a controller that will not come back.
+    unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse { error_code, error_message };
+    /// UpdateFeatures (57): versions 0 to 2. Raises and lowers finalized feature levels.
+    update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse { error_code, error_message };
+}

@@ -1,0 +1,39 @@
+//! DeleteGroups (42): versions 0 to 3.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ottla_coordinator::group::Request;
+use ottla_model::ErrorCode;
+use ottla_protocol::Str;
+use ottla_protocol::api::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
+
+use super::groups::{self, expect_response};
+use crate::api::context::RequestContext;
+use crate::broker::Broker;
+
+/// Clients of earlier versions do not know GROUP_DELETION_FAILED.
+const DELETION_FAILED_VERSION: i16 = 3;
+
+pub async fn handle(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    request: DeleteGroupsRequest,
+) -> DeleteGroupsResponse {
+    let mut seen = HashSet::new();
+    let group_ids = request.groups_names.into_iter().filter(|id| seen.insert(id.clone()));
+    let delete = |group_id: Str| async move {
+        let asked = Request::DeleteGroups(vec![group_id.clone()]);
+        expect_response!(groups::request(broker, context, &group_id, asked).await, DeleteGroups, error => {
+            vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }]
+        })
+    };
+    let mut results: Vec<_> = groups::all(group_ids.map(delete)).await.into_iter().flatten().collect();
+    if context.api_version < DELETION_FAILED_VERSION {
+        let failed = ErrorCode::GroupDeletionFailed.code();
+        for result in results.iter_mut().filter(|result| result.error_code == failed) {
+            result.error_code = ErrorCode::UnknownServerError.code();
+        }
+    }
+    DeleteGroupsResponse { results, ..Default::default() }
+}

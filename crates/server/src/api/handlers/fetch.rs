@@ -1,0 +1,279 @@
+//! Fetch (1): versions 4 to 18; version 7 brought sessions, 13 topic ids.
+//!
+//! Committed data is read from the partitions' published views, without entering a shard, and leaves as file
+//! ranges. A request that finds too little waits at its partitions and reads again when one of them grew.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_commit_log::{FirstBatch, ReadError, ReadLimit};
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_protocol::api::fetch::{AbortedTransaction, FetchRequest, FetchResponse, PartitionData};
+use ottla_protocol::{Records, Str};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::fetch_reads::{
+    Files, TOPIC_ID_VERSION, diverging_epoch, failed, failed_partition, response_bytes_max,
+};
+use super::leaders;
+use crate::api::context::RequestContext;
+use crate::api::response::Reply;
+use crate::broker::Broker;
+use crate::broker::fetch_session::{FetchPlan, FetchTarget};
+use crate::broker::partition::{PartitionHandle, Served};
+use ottla_runtime::clock;
+
+/// Clients of earlier versions do not know KAFKA_STORAGE_ERROR, and would not look for another leader.
+const STORAGE_ERROR_VERSION: i16 = 6;
+/// From this version on consumers may be sent to followers.
+const FOLLOWER_FETCH_VERSION: i16 = 11;
+/// Only with an answer it is found out that a peer has gone without a word.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+/// The only `replica.selector.class` that Apache Kafka ships, in `org.apache.kafka.common.replica`.
+const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
+
+pub async fn handle(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    mut request: FetchRequest,
+) -> Reply<FetchResponse> {
+    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        return super::replica_fetch::handle(broker, context, request).await;
+    }
+    let isolation = match request.isolation_level {
+        READ_UNCOMMITTED => ReadLimit::HighWatermark,
+        READ_COMMITTED => ReadLimit::LastStableOffset,
+        _ => return failed(ErrorCode::UnknownServerError),
+    };
+    let rack = std::mem::take(&mut request.rack_id);
+    let max_bytes = response_bytes_max(broker, &request);
+    let limits = Limits {
+        max_bytes,
+        min_bytes: (request.min_bytes.max(0) as u64).min(max_bytes),
+        isolation,
+        by_topic_id: context.api_version >= TOPIC_ID_VERSION,
+        served: match context.api_version {
+            FOLLOWER_FETCH_VERSION.. => Served::ByAnyReplica,
+            _ => Served::ByLeader,
+        },
+        // Of its own, as it outlives the request.
+        rack: Some(rack).filter(|rack| reads_in_rack(broker) && !rack.is_empty()).map(|rack| rack.detached()),
+    };
+    let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
+    let plan = match broker.fetch_sessions.plan(request, context.api_version, clock::now()) {
+        Ok(plan) => plan,
+        Err(error) => return failed(error),
+    };
+    let mut found = Found::read(broker, &plan, &limits);
+    if !found.answers(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
+        let deadline = Instant::now() + max_wait;
+        let grown = Arc::new(Notify::new());
+        loop {
+            // Registered before reading again, so that what grows in between is not missed.
+            for target in &plan.targets {
+                if let Ok(handle) = lookup(broker, target, &limits) {
+                    handle.waiters.register(&grown);
+                }
+            }
+            found = Found::read(broker, &plan, &limits);
+            if found.answers(&limits) || tokio::time::timeout_at(deadline, grown.notified()).await.is_err() {
+                break;
+            }
+        }
+        found = if found.answers(&limits) { found } else { Found::read(broker, &plan, &limits) };
+    }
+    let Found { mut partitions, files: Files(files), .. } = found;
+    if context.api_version < STORAGE_ERROR_VERSION {
+        for data in
+            partitions.iter_mut().filter(|data| data.error_code == ErrorCode::KafkaStorageError.code())
+        {
+            data.error_code = ErrorCode::NotLeaderOrFollower.code();
+        }
+    }
+    let (session_id, responses) = broker.fetch_sessions.finish(plan, partitions);
+    let mut response = FetchResponse { session_id, responses, ..Default::default() };
+    leaders::add_to_fetch_response(&broker.image(), context, &mut response);
+    Reply { message: response, files }
+}
+
+/// Returns whether consumers are redirected to a replica in their rack.
+fn reads_in_rack(broker: &Broker) -> bool {
+    let selector = broker.context.config.replication.selector_class.as_deref();
+    selector.is_some_and(|class| class.ends_with(RACK_SELECTOR))
+}
+
+struct Limits {
+    max_bytes: u64,
+    min_bytes: u64,
+    isolation: ReadLimit,
+    by_topic_id: bool,
+    served: Served,
+    /// Where the consumer is, if it may be sent to a replica near by.
+    rack: Option<Str>,
+}
+
+/// What one pass over the partitions found.
+struct Found {
+    partitions: Vec<PartitionData>,
+    files: Files,
+    bytes: u64,
+    /// Something that the client must be told at once.
+    urgent: bool,
+}
+
+impl Found {
+    fn read(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+        broker.reads.call(|| Self::read_all(broker, plan, limits))
+    }
+
+    fn read_all(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+        let mut found = Found {
+            partitions: Vec::with_capacity(plan.targets.len()),
+            files: Files::default(),
+            bytes: 0,
+            urgent: false,
+        };
+        for target in &plan.targets {
+            let data = lookup(broker, target, limits)
+                .and_then(|handle| found.read_partition(broker, &handle, target, limits))
+                .unwrap_or_else(|error| {
+                    found.urgent = true;
+                    failed_partition(target.request.partition, error)
+                });
+            found.partitions.push(data);
+        }
+        found
+    }
+
+    fn answers(&self, limits: &Limits) -> bool {
+        self.urgent || self.bytes >= limits.min_bytes
+    }
+
+    fn read_partition(
+        &mut self,
+        broker: &Broker,
+        handle: &PartitionHandle,
+        target: &FetchTarget,
+        limits: &Limits,
+    ) -> Result<PartitionData, ErrorCode> {
+        let request = &target.request;
+        handle.check_epoch(LeaderEpoch(request.current_leader_epoch), limits.served)?;
+        let view = handle.view();
+        let mut data = PartitionData {
+            partition_index: request.partition,
+            high_watermark: view.high_watermark().0,
+            last_stable_offset: view.last_stable_offset().0,
+            log_start_offset: view.log_start_offset().0,
+            aborted_transactions: (limits.isolation == ReadLimit::LastStableOffset).then(Vec::new),
+            records: Some(Records::default()),
+            ..Default::default()
+        };
+        let offset = Offset(request.fetch_offset);
+        if let Some(diverging) = diverging_epoch(view, request)? {
+            data.diverging_epoch = diverging;
+            self.urgent = true;
+            return Ok(data);
+        }
+        if let Some(rack) = &limits.rack
+            && let Some(near) = replica_in_rack(broker, handle, rack, offset)
+        {
+            data.preferred_read_replica = near.0;
+            self.urgent = true;
+            return Ok(data);
+        }
+        let room = limits.max_bytes.saturating_sub(self.bytes).min(request.partition_max_bytes.max(0) as u64);
+        // The first batch found is returned even if it is larger than every limit, or a reader would be stuck.
+        let first_batch = if self.bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit };
+        let upper_bound = view.limit(limits.isolation);
+        let plan = view
+            .read(offset, upper_bound, room as usize, first_batch)
+            .map_err(|error| refusal(&error, || broker.session.is_alive(tokio::time::Instant::now())))?;
+        if limits.isolation == ReadLimit::LastStableOffset {
+            let aborted = view
+                .aborted_transactions(offset, plan.upper_bound)
+                .map_err(|error| error.error_code())?
+                .into_iter()
+                .map(|aborted| AbortedTransaction {
+                    producer_id: aborted.producer_id.0,
+                    first_offset: aborted.first_offset.0,
+                })
+                .collect();
+            data.aborted_transactions = Some(aborted);
+        }
+        self.bytes += plan.found_bytes as u64;
+        if plan.found_bytes > 0 && self.bytes < limits.min_bytes {
+            // The rest is in another segment, where only the next fetch reads.
+            self.urgent |= view.has_segment_between(offset, upper_bound);
+        }
+        data.records = Some(self.files.records(plan));
+        Ok(data)
+    }
+}
+
+/// What a consumer is told of a read that was refused.
+///
+/// Behind the log's end may lie what a successor wrote that this broker, cut off, has not heard of: a consumer that is
+/// told that there is no such offset begins anew, and commits that. While others may lead it is to look for them.
+fn refusal(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorCode {
+    match error {
+        ReadError::OffsetOutOfRange { offset, log_end, .. } if offset > log_end && !is_alive() => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ReadError::Storage(error) => {
+            tracing::warn!(%error, "cannot read a log");
+            error.error_code()
+        }
+        error => error.error_code(),
+    }
+}
+
+/// The in-sync follower in `rack` that has most, if it has `offset` and the leader is elsewhere (KIP-392).
+fn replica_in_rack(broker: &Broker, handle: &PartitionHandle, rack: &str, offset: Offset) -> Option<NodeId> {
+    if !handle.leadership().leads {
+        return None;
+    }
+    let image = broker.image();
+    let is_near = |id: NodeId| {
+        image.cluster.broker(id).is_some_and(|known| !known.fenced && known.rack.as_deref() == Some(rack))
+    };
+    if is_near(broker.context.node_id) {
+        return None;
+    }
+    let in_sync = handle.replicas.load();
+    let readable = handle.readable.lock();
+    let can = readable.iter().filter(|follower| {
+        in_sync.in_sync.contains(&follower.replica)
+            && (follower.log_start..=follower.log_end).contains(&offset)
+            && is_near(follower.replica)
+    });
+    can.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
+}
+
+fn lookup(broker: &Broker, target: &FetchTarget, limits: &Limits) -> Result<Arc<PartitionHandle>, ErrorCode> {
+    if limits.by_topic_id {
+        broker.partitions.by_id(target.topic.id, target.request.partition)
+    } else {
+        broker.partitions.by_name(&target.topic.name, target.request.partition)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_that_may_be_deposed_does_not_say_that_an_offset_does_not_exist() {
+        let read = |offset| ReadError::OffsetOutOfRange {
+            offset: Offset(offset),
+            log_start: Offset(10),
+            log_end: Offset(20),
+        };
+        assert_eq!(refusal(&read(21), || true), ErrorCode::OffsetOutOfRange);
+        assert_eq!(refusal(&read(21), || false), ErrorCode::NotLeaderOrFollower);
+        // What was deleted is deleted everywhere.
+        assert_eq!(refusal(&read(9), || false), ErrorCode::OffsetOutOfRange);
+    }
+}

@@ -1,0 +1,98 @@
+//! The parts of Fetch that consumers and followers share.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_commit_log::{DiskFile, LogView, ReadPart, ReadPlan};
+use ottla_model::{ErrorCode, LeaderEpoch, Offset};
+use ottla_protocol::Records;
+use ottla_protocol::api::fetch::{
+    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, PartitionData,
+};
+use ottla_transport::{FileRange, FileSource};
+
+use crate::api::response::{IntoReply, Reply};
+use crate::broker::Broker;
+
+/// From this version on topics are named by id.
+pub(super) const TOPIC_ID_VERSION: i16 = 13;
+
+/// Returns the limit on the records in a response: the request's `max_bytes`, capped by `fetch.max.bytes`.
+pub(super) fn response_bytes_max(broker: &Broker, request: &FetchRequest) -> u64 {
+    (request.max_bytes.max(0) as u64).min(broker.context.config.fetch.bytes_max.max(0) as u64)
+}
+
+/// Returns a response with a top-level error.
+pub(super) fn failed(error: ErrorCode) -> Reply<FetchResponse> {
+    FetchResponse { error_code: error.code(), ..Default::default() }.into_reply()
+}
+
+/// Where the log parts from that of a reader who knows the epoch of what he read last.
+///
+/// Errors: OFFSET_OUT_OF_RANGE if the log cannot tell.
+pub(super) fn diverging_epoch(
+    view: &LogView,
+    request: &FetchPartition,
+) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if request.last_fetched_epoch < 0 {
+        return Ok(None);
+    }
+    let offset = Offset(request.fetch_offset);
+    let (epoch, end) = view
+        .end_offset_for_epoch(LeaderEpoch(request.last_fetched_epoch))
+        .filter(|_| offset >= view.log_start_offset())
+        .ok_or(ErrorCode::OffsetOutOfRange)?;
+    let diverges = epoch.0 < request.last_fetched_epoch || end < offset;
+    Ok(diverges.then_some(EpochEndOffset { epoch: epoch.0, end_offset: end.0 }))
+}
+
+/// The file ranges of an answer.
+#[derive(Default)]
+pub(super) struct Files(pub Vec<FileRange>);
+
+impl Files {
+    /// What was planned as a field of the answer; a file range is sent from the file.
+    pub fn records(&mut self, plan: ReadPlan) -> Records {
+        let mut memory: Vec<Bytes> = Vec::with_capacity(plan.parts.len());
+        for part in plan.parts {
+            match part {
+                ReadPart::Memory(bytes) => memory.push(bytes),
+                ReadPart::File { file, position, len } => {
+                    debug_assert!(memory.is_empty(), "a read is answered from memory or from a file");
+                    let id = self.0.len() as u32;
+                    self.0.push(FileRange { file: Box::new(LogFile(file)), position, len: len as u64 });
+                    return Records::External { len: len as u32, id };
+                }
+            }
+        }
+        Records::Chunks(memory)
+    }
+}
+
+/// A log's file as the transport sends it.
+#[derive(Debug)]
+struct LogFile(Arc<dyn DiskFile>);
+
+impl FileSource for LogFile {
+    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.0.as_fd()
+    }
+
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.0.read_at(buf, position)
+    }
+}
+
+pub(super) fn failed_partition(index: i32, error: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index: index,
+        error_code: error.code(),
+        high_watermark: -1,
+        last_stable_offset: -1,
+        log_start_offset: -1,
+        records: Some(Records::default()),
+        ..Default::default()
+    }
+}

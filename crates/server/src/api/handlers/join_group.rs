@@ -1,0 +1,31 @@
+//! JoinGroup (11): versions 0 to 9.
+
+use std::sync::Arc;
+
+use ottla_coordinator::group::Request;
+use ottla_protocol::Str;
+use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
+
+use super::groups::{self, expect_response};
+use crate::api::context::RequestContext;
+use crate::broker::Broker;
+use ottla_runtime::random;
+
+/// From this version on the protocol name may be null.
+const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
+
+pub async fn handle(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    request: JoinGroupRequest,
+) -> JoinGroupResponse {
+    // Others may join for minutes: the request's memory is not held meanwhile.
+    let (group_id, member_id) = (request.group_id.detached(), request.member_id.detached());
+    let asked = Request::JoinGroup { request, member_uuid: random::bytes16() };
+    expect_response!(groups::request(broker, context, &group_id, asked).await, JoinGroup, error => JoinGroupResponse {
+        error_code: error.code(),
+        member_id,
+        protocol_name: (context.api_version < NULLABLE_PROTOCOL_NAME_VERSION).then_some(Str::EMPTY),
+        ..Default::default()
+    })
+}

@@ -1,0 +1,293 @@
+//! Produce (0): versions 3 to 13; version 13 names topics by id.
+//!
+//! Batches are validated by the connection's own thread, then pushed to their partitions' shards; the ticket
+//! holds the request's outcomes until the last one is there.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_protocol::api::produce::{
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
+use ottla_protocol::{Records, Str};
+use ottla_record::validate;
+use ottla_transport::Stalls;
+use tokio::sync::Notify;
+
+use super::leaders;
+use crate::api::context::RequestContext;
+use crate::api::response::Rejected;
+use crate::broker::Broker;
+use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
+use crate::broker::partition::{Shard, Work};
+use ottla_runtime::{clock, loops};
+
+/// From this version on topics are named by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_VERSION: i16 = 4;
+
+/// How many records an answer blames: the batches of a small request may hold millions.
+const RECORD_ERRORS_MAX: usize = 10_000;
+
+/// A produce request that was pushed to its shards.
+pub struct PendingProduce {
+    broker: Arc<Broker>,
+    context: RequestContext,
+    acks: Acks,
+    acks_are_valid: bool,
+    /// When waiting for replicas ends.
+    deadline: Millis,
+    ticket: Arc<ProduceTicket>,
+    topics: Vec<PendingTopic>,
+    shards: Vec<Arc<Shard>>,
+    record_errors_left: usize,
+}
+
+struct PendingTopic {
+    name: Str,
+    id: Uuid,
+    /// Partition indexes, in the order of the ticket's outcomes.
+    partitions: Vec<i32>,
+}
+
+/// Validates a request and queues its batches in their shards. [`PendingProduce::enter_shards`] must follow.
+pub fn start(
+    broker: &Arc<Broker>,
+    context: RequestContext,
+    mut request: ProduceRequest,
+    completed: &Arc<Notify>,
+) -> PendingProduce {
+    drop_repeated(&mut request.topic_data);
+    let broker = Arc::clone(broker);
+    let now = clock::now();
+    let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
+    let ticket = ProduceTicket::new(count, Arc::clone(completed));
+    let acks = Acks::from_wire(request.acks);
+    let mut pending = PendingProduce {
+        broker,
+        context,
+        acks: acks.unwrap_or(Acks::Leader),
+        acks_are_valid: acks.is_some(),
+        deadline: clock::steady() + i64::from(request.timeout_ms.max(0)),
+        ticket,
+        topics: Vec::with_capacity(request.topic_data.len()),
+        shards: Vec::with_capacity(1),
+        record_errors_left: RECORD_ERRORS_MAX,
+    };
+    let refused = refused_whole(&request);
+    // To decompress many batches may take long.
+    let stalls = Stalls::default();
+    let mut index = 0;
+    for topic in request.topic_data {
+        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+        for data in topic.partition_data {
+            partitions.push(data.index);
+            let outcome = match refused {
+                Some(ref outcome) => Err(outcome.clone()),
+                None => stalls
+                    .call(|| pending.push(&topic.name, topic.topic_id, data.index, data.records, index, now)),
+            };
+            if let Err(outcome) = outcome {
+                pending.ticket.complete(index, outcome);
+            }
+            index += 1;
+        }
+        // A slice of the request would hold on to its memory until the last replica has the records.
+        pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
+    }
+    pending.ticket.seal();
+    pending
+}
+
+/// Of several entries for a partition the last one counts, as in Apache Kafka.
+fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
+    let count = topics.iter().map(|topic| topic.partition_data.len()).sum();
+    if count < 2 {
+        return;
+    }
+    let mut seen = HashSet::with_capacity(count);
+    // Their places, the first one last.
+    let mut repeated = Vec::new();
+    for (at, topic) in topics.iter().enumerate().rev() {
+        for (place, data) in topic.partition_data.iter().enumerate().rev() {
+            if !seen.insert((topic.topic_id, &*topic.name, data.index)) {
+                repeated.push((at, place));
+            }
+        }
+    }
+    if repeated.is_empty() {
+        return;
+    }
+    for (at, topic) in topics.iter_mut().enumerate() {
+        let mut places = 0..;
+        topic.partition_data.retain(|_| {
+            let place = places.next().map(|place| (at, place));
+            repeated.pop_if(|last| Some(*last) == place).is_none()
+        });
+    }
+    topics.retain(|topic| !topic.partition_data.is_empty());
+}
+
+/// What fails every partition of a request at once, as Kafka looks at all first batches before anything else.
+fn refused_whole(request: &ProduceRequest) -> Option<AppendOutcome> {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let mut transactional = false;
+    for data in partitions {
+        if let Some(Records::Bytes(records)) = &data.records {
+            match validate::is_transactional(records) {
+                Ok(is_transactional) => transactional |= is_transactional,
+                Err(invalid) => return Some(AppendOutcome::from(invalid)),
+            }
+        }
+    }
+    // Without an id transactional batches are refused for good; with one too, as transactions are not served yet.
+    transactional.then(|| AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed))
+}
+
+impl PendingProduce {
+    fn push(
+        &mut self,
+        name: &Str,
+        id: Uuid,
+        partition: i32,
+        records: Option<Records>,
+        index: u32,
+        now: Millis,
+    ) -> Result<(), AppendOutcome> {
+        let handle = if self.context.api_version >= TOPIC_ID_VERSION {
+            self.broker.partitions.by_id(id, partition)
+        } else {
+            self.broker.partitions.by_name(name, partition)
+        }
+        .map_err(AppendOutcome::failed)?;
+        if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
+            return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
+        }
+        let records = match records {
+            Some(Records::Bytes(records)) => records,
+            _ => Bytes::new(),
+        };
+        let rules = handle.rules.load();
+        let batch = validate::request_batch(&records, self.context.api_version)?;
+        if !self.acks_are_valid {
+            return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
+        }
+        let run_long = |work: &mut dyn FnMut()| loops::run_long_here(work);
+        let batch = validate::produce_batch_with(batch, &rules, &handle.name, now, run_long);
+        let batch = batch.map_err(|mut invalid| {
+            invalid.record_errors.truncate(self.record_errors_left);
+            self.record_errors_left -= invalid.record_errors.len();
+            // Kafka tells where the log starts for what its log refuses, and not for what is found before.
+            let log_start_offset = match invalid.error {
+                ErrorCode::CorruptMessage | ErrorCode::MessageTooLarge => Offset::NONE,
+                _ => handle.log_start_offset(),
+            };
+            AppendOutcome { log_start_offset, ..AppendOutcome::from(invalid) }
+        })?;
+        let completion = Completion::Produce { ticket: Arc::clone(&self.ticket), index };
+        let append = StagedAppend { batch, acks: self.acks, deadline: self.deadline, completion };
+        handle.shard.push(Work::Append { slot: handle.slot, append });
+        if !self.shards.iter().any(|shard| Arc::ptr_eq(shard, &handle.shard)) {
+            self.shards.push(Arc::clone(&handle.shard));
+        }
+        Ok(())
+    }
+
+    /// Lets the shards do what was pushed.
+    pub fn enter_shards(&self) {
+        for shard in &self.shards {
+            shard.enter();
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.ticket.is_complete()
+    }
+
+    pub fn context(&self) -> &RequestContext {
+        &self.context
+    }
+
+    /// Returns the response of a complete request. A request with `acks=0` has none; its failure closes the connection,
+    /// so that the client refreshes its metadata.
+    pub fn take_response(&mut self) -> Result<Option<ProduceResponse>, Rejected> {
+        let mut outcomes = self.ticket.take_outcomes();
+        if self.acks == Acks::None {
+            return match outcomes.all(|outcome| outcome.error.is_ok()) {
+                true => Ok(None),
+                false => Err(Rejected::UnacknowledgedFailure),
+            };
+        }
+        let responses = Vec::with_capacity(self.topics.len());
+        let mut response = ProduceResponse { responses, ..Default::default() };
+        for topic in self.topics.drain(..) {
+            let partition_responses = topic
+                .partitions
+                .into_iter()
+                .zip(&mut outcomes)
+                .map(|(index, outcome)| partition_response(index, outcome, self.context.api_version))
+                .collect();
+            response.responses.push(TopicProduceResponse {
+                name: topic.name,
+                topic_id: topic.id,
+                partition_responses,
+            });
+        }
+        leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
+        Ok(Some(response))
+    }
+}
+
+fn partition_response(index: i32, outcome: AppendOutcome, version: i16) -> PartitionProduceResponse {
+    let error = match outcome.error {
+        ErrorCode::KafkaStorageError if version < STORAGE_ERROR_VERSION => ErrorCode::NotLeaderOrFollower,
+        error => error,
+    };
+    PartitionProduceResponse {
+        index,
+        error_code: error.code(),
+        base_offset: outcome.base_offset.0,
+        log_append_time_ms: outcome.log_append_time.0,
+        log_start_offset: outcome.log_start_offset.0,
+        record_errors: outcome.record_errors,
+        error_message: outcome.message,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::api::produce::PartitionProduceData;
+
+    use super::*;
+
+    #[test]
+    fn of_a_partition_that_is_named_again_the_last_entry_counts() {
+        let topic = |name: &'static str, partitions: &[(i32, &'static [u8])]| TopicProduceData {
+            name: name.into(),
+            partition_data: partitions
+                .iter()
+                .map(|&(index, bytes)| PartitionProduceData {
+                    index,
+                    records: Some(Records::Bytes(Bytes::from_static(bytes))),
+                })
+                .collect(),
+            ..Default::default()
+        };
+        let unique = vec![topic("a", &[(0, b"1"), (1, b"2")]), topic("b", &[(0, b"3")])];
+        let mut topics = unique.clone();
+        drop_repeated(&mut topics);
+        assert_eq!(topics, unique);
+        let mut topics = vec![
+            topic("a", &[(0, b"1"), (1, b"2"), (0, b"3"), (0, b"4")]),
+            topic("b", &[(0, b"5")]),
+            topic("a", &[(1, b"6")]),
+            topic("b", &[(0, b"7")]),
+        ];
+        drop_repeated(&mut topics);
+        assert_eq!(topics, [topic("a", &[(0, b"4")]), topic("a", &[(1, b"6")]), topic("b", &[(0, b"7")])]);
+    }
+}

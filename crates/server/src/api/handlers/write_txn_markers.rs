@@ -1,0 +1,103 @@
+//! WriteTxnMarkers (27): versions 1 and 2. Ends transactions in partitions that this broker leads, for a transaction
+//! coordinator, which sends again what is not done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ottla_commit_log::AppendOrigin;
+use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_protocol::api::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use ottla_record::control::{EndTxnMarker, TransactionResult};
+use ottla_record::{Batch, ValidBatch};
+use tokio::sync::oneshot;
+
+use crate::api::context::RequestContext;
+use crate::broker::coordinator_runtime::MarkerTarget;
+use crate::broker::partition::AppendOutcome;
+use crate::broker::partition::Work;
+use crate::broker::partition::{Acks, Completion, StagedAppend};
+use crate::broker::{Broker, internal_topics};
+use ottla_runtime::clock;
+
+/// From this version on of `transaction.version` every transaction of a producer has an epoch of its own, which ends
+/// with the marker.
+const EPOCH_PER_TRANSACTION: i8 = 2;
+
+/// Kafka's default of `request.timeout.ms`.
+const WRITE_TIMEOUT_MS: i64 = 30_000;
+
+pub async fn handle(
+    broker: &Arc<Broker>,
+    _: &RequestContext,
+    request: WriteTxnMarkersRequest,
+) -> WriteTxnMarkersResponse {
+    // All are written before any is waited for: one partition's followers hold up no other.
+    let mut pushed = Vec::new();
+    for marker in &request.markers {
+        for topic in &marker.topics {
+            let push = |partition| (partition, push(broker, marker, &topic.name, partition));
+            // Each once, however often it is named.
+            let partitions: BTreeSet<i32> = topic.partition_indexes.iter().copied().collect();
+            pushed.push((marker.producer_id, topic, partitions.into_iter().map(push).collect::<Vec<_>>()));
+        }
+    }
+    // The coordinator looks for one result of a producer.
+    let mut results: BTreeMap<i64, Vec<WritableTxnMarkerTopicResult>> = BTreeMap::new();
+    for (producer_id, topic, written) in pushed {
+        let mut partitions = Vec::with_capacity(written.len());
+        for (partition_index, written) in written {
+            let error = match written {
+                Ok(written) => written.await.unwrap_or(ErrorCode::NotLeaderOrFollower),
+                Err(error) => error,
+            };
+            partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code: error.code() });
+        }
+        let result = WritableTxnMarkerTopicResult { name: topic.name.clone(), partitions };
+        results.entry(producer_id).or_default().push(result);
+    }
+    let result = |(producer_id, topics)| WritableTxnMarkerResult { producer_id, topics };
+    WriteTxnMarkersResponse { markers: results.into_iter().map(result).collect() }
+}
+
+/// Has the marker appended, and tells when it is replicated. Errors: those of appends, and NOT_LEADER_OR_FOLLOWER
+/// where the offsets of groups are not loaded yet.
+fn push(
+    broker: &Arc<Broker>,
+    marker: &WritableTxnMarker,
+    topic: &str,
+    partition: i32,
+) -> Result<oneshot::Receiver<ErrorCode>, ErrorCode> {
+    let handle = broker.partitions.by_name(topic, partition)?;
+    let producer_id = ProducerId(marker.producer_id);
+    let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
+    let control = EndTxnMarker { result, coordinator_epoch: marker.coordinator_epoch };
+    let batch = control.to_batch(producer_id, ProducerEpoch(marker.producer_epoch), clock::now());
+    let batch = Batch::parse(&batch).expect("invariant: a batch that was built can be read");
+    let coordinator = match topic == internal_topics::CONSUMER_OFFSETS {
+        true => Some(broker.groups.marker_target(partition).ok_or(ErrorCode::NotLeaderOrFollower)?),
+        false => None,
+    };
+    let (tell, written) = oneshot::channel();
+    let epoch = coordinator.as_ref().map(MarkerTarget::epoch);
+    let on_complete = Box::new(move |outcome: AppendOutcome| {
+        if let Some(coordinator) = coordinator.filter(|_| outcome.error.is_ok()) {
+            // What the transaction has committed for groups counts from now on, or never.
+            coordinator.marker_committed(producer_id, result);
+        }
+        // Who asked may have gone.
+        let _ = tell.send(outcome.error);
+    });
+    let origin = AppendOrigin::Marker { bumped_epoch: marker.transaction_version >= EPOCH_PER_TRANSACTION };
+    let append = StagedAppend {
+        batch: ValidBatch::trusted(batch),
+        acks: Acks::All,
+        deadline: clock::steady() + WRITE_TIMEOUT_MS,
+        completion: Completion::Coordinator { epoch, origin, on_complete },
+    };
+    handle.shard.push(Work::Append { slot: handle.slot, append });
+    handle.shard.enter();
+    Ok(written)
+}

@@ -1,0 +1,53 @@
+//! The state that all connections of one listener share.
+
+use std::sync::Arc;
+
+use ottla_protocol::{ApiKey, Listener};
+
+use super::authorizer::Authorizer;
+use super::hook::RequestHook;
+use crate::broker::Broker;
+use crate::controller::ControllerHandle;
+use crate::roles::Node;
+
+/// A listener as the request pipeline sees it.
+pub struct ListenerContext {
+    pub node: Arc<Node>,
+    /// The listener's name, such as `PLAINTEXT`.
+    pub name: Arc<str>,
+    pub kind: Listener,
+    /// The API keys that ApiVersions lists, in ascending order.
+    pub advertised: Vec<ApiKey>,
+    pub authorizer: Arc<dyn Authorizer>,
+    /// Set in tests only.
+    pub hook: Option<Arc<dyn RequestHook>>,
+}
+
+/// A part of the node that a handler can take as its first parameter.
+pub trait Role {
+    fn of(listener: &ListenerContext) -> &Self;
+}
+
+impl Role for ListenerContext {
+    fn of(listener: &ListenerContext) -> &Self {
+        listener
+    }
+}
+
+impl Role for Node {
+    fn of(listener: &ListenerContext) -> &Self {
+        &listener.node
+    }
+}
+
+impl Role for Arc<Broker> {
+    fn of(listener: &ListenerContext) -> &Self {
+        listener.node.broker()
+    }
+}
+
+impl Role for ControllerHandle {
+    fn of(listener: &ListenerContext) -> &Self {
+        listener.node.controller()
+    }
+}

@@ -1,0 +1,59 @@
+//! The identity, configuration and cluster view that every part of the broker needs.
+
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
+use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::Layers;
+use ottla_model::{BrokerEpoch, NodeId};
+
+use crate::config::ServerConfig;
+use crate::controller::ControllerClient;
+
+/// The cell that holds the newest metadata image.
+pub type SharedImage = Arc<ArcSwap<MetadataImage>>;
+
+/// The broker's place in its cluster. It owns no partitions and no threads, so any part or task may keep it.
+pub struct BrokerContext {
+    pub node_id: NodeId,
+    pub cluster_id: Arc<str>,
+    pub config: Arc<ServerConfig>,
+    pub controller: ControllerClient,
+    image: SharedImage,
+}
+
+impl BrokerContext {
+    pub fn new(
+        config: Arc<ServerConfig>,
+        cluster_id: &str,
+        controller: ControllerClient,
+        image: SharedImage,
+    ) -> Arc<Self> {
+        Arc::new(Self { node_id: config.node_id, cluster_id: cluster_id.into(), config, controller, image })
+    }
+
+    /// Returns the newest cluster metadata that this node has.
+    pub fn image(&self) -> Guard<Arc<MetadataImage>> {
+        self.image.load()
+    }
+
+    /// Returns the cell behind [`Self::image`], for parts that need nothing else.
+    pub fn shared_image(&self) -> SharedImage {
+        Arc::clone(&self.image)
+    }
+
+    /// Returns the broker's current static and dynamic configs.
+    pub fn layers(&self) -> Layers {
+        self.layers_of(&self.image())
+    }
+
+    /// Returns the broker's static configs and its dynamic configs in `image`.
+    pub fn layers_of(&self, image: &MetadataImage) -> Layers {
+        image.configs.layers(self.node_id, self.config.static_broker.clone())
+    }
+
+    /// Returns the epoch of this broker's registration, or -1 before it has registered.
+    pub fn epoch(&self) -> BrokerEpoch {
+        self.image().cluster.broker(self.node_id).map_or(BrokerEpoch::NONE, |known| known.epoch)
+    }
+}

@@ -1,0 +1,147 @@
+//! Routes requests to the coordinators of one internal topic, and follows the leadership of its partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ottla_coordinator::{ClientContext, ImageUpdate, StateMachine, partition_for};
+use ottla_model::{ErrorCode, LeaderEpoch};
+use parking_lot::RwLock;
+
+use super::config::RuntimeConfig;
+use super::host::{Host, MarkerTarget, Shared};
+use super::outbound::InterBrokerClient;
+use crate::broker::context::SharedImage;
+use crate::broker::partition::PartitionHandle;
+
+/// The coordinators of one internal topic: a state machine `M` for each partition that this broker leads.
+pub struct CoordinatorRuntime<M: StateMachine> {
+    shared: Arc<Shared<M>>,
+    hosts: RwLock<BTreeMap<i32, Arc<Host<M>>>>,
+    stopped: AtomicBool,
+}
+
+/// The operations on a [`CoordinatorRuntime`] that do not depend on its state machine.
+pub trait Coordinators: Send + Sync {
+    /// Returns the internal topic.
+    fn topic(&self) -> &'static str;
+
+    /// Applies a partition's leadership: `led` is the partition if this broker leads it in `epoch`.
+    ///
+    /// A new coordinator loads in the background and returns COORDINATOR_LOAD_IN_PROGRESS until it is ready. An
+    /// existing one continues, unless another broker may have led in between.
+    fn follow(&self, index: i32, led: Option<&Arc<PartitionHandle>>, epoch: LeaderEpoch);
+
+    /// Unloads a partition's coordinator. Its pending requests fail with NOT_COORDINATOR.
+    fn resign(&self, index: i32);
+
+    /// Passes new cluster metadata to every coordinator.
+    fn on_image(&self, update: &ImageUpdate<'_>);
+
+    /// Unloads all coordinators and loads no more. Pending requests, which may wait for minutes, fail at once.
+    fn stop(&self);
+}
+
+impl<M: StateMachine> CoordinatorRuntime<M> {
+    /// Returns a runtime without coordinators. Must be called inside a tokio runtime.
+    pub fn new(
+        config: RuntimeConfig,
+        machine: M::Config,
+        image: SharedImage,
+        brokers: InterBrokerClient,
+    ) -> Self {
+        let shared = Shared::new(config, machine, image, brokers);
+        Self { shared, hosts: RwLock::default(), stopped: AtomicBool::new(false) }
+    }
+
+    /// Passes a request to the coordinator of `key` and waits for the response.
+    ///
+    /// Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, and those of [`StateMachine::validate`].
+    pub async fn request(
+        &self,
+        key: &str,
+        context: ClientContext,
+        request: M::Request,
+    ) -> Result<M::Response, ErrorCode> {
+        M::validate(&self.shared.machine_config, &request)?;
+        let host = self.host(partition_for(key, self.partition_count())).ok_or(ErrorCode::NotCoordinator)?;
+        host.request(context, request).await
+    }
+
+    /// Passes a request to every coordinator on this broker, for APIs that name no key.
+    ///
+    /// Errors: COORDINATOR_LOAD_IN_PROGRESS if any coordinator is still loading.
+    pub async fn request_all(
+        &self,
+        context: &ClientContext,
+        request: impl Fn() -> M::Request,
+    ) -> Result<Vec<M::Response>, ErrorCode> {
+        let hosts = self.all_hosts();
+        let mut responses = Vec::with_capacity(hosts.len());
+        for host in hosts {
+            match host.request(context.clone(), request()).await {
+                Ok(response) => responses.push(response),
+                Err(ErrorCode::NotCoordinator) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(responses)
+    }
+
+    /// Returns the coordinator to notify of a transaction marker in a partition, if it has loaded.
+    pub fn marker_target(&self, index: i32) -> Option<MarkerTarget<M>> {
+        self.host(index)?.marker_target()
+    }
+
+    fn partition_count(&self) -> i32 {
+        let (config, image) = (&self.shared.config, self.shared.image.load());
+        image.topics.by_name(config.topic).map_or(config.partitions, |topic| topic.partitions.len() as i32)
+    }
+
+    fn host(&self, index: i32) -> Option<Arc<Host<M>>> {
+        self.hosts.read().get(&index).cloned()
+    }
+
+    fn all_hosts(&self) -> Vec<Arc<Host<M>>> {
+        self.hosts.read().values().cloned().collect()
+    }
+}
+
+impl<M: StateMachine> Coordinators for CoordinatorRuntime<M> {
+    fn topic(&self) -> &'static str {
+        self.shared.config.topic
+    }
+
+    fn follow(&self, index: i32, led: Option<&Arc<PartitionHandle>>, epoch: LeaderEpoch) {
+        let Some(partition) = led.filter(|_| !self.stopped.load(Ordering::Acquire)) else {
+            return self.resign(index);
+        };
+        if self.hosts.read().get(&index).is_some_and(|host| host.continues_in(partition, epoch)) {
+            return;
+        }
+        let host = Host::new(Arc::clone(&self.shared), Arc::clone(partition), epoch);
+        if let Some(former) = self.hosts.write().insert(index, Arc::clone(&host)) {
+            former.close();
+        }
+        host.start();
+    }
+
+    fn resign(&self, index: i32) {
+        if let Some(host) = self.hosts.write().remove(&index) {
+            host.close();
+        }
+    }
+
+    fn on_image(&self, update: &ImageUpdate<'_>) {
+        for host in self.all_hosts() {
+            host.on_image(update);
+        }
+    }
+
+    fn stop(&self) {
+        self.stopped.store(true, Ordering::Release);
+        for host in std::mem::take(&mut *self.hosts.write()).into_values() {
+            host.close();
+        }
+    }
+}

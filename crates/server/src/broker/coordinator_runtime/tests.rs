@@ -1,0 +1,250 @@
+//! A coordinator whose partition changes hands.
+
+use ottla_commit_log::{
+    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
+};
+use ottla_model::{NodeId, PartitionEpoch, TopicPartition, Uuid};
+use ottla_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
+use ottla_record::validate::ProduceRules;
+use ottla_replication::Registration;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator, Request, Response};
+use ottla_coordinator::{ClientContext, ImageUpdate};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_protocol::Str;
+use ottla_record::Compression;
+use ottla_rpc::RpcNetwork;
+use tokio::time::timeout;
+
+use super::load::replay_chunk;
+use super::{CoordinatorRuntime, Coordinators, InterBrokerClient, RuntimeConfig};
+use crate::broker::partition::tests::replica_context;
+use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
+
+const SELF: NodeId = NodeId(1);
+const OTHER: NodeId = NodeId(2);
+
+/// For tests in which nobody's patience is to end.
+const PATIENCE_MS: i64 = 600_000;
+
+struct Host {
+    groups: CoordinatorRuntime<GroupCoordinator>,
+    partition: Arc<PartitionHandle>,
+}
+
+impl Host {
+    async fn new(write_timeout_ms: i64) -> Self {
+        let files = FileCache::new(Arc::new(SimDisk::new()), 16);
+        let dir = LogDir::open(LogContext { files, tails: TailBudget::new(1 << 20) }, "/data").unwrap();
+        let name = TopicPartition::new("__consumer_offsets", 0);
+        let log = dir.create_log(&name, Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
+        let shard = Shard::new();
+        let owner = Arc::clone(&shard);
+        let context = replica_context();
+        let place = (Uuid::ONE, Syncer::new());
+        let rules = ProduceRules::default();
+        let make = move |slot| Partition::new(log, Uuid::ONE, true, rules, (owner, slot), place, context);
+        let partition = shard.run(move |state| {
+            let slot = state.add(make);
+            Arc::clone(&state.partition(slot).unwrap().handle)
+        });
+        let config = RuntimeConfig {
+            topic: "__consumer_offsets",
+            partitions: 1,
+            compression: Compression::NONE,
+            load_buffer_bytes: 1 << 20,
+            commit_timeout: Duration::from_millis(write_timeout_ms as u64),
+        };
+        let machine = CoordinatorConfig { write_timeout_ms, ..Default::default() };
+        let brokers = InterBrokerClient::new(
+            RpcNetwork::new(),
+            Arc::default(),
+            "PLAINTEXT".into(),
+            "test".into(),
+            Duration::ZERO,
+        );
+        Self {
+            groups: CoordinatorRuntime::new(config, machine, Arc::default(), brokers),
+            partition: partition.await,
+        }
+    }
+
+    /// The metadata gives the partition to `leader`, as the shard sees it.
+    async fn apply(&self, leader: NodeId, epoch: i32, partition_epoch: i32, isr: &[NodeId]) {
+        let registration = Registration {
+            replicas: vec![SELF, OTHER],
+            isr: isr.to_vec(),
+            leader,
+            leader_epoch: LeaderEpoch(epoch),
+            partition_epoch: PartitionEpoch(partition_epoch),
+        };
+        let slot = self.partition.slot;
+        let apply = move |state: &mut crate::broker::partition::ShardState| {
+            state.partition(slot).unwrap().apply(&registration, Millis(1));
+        };
+        self.partition.shard.run(apply).await;
+    }
+
+    async fn ask(&self, request: Request) -> Result<Response, ErrorCode> {
+        self.groups.request("g", ClientContext::default(), request).await
+    }
+
+    async fn commit(&self, committed_offset: i64) -> Result<i16, ErrorCode> {
+        let partition = OffsetCommitRequestPartition { committed_offset, ..Default::default() };
+        let name = Str::from("t");
+        let topics =
+            vec![OffsetCommitRequestTopic { name, partitions: vec![partition], ..Default::default() }];
+        let group_id = Str::from("g");
+        let request =
+            OffsetCommitRequest { group_id, generation_id_or_member_epoch: -1, topics, ..Default::default() };
+        match self.ask(Request::OffsetCommit(request)).await? {
+            Response::OffsetCommit(response) => Ok(response.topics[0].partitions[0].error_code),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn committed(&self) -> Result<i64, ErrorCode> {
+        let group = OffsetFetchRequestGroup { group_id: Str::from("g"), ..Default::default() };
+        match self.ask(Request::OffsetFetch { group, require_stable: false }).await? {
+            Response::OffsetFetch(group) => {
+                Ok(group.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset))
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// What is committed, as soon as the coordinator tells.
+    async fn committed_when_loaded(&self) -> i64 {
+        when_told(async || self.committed().await).await
+    }
+
+    /// The ids of all groups.
+    async fn list(&self) -> Result<Vec<Str>, ErrorCode> {
+        let asked = || Request::ListGroups(Default::default());
+        let mut responses = self.groups.request_all(&ClientContext::default(), asked).await?;
+        match responses.remove(0) {
+            Response::ListGroups(groups) => Ok(groups.into_iter().map(|group| group.group_id).collect()),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// The first answer that is not that the coordinator loads.
+async fn when_told<T>(ask: impl AsyncFn() -> Result<T, ErrorCode>) -> T {
+    let told = async {
+        loop {
+            match ask().await {
+                Err(ErrorCode::CoordinatorLoadInProgress) => tokio::task::yield_now().await,
+                told => return told.unwrap(),
+            }
+        }
+    };
+    timeout(Duration::from_secs(10), told).await.expect("the coordinator is loaded")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_tells_nothing_that_might_be_taken_back() {
+    let host = Arc::new(Host::new(PATIENCE_MS).await);
+    assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
+    host.apply(SELF, 0, 0, &[SELF]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    assert_eq!(host.commit(10).await, Ok(0));
+
+    // With a second replica in sync that fetches nothing, a commit waits.
+    host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
+    assert_eq!(host.commit(11).await, Ok(ErrorCode::NotCoordinator.code()), "it appends in the epoch before");
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
+    assert_eq!(host.committed().await, Ok(10), "the same broker leads: its coordinator goes on");
+    let asking = Arc::clone(&host);
+    let waiting = tokio::spawn(async move { asking.commit(20).await });
+    while host.partition.view().log_end_offset() == host.partition.view().high_watermark() {
+        tokio::task::yield_now().await;
+    }
+
+    // After another has led, the coordinator finds the commit in the log, where it may not stay.
+    host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
+    assert_eq!(waiting.await.unwrap(), Ok(ErrorCode::NotCoordinator.code()));
+    for _ in 0..100 {
+        tokio::task::spawn_blocking(|| ()).await.unwrap();
+        assert_eq!(host.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    }
+    // The other replica is out: what this one has is what there is.
+    host.apply(SELF, 3, 3, &[SELF]).await;
+    assert_eq!(host.committed_when_loaded().await, 20);
+
+    host.apply(OTHER, 4, 4, &[SELF, OTHER]).await;
+    host.groups.follow(0, None, LeaderEpoch(4));
+    assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
+}
+
+/// As when one image moves the coordinator here and deletes the topic.
+#[tokio::test]
+async fn a_topic_that_is_deleted_while_a_coordinator_loads_leaves_no_offsets() {
+    let host = Host::new(PATIENCE_MS).await;
+    host.apply(SELF, 0, 0, &[SELF]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    assert_eq!(host.commit(10).await, Ok(0));
+    host.apply(SELF, 2, 1, &[SELF]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(2));
+    let (image, changes) = (&Arc::default(), &Default::default());
+    host.groups.on_image(&ImageUpdate { image, changes, deleted_topics: &[("t".into(), Uuid::ZERO)] });
+    assert_eq!(host.committed_when_loaded().await, -1);
+}
+
+/// With too few replicas in sync nothing more is committed, for hours perhaps.
+#[tokio::test]
+async fn groups_are_listed_though_the_last_records_are_not_committed() {
+    let host = Host::new(1).await;
+    host.apply(SELF, 0, 0, &[SELF]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    assert_eq!(host.commit(10).await, Ok(0));
+    host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
+    host.ask(Request::DeleteGroups(vec!["g".into()])).await.expect("an answer, though it is not deleted yet");
+
+    host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
+    host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
+    assert_eq!(when_told(async || host.list().await).await, ["g"], "its deletion might be taken back");
+    assert_eq!(host.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
+    host.apply(SELF, 3, 3, &[SELF]).await;
+    assert_eq!(host.committed_when_loaded().await, -1);
+    assert_eq!(host.list().await, Ok(vec![]));
+}
+
+/// In format 1, as an offset of 2016 that nobody has moved since.
+#[test]
+fn what_old_brokers_wrote_is_loaded() {
+    let string = |text: &str| [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat();
+    let key = [&1i16.to_be_bytes()[..], &string("g"), &string("t"), &0i32.to_be_bytes()].concat();
+    let times = [1i64.to_be_bytes(), i64::MAX.to_be_bytes()].concat();
+    let value = [&1i16.to_be_bytes()[..], &77i64.to_be_bytes(), &string(""), &times].concat();
+    let sized = |bytes: &[u8]| [&(bytes.len() as i32).to_be_bytes(), bytes].concat();
+    let body = [&[1, 0][..], &5i64.to_be_bytes(), &sized(&key), &sized(&value)].concat();
+    let crc = crc32fast::hash(&body).to_be_bytes();
+    let message = [&0i64.to_be_bytes()[..], &sized(&[&crc[..], &body].concat())].concat();
+
+    let disk = SimDisk::new();
+    let open = || {
+        let files = FileCache::new(Arc::new(disk.clone()), 16);
+        LogDir::open(LogContext { files, tails: TailBudget::new(1 << 20) }, "/data").unwrap()
+    };
+    let dir = open();
+    let name = TopicPartition::new("__consumer_offsets", 0);
+    dir.create_log(&name, Uuid::ONE, LogConfig::default(), Millis(1)).unwrap().close().unwrap();
+    dir.unlock().unwrap();
+    let path = "/data/__consumer_offsets-0/00000000000000000000.log";
+    disk.open(path.as_ref(), OpenMode::ReadWrite).unwrap().write_all_at(&message, 0).unwrap();
+    let loaded = open().load_all(1, &|_, _| Disposition::Load(LogConfig::default()), Millis(1)).unwrap();
+    let view = loaded.logs[0].view();
+
+    let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 0);
+    let end = replay_chunk(&view, Offset(0), view.log_end_offset(), 1000, &mut coordinator).unwrap();
+    assert_eq!((end, coordinator.counts().offsets), (Offset(1), 1));
+}

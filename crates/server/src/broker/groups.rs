@@ -1,0 +1,49 @@
+//! Sets up the coordinator runtime for consumer groups.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator};
+use ottla_record::{Codec, Compression};
+use ottla_rpc::RpcNetwork;
+
+use super::context::BrokerContext;
+use super::coordinator_runtime::{CoordinatorRuntime, InterBrokerClient, RuntimeConfig};
+use super::internal_topics::CONSUMER_OFFSETS;
+
+/// The group coordinators of this broker.
+pub type GroupCoordinators = CoordinatorRuntime<GroupCoordinator>;
+
+/// The timeout of a coordinator's requests to brokers: Apache Kafka's default of `request.timeout.ms`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the runtime for `__consumer_offsets`, configured by the broker's `group.*` and `offsets.*` configs.
+pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoordinators> {
+    let (groups, offsets) = (&broker.config.groups, &broker.config.offsets);
+    let machine = CoordinatorConfig {
+        min_session_timeout_ms: groups.min_session_timeout_ms,
+        max_session_timeout_ms: groups.max_session_timeout_ms,
+        initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
+        max_size: usize::try_from(groups.size_max).unwrap_or(0),
+        offsets_retention_ms: i64::from(offsets.retention_minutes) * 60_000,
+        offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,
+        offset_metadata_max: usize::try_from(offsets.metadata_bytes_max).unwrap_or(0),
+        write_timeout_ms: i64::from(offsets.commit_timeout_ms),
+    };
+    let codec = u8::try_from(offsets.topic_compression_codec).ok().and_then(Codec::from_id);
+    let config = RuntimeConfig {
+        topic: CONSUMER_OFFSETS,
+        partitions: offsets.topic_num_partitions,
+        compression: Compression::of(codec.unwrap_or(Codec::None)),
+        load_buffer_bytes: usize::try_from(offsets.load_buffer_bytes).unwrap_or(0).max(1),
+        commit_timeout: Duration::from_millis(machine.write_timeout_ms.max(0) as u64),
+    };
+    let brokers = InterBrokerClient::new(
+        network,
+        broker.shared_image(),
+        broker.config.inter_broker_listener.clone(),
+        format!("broker-{}-group-coordinator", broker.node_id),
+        REQUEST_TIMEOUT,
+    );
+    Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), brokers))
+}

@@ -1,0 +1,77 @@
+//! Owns the broker's shards and the table that finds a partition in them.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use ottla_metadata::TopicImage;
+use ottla_model::{ErrorCode, TopicPartition, Uuid};
+
+use super::replica::{PartitionHandle, Shard, ShardState};
+use super::table::PartitionTable;
+use crate::broker::context::SharedImage;
+
+/// Enough shards that two busy partitions seldom share one, and few enough that appends are written together.
+const SHARDS_PER_CORE: usize = 4;
+
+/// All partitions of this broker.
+pub struct Partitions {
+    image: SharedImage,
+    shards: Vec<Arc<Shard>>,
+    table: ArcSwap<PartitionTable>,
+}
+
+impl Partitions {
+    /// Returns a registry without partitions. Must be called inside a runtime.
+    pub fn new(image: SharedImage) -> Arc<Self> {
+        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
+        let shards = (0..cores * SHARDS_PER_CORE).map(|_| Shard::new()).collect();
+        Arc::new(Self { image, shards, table: ArcSwap::default() })
+    }
+
+    /// Errors: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.
+    pub fn by_id(&self, id: Uuid, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        let found = self.table.load().by_id(id, partition);
+        found.map_err(|error| unless_known(error, self.image.load().topics.by_id(id), partition))
+    }
+
+    /// Errors: UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.
+    pub fn by_name(&self, topic: &str, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        let found = self.table.load().by_name(topic, partition);
+        found.map_err(|error| unless_known(error, self.image.load().topics.by_name(topic), partition))
+    }
+
+    /// Returns the current table.
+    pub fn table(&self) -> Arc<PartitionTable> {
+        self.table.load_full()
+    }
+
+    /// Replaces the table. Only the reconciler calls this.
+    pub fn publish(&self, table: PartitionTable) {
+        self.table.store(Arc::new(table));
+    }
+
+    /// Returns the shard for a partition. Consecutive partitions of a topic go to different shards.
+    pub fn shard_of(&self, partition: &TopicPartition) -> &Arc<Shard> {
+        let hash =
+            partition.topic.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+        &self.shards[hash.wrapping_add(partition.partition as u32) as usize % self.shards.len()]
+    }
+}
+
+/// A shard and its partitions refer to each other. Emptying the shards frees both, and the directory locks with them.
+impl Drop for Partitions {
+    fn drop(&mut self) {
+        for shard in &self.shards {
+            shard.submit(ShardState::forget);
+        }
+    }
+}
+
+/// Returns the error for a partition that is not in the table. If the metadata has the partition, it is either about
+/// to be created or stored in a directory that has been offline since the start.
+fn unless_known(error: ErrorCode, topic: Option<&Arc<TopicImage>>, partition: i32) -> ErrorCode {
+    match topic.and_then(|topic| topic.partitions.get(&partition)) {
+        Some(_) => ErrorCode::NotLeaderOrFollower,
+        None => error,
+    }
+}

@@ -1,0 +1,96 @@
+//! Assembles the parts of a broker.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use arc_swap::Guard;
+use ottla_metadata::MetadataImage;
+use ottla_model::Uuid;
+use ottla_rpc::RpcNetwork;
+use ottla_runtime::clock;
+use ottla_transport::Stalls;
+use parking_lot::Mutex;
+
+use super::auto_topics::AutoTopics;
+use super::context::BrokerContext;
+use super::fetch_session::FetchSessions;
+use super::groups::{self, GroupCoordinators};
+use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
+use super::partition::{PartitionHandle, Partitions};
+use super::producer_ids::ProducerIds;
+use super::reconcile::Reconciler;
+use super::replication::Replication;
+use super::session::Session;
+
+/// The parts of a broker that request handlers work with. A node that is only a controller has them too, but empty.
+pub struct Broker {
+    pub context: Arc<BrokerContext>,
+    pub partitions: Arc<Partitions>,
+    pub replication: Replication,
+    pub log_dirs: Arc<LogDirs>,
+    pub log_dir_moves: Arc<LogDirMoves>,
+    /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
+    pub groups: Arc<GroupCoordinators>,
+    pub reconciler: Arc<Mutex<Reconciler>>,
+    /// The fetch sessions of consumers.
+    pub fetch_sessions: FetchSessions,
+    pub producer_ids: ProducerIds,
+    pub auto_topics: AutoTopics,
+    /// The session with the controller.
+    pub session: Arc<Session>,
+    /// Detects slow disk reads of fetches.
+    pub reads: Stalls,
+}
+
+impl Broker {
+    /// Returns a broker without partitions. Must be called inside a runtime.
+    pub fn new(
+        context: Arc<BrokerContext>,
+        network: Arc<RpcNetwork>,
+        dirs: Vec<BrokerDir>,
+        unopened_dirs: Vec<PathBuf>,
+    ) -> Arc<Self> {
+        // Fetch session ids must differ from those of an earlier run.
+        let seed = clock::now().0 as u64;
+        let partitions = Partitions::new(context.shared_image());
+        let replication = Replication::new(context.clone(), network.clone(), seed);
+        let fetchers = &replication.fetchers;
+        let log_dirs =
+            LogDirs::new(context.clone(), partitions.clone(), fetchers.clone(), dirs, unopened_dirs);
+        let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
+        let groups = groups::runtime(&context, network);
+        let reconciler = Reconciler::new(
+            context.clone(),
+            partitions.clone(),
+            log_dirs.clone(),
+            log_dir_moves.clone(),
+            fetchers.clone(),
+            vec![groups.clone()],
+        );
+        let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
+        Arc::new(Self {
+            partitions,
+            replication,
+            log_dirs,
+            log_dir_moves,
+            groups,
+            reconciler: Arc::new(Mutex::new(reconciler)),
+            fetch_sessions: FetchSessions::new(slots_max, seed),
+            producer_ids: ProducerIds::default(),
+            auto_topics: AutoTopics::new(context.clone()),
+            session: Session::new(&context.config),
+            reads: Stalls::default(),
+            context,
+        })
+    }
+
+    /// Returns the newest cluster metadata that this node has.
+    pub fn image(&self) -> Guard<Arc<MetadataImage>> {
+        self.context.image()
+    }
+
+    /// Starts to move a partition to the log directory `to`.
+    pub fn start_move(&self, partition: &Arc<PartitionHandle>, to: Uuid) {
+        self.log_dir_moves.start(partition, to, None, self.reconciler.clone());
+    }
+}
