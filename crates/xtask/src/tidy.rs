@@ -1,4 +1,8 @@
-//! `cargo xtask tidy`: rules of the house that a tool can hold, each with its reason.
+//! `cargo xtask tidy`: the rules of the code base that a tool can check, each with its reason.
+
+mod imports;
+mod modules;
+mod purity;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +20,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("raft", &["model"]),
     ("metadata", &["model", "protocol"]),
     ("controller", &["model", "protocol", "metadata"]),
-    ("coordinator", &["model", "protocol"]),
+    ("coordinator", &["model", "protocol", "metadata"]),
     ("replication", &["model"]),
     ("commit-log", &["model", "record"]),
     ("transport", &[]),
@@ -68,26 +72,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("xtask", &["model", "protocol", "bench"]),
 ];
 
-/// Crates without I/O, clock, threads or randomness, and what would give them some.
-const PURE: &[&str] =
-    &["model", "protocol", "record", "raft", "metadata", "controller", "coordinator", "replication"];
-const IMPURE: &[&str] = &[
-    "std::fs",
-    "std::net",
-    "std::thread::spawn",
-    "SystemTime::now",
-    "Instant::now",
-    "tokio::",
-    "rand::",
-    "File::open",
-];
-
 /// Names that say nothing about the concept inside.
 const EMPTY_NAMES: &[&str] = &["utils.rs", "util.rs", "common.rs", "helpers.rs", "types.rs", "misc.rs"];
 
-/// A file above this size says in its head why it is one concept (`//! Long because …`).
+/// A file above this size says in its module documentation why it is one concept (`//! Long because …`).
 const LINES_MAX: usize = 800;
-/// Comments longer than this, in characters, do not fit beside a second window. Code is cut by rustfmt; a table of
+/// Comments longer than this, in characters, do not fit beside a second window. Code is wrapped by rustfmt; a table of
 /// values may be as wide as it is.
 const COMMENT_WIDTH_MAX: usize = 120;
 
@@ -95,6 +85,10 @@ pub fn run() -> Result<()> {
     let root = root();
     let mut faults = Vec::new();
     check_dependencies(&root, &mut faults)?;
+    for name in purity::PURE_CRATES {
+        faults.extend(purity::check(&modules::of_crate(&root, name)?));
+    }
+    faults.extend(imports::check(&modules::of_crate(&root, "server")?, imports::SERVER_ORDER));
     for path in tracked(&root)? {
         let Ok(text) = fs::read_to_string(root.join(&path)) else { continue };
         check_text(&root, &path, &text, &mut faults);
@@ -103,9 +97,9 @@ pub fn run() -> Result<()> {
         }
     }
     if !faults.is_empty() {
-        bail!("{} faults:\n{}", faults.len(), faults.join("\n"));
+        bail!("tidy found {} problems:\n{}", faults.len(), faults.join("\n"));
     }
-    println!("tidy: nothing to mend");
+    println!("tidy: no problems found");
     Ok(())
 }
 
@@ -130,7 +124,7 @@ fn check_dependencies(root: &Path, faults: &mut Vec<String>) -> Result<()> {
             faults.push(format!("crates/{folder} is not in the table of dependencies in xtask tidy"));
             continue;
         };
-        // Tests may use more: only what ships is held.
+        // Tests may use more: only the shipped dependencies are checked.
         let shipped = manifest.split("[dev-dependencies]").next().unwrap_or_default();
         for line in shipped.lines() {
             if let Some(name) =
@@ -144,7 +138,7 @@ fn check_dependencies(root: &Path, faults: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// What no file of the project may contain: marks of unfinished work, and pointers at what a reader does not have.
+/// What no file of the project may contain: marks of unfinished work, and references to Markdown files that do not exist.
 fn check_text(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
     if path.ends_with("tidy.rs") || path.starts_with("testdata") {
         return;
@@ -172,7 +166,7 @@ fn check_text(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-/// Names of Markdown files in a line, as in `docs/formats/segment.md`; what stands behind `://` is elsewhere.
+/// Names of Markdown files in a line, as in `docs/formats/segment.md`; URLs are skipped.
 fn pointers(line: &str) -> impl Iterator<Item = &str> {
     let words = line.split(|c: char| !(c.is_ascii_alphanumeric() || "/._-:".contains(c)));
     words.filter(|word| {
@@ -184,31 +178,25 @@ fn check_source(path: &Path, text: &str, faults: &mut Vec<String>) {
     let shown = path.display();
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if EMPTY_NAMES.contains(&name) {
-        faults.push(format!("{shown}: name the concept instead"));
+        faults.push(format!("{shown}: name the file after the concept that it contains"));
     }
     let lines = text.lines().count();
     if lines > LINES_MAX && !text.lines().take(30).any(|line| line.starts_with("//! Long because")) {
-        faults.push(format!("{shown}: {lines} lines; split it, or say `//! Long because …` in its head"));
+        faults.push(format!(
+            "{shown}: {lines} lines; split it, or say `//! Long because …` in its module documentation"
+        ));
     }
     if !text.starts_with("//!")
         && !path.ends_with("build.rs")
         && path.components().any(|c| c.as_os_str() == "src")
     {
-        faults.push(format!("{shown}: the head does not say what the module owns"));
+        faults.push(format!("{shown}: start the file with `//!` and say what the module owns"));
     }
     for word in ["todo!(", "unimplemented!(", "#[ignore", "thread::sleep"] {
         // A test that sleeps is slow or flaky; a program that sleeps hides an event that it should wait for.
         // Where there is no event, `// tidy: <word>` and the reason.
         if !path.ends_with("tidy.rs") && text.contains(word) && !text.contains(&format!("tidy: {word}")) {
             faults.push(format!("{shown}: contains {word}"));
-        }
-    }
-    let is_pure = PURE.iter().any(|folder| path.starts_with(Path::new("crates").join(folder).join("src")));
-    let is_test = path.components().any(|component| component.as_os_str() == "tests");
-    if is_pure && !is_test {
-        let shipped = text.split("#[cfg(test)]").next().unwrap_or_default();
-        for word in IMPURE.iter().filter(|word| shipped.contains(**word)) {
-            faults.push(format!("{shown}: a pure crate uses {word}"));
         }
     }
 }
