@@ -1,4 +1,4 @@
-//! Time, as step machines and logs are told it: the wall's for what is written, a steady one for what is waited for.
+//! The time sources for state machines and logs: wall-clock time for timestamps, and a monotonic clock for timeouts.
 
 use std::cell::RefCell;
 use std::sync::{Arc, LazyLock};
@@ -6,39 +6,40 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ottla_model::Millis;
 
-/// A clock that is not the machine's.
+/// A replacement for the system clock.
 pub trait Clock: Send + Sync {
-    /// The wall's time.
+    /// Returns the wall-clock time.
     fn now(&self) -> Millis;
 
-    /// As [`steady`].
+    /// Returns the monotonic time. See [`steady`].
     fn steady(&self) -> Millis {
         self.now()
     }
 
-    /// How long the sync of a file takes that begins now, beside what the disk itself needs.
+    /// Returns the simulated latency of a file sync that starts now, in addition to the time that the disk takes.
     fn sync_time(&self) -> Duration {
         Duration::ZERO
     }
 }
 
 thread_local! {
-    static OF_THREAD: RefCell<Option<Arc<dyn Clock>>> = const { RefCell::new(None) };
+    static THREAD_CLOCK: RefCell<Option<Arc<dyn Clock>>> = const { RefCell::new(None) };
 }
 
-/// The time now. A machine's clock before 1970 reads as 0.
+/// Returns the wall-clock time. A system clock set before 1970 reads as 0.
 pub fn now() -> Millis {
-    OF_THREAD.with_borrow(|clock| match clock {
+    THREAD_CLOCK.with_borrow(|clock| match clock {
         Some(clock) => clock.now(),
         None => Millis(since_epoch().as_millis() as i64),
     })
 }
 
-/// Time that does not jump when somebody sets the clock, which must not end sessions nor start elections: what has
-/// passed since the wall's time was first asked for.
+/// Returns the monotonic time: the wall-clock time of the first call plus the time elapsed since then.
+///
+/// It does not jump when the system clock is set, which must not expire sessions or start elections.
 pub fn steady() -> Millis {
     static BEGAN: LazyLock<(Instant, Duration)> = LazyLock::new(|| (Instant::now(), since_epoch()));
-    OF_THREAD.with_borrow(|clock| match clock {
+    THREAD_CLOCK.with_borrow(|clock| match clock {
         Some(clock) => clock.steady(),
         None => {
             let (began, at) = *BEGAN;
@@ -47,21 +48,21 @@ pub fn steady() -> Millis {
     })
 }
 
-/// As [`Clock::sync_time`]; nothing on the machine's clock.
+/// Returns [`Clock::sync_time`] of this thread's clock, or zero for the system clock.
 pub(crate) fn sync_time() -> Duration {
-    OF_THREAD.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, |clock| clock.sync_time()))
+    THREAD_CLOCK.with_borrow(|clock| clock.as_ref().map_or(Duration::ZERO, |clock| clock.sync_time()))
 }
 
 fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Has this thread, and the loops that are started on it, go by another clock; `None` for the machine's.
+/// Sets the clock of this thread and of the loops started from it. `None` selects the system clock.
 pub fn set_for_thread(clock: Option<Arc<dyn Clock>>) {
-    OF_THREAD.set(clock);
+    THREAD_CLOCK.set(clock);
 }
 
-/// What this thread goes by.
+/// Returns this thread's clock, or `None` if it uses the system clock.
 pub(crate) fn of_thread() -> Option<Arc<dyn Clock>> {
-    OF_THREAD.with_borrow(Clone::clone)
+    THREAD_CLOCK.with_borrow(Clone::clone)
 }

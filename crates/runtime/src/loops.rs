@@ -1,5 +1,7 @@
-//! Loops beside the requests, and work that takes long. Each loop has a thread of its own and may block it; in a
-//! runtime of one thread, where nothing else would run meanwhile, loops are its tasks and work is done on the spot.
+//! Background loops and long-running work.
+//!
+//! Each loop has its own thread and may block it. On a single-threaded runtime, where nothing else would run in the
+//! meantime, loops are tasks and long-running work runs inline.
 
 use std::cell::Cell;
 use std::io;
@@ -17,11 +19,11 @@ use tokio::time::Instant;
 
 use crate::clock;
 
-/// A wait that is meant to last for ever.
+/// The timeout that stands for an unlimited wait.
 const FOREVER: Duration = Duration::from_secs(365 * 86_400);
 
 thread_local! {
-    /// On a loop's own thread: when to look again though nobody has woken it.
+    /// The time at which to poll the loop again without a wake-up. Set only on a loop's own thread.
     static WAKE_AT: Cell<Option<WakeAt>> = const { Cell::new(None) };
 }
 
@@ -31,25 +33,25 @@ enum WakeAt {
     Time(Instant),
 }
 
-/// A loop that was started.
+/// A handle to a running loop.
 pub struct Loop {
     ended: oneshot::Receiver<()>,
 }
 
 impl Loop {
-    /// Waits until the loop has ended, by a panic too.
+    /// Waits until the loop has exited or panicked.
     pub async fn ended(self) {
         let _ = self.ended.await;
     }
 }
 
-/// Whether everything shares one thread.
+/// Returns whether `runtime` is single-threaded.
 pub fn is_one_thread(runtime: &Handle) -> bool {
     runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 
-/// Starts a loop. Must be called inside a runtime, in which the loop may start tasks. It may await channels and
-/// [`receive`], and no timers.
+/// Starts a loop. Must be called inside a runtime, on which the loop may spawn tasks. The loop may await channels and
+/// [`receive`], but not timers.
 pub fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Loop> {
     let (end, ended) = oneshot::channel();
     let work = async move {
@@ -70,7 +72,7 @@ pub fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io:
     Ok(Loop { ended })
 }
 
-/// Does work that takes long where it holds up nobody who could go on.
+/// Runs long-running work without blocking other tasks.
 pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
     if is_one_thread(&Handle::current()) {
         return Ok(work());
@@ -83,7 +85,7 @@ pub async fn run_long<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     .await
 }
 
-/// Waits as long as a sync takes beside what the disk needs, in a runtime of one thread, where that is on the spot.
+/// Sleeps for the simulated sync latency on a single-threaded runtime, where the sync itself runs inline.
 pub async fn await_sync_time() {
     let time = clock::sync_time();
     if !time.is_zero() && is_one_thread(&Handle::current()) {
@@ -91,7 +93,7 @@ pub async fn await_sync_time() {
     }
 }
 
-/// As [`run_long`], for work that borrows.
+/// Runs long-running work like [`run_long`], but on the calling thread, so that the work can borrow.
 pub fn run_long_here<T>(work: impl FnOnce() -> T) -> T {
     match is_one_thread(&Handle::current()) {
         true => work(),
@@ -99,7 +101,7 @@ pub fn run_long_here<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// The next message, unless none comes in time.
+/// Receives the next message, waiting for at most `timeout`.
 pub async fn receive<T>(
     inbox: &mut mpsc::UnboundedReceiver<T>,
     timeout: Duration,
@@ -134,7 +136,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a loop on this thread: without the runtime's timers, so that a wait costs one system call.
+/// Runs a loop on this thread. It does not use the runtime's timers, so a wait costs one system call.
 fn block_on(work: impl Future<Output = ()>) {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut work = pin!(work);
@@ -156,33 +158,33 @@ fn block_on(work: impl Future<Output = ()>) {
 mod tests {
     use super::*;
 
-    /// The same loop on a thread of its own and as a task: what comes in time, what does not, and the end.
-    async fn waits_and_ends() {
+    /// Checks that a loop receives a message, then times out, then sees the channel close.
+    async fn check_receive_timeout_and_close() {
         let (sender, mut inbox) = mpsc::unbounded_channel();
-        let (tell, told) = oneshot::channel();
+        let (result_sender, results) = oneshot::channel();
         let waiting = spawn("loop", async move {
             let first = receive(&mut inbox, Duration::MAX).await;
             let second = receive(&mut inbox, Duration::from_millis(1)).await;
             let third = receive(&mut inbox, Duration::MAX).await;
-            tell.send((first, second, third)).unwrap();
+            result_sender.send((first, second, third)).unwrap();
         })
         .unwrap();
         sender.send(7).unwrap();
-        // Long enough for the second wait in either case: nothing is sent before it is over.
+        // Keep the channel open until the second receive has timed out, on either kind of runtime.
         tokio::time::sleep(Duration::from_millis(50)).await;
         drop(sender);
         waiting.ended().await;
         let expected = (Ok(7), Err(RecvTimeoutError::Timeout), Err(RecvTimeoutError::Disconnected));
-        assert_eq!(told.await.unwrap(), expected);
+        assert_eq!(results.await.unwrap(), expected);
     }
 
     #[tokio::test]
-    async fn a_loop_is_a_task_where_there_is_one_thread() {
-        waits_and_ends().await;
+    async fn loop_runs_as_task_on_single_threaded_runtime() {
+        check_receive_timeout_and_close().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn a_loop_has_a_thread_where_there_are_several() {
-        waits_and_ends().await;
+    async fn loop_runs_on_own_thread_on_multi_threaded_runtime() {
+        check_receive_timeout_and_close().await;
     }
 }

@@ -1,5 +1,7 @@
-//! The newest value, and waiting for a newer one. What `tokio::sync::watch` does, but those who wait are woken in the
-//! order in which they came: tokio spreads them over several lists by chance, and a simulation could not be repeated.
+//! A channel that holds the latest value and lets receivers wait for a change.
+//!
+//! Unlike `tokio::sync::watch`, it wakes waiters in arrival order. Tokio distributes waiters randomly over several
+//! lists, which would make simulations irreproducible.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,24 +10,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
-/// Sets the value. When it is dropped nobody waits any longer.
+/// The sending half of the channel. Dropping it wakes all waiters.
 #[derive(Debug)]
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// Reads the value; each has its own idea of what is new.
+/// The receiving half of the channel. Each receiver tracks which version of the value it has seen.
 #[derive(Debug)]
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
 }
 
-/// The sender is gone.
+/// The error returned when the sender has been dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Closed;
 
 #[derive(Debug)]
 struct Shared<T> {
-    /// With the number of changes so far.
+    /// The number of changes so far, and the value.
     value: RwLock<(u64, T)>,
     changed: Notify,
     closed: AtomicBool,
@@ -48,10 +50,10 @@ impl<T> Sender<T> {
             before = before.take().map(|value| std::mem::replace(known, value));
             true
         });
-        before.expect("invariant: replaced above")
+        before.expect("invariant: the closure stored the previous value")
     }
 
-    /// Tells those who wait if `modify` says that it changed something.
+    /// Calls `modify` on the value, and notifies the waiters if it returns true.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) {
         let mut value = self.0.value.write();
         if modify(&mut value.1) {
@@ -86,7 +88,7 @@ impl<T> Receiver<T> {
         self.wait(|version, _| version != seen).await
     }
 
-    /// Waits until a value, the present one perhaps, is as it is wanted.
+    /// Waits until the value satisfies `is_wanted`. The current value is checked first.
     pub async fn wait_for(&mut self, mut is_wanted: impl FnMut(&T) -> bool) -> Result<(), Closed> {
         self.wait(|_, value| is_wanted(value)).await
     }
@@ -95,7 +97,7 @@ impl<T> Receiver<T> {
         let shared = Arc::clone(&self.shared);
         loop {
             let mut changed = pin!(shared.changed.notified());
-            // Registered before the look, so that a change in between is not missed.
+            // Register before checking the value, so that a change in between is not missed.
             changed.as_mut().enable();
             let closed = shared.closed.load(Ordering::Acquire);
             {
@@ -124,7 +126,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_change_is_seen_once_by_each_and_the_end_by_all() {
+    async fn each_receiver_sees_a_change_once_and_then_the_close() {
         let (sender, mut first) = channel(1);
         let mut second = first.clone();
         assert_eq!(sender.send_replace(2), 1);
@@ -138,7 +140,7 @@ mod tests {
         assert_eq!(waited, Ok(()));
         drop(sender);
         assert_eq!(first.changed().await, Err(Closed));
-        assert_eq!(second.changed().await, Ok(()), "of the change before the end");
+        assert_eq!(second.changed().await, Ok(()), "a change before the close is still delivered");
         assert_eq!(second.wait_for(|value| *value == 4).await, Err(Closed));
     }
 }

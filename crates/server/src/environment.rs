@@ -11,17 +11,17 @@ use tokio::runtime::Handle;
 
 use crate::api::{AllowAll, Authorizer, RequestHook};
 
-/// Disk and network of a node; the machine's own unless said otherwise.
+/// The external dependencies of a node. The default uses the real disk and network.
 #[derive(Clone, Debug)]
 pub struct Environment {
     pub disk: Arc<dyn Disk>,
     pub network: Arc<dyn Network>,
-    /// Where the quorum's connections are served, so that no disk of data holds up an election; unless said, in the
-    /// runtime that starts the node.
+    /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
+    /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
     /// Authorizes every request. The default allows all.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Who steps in before requests are handled; nobody, but in tests.
+    /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
 }
 

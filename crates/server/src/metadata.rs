@@ -1,8 +1,8 @@
-//! What this node knows of the cluster: committed records become images, images are published.
+//! The node's view of the cluster: builds metadata images from committed records and publishes them.
 //!
-//! Owns the newest image and the order in which it reaches the node's parts. Images are built on the quorum's thread
-//! and acted on by another: a thousand logs to be made must not keep the quorum from answering. Must not know where
-//! records come from, or who decides.
+//! This module owns the latest image and the order in which the node's components receive it. Images are built on the
+//! quorum thread and published on another thread, so that creating a thousand logs does not block the quorum. The
+//! module must not depend on the source of the records or on the controller.
 
 use std::io;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::quorum::snapshot::SnapshotId;
 use ottla_runtime::loops::{self, Loop};
 use ottla_runtime::watch;
 
-/// Acts on new metadata. Called on the publishing thread, in the order of registration, before the clients that caused
-/// the change are answered.
+/// A component that applies new metadata. Publishers are called on the publishing thread in registration order, before
+/// the clients that caused the change receive their responses.
 pub trait Publisher: Send {
-    /// `changes` names everything in which `image` differs from the one before (and may name more).
+    /// Applies `image`. `changes` lists every difference from the previous image, and may list more.
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>);
 }
 
-/// The newest image, for everyone. Cheap to clone; a request takes one image and keeps to it.
+/// A shared handle to the latest image. It is cheap to clone. A request takes one image and uses it throughout.
 #[derive(Clone, Debug)]
 pub struct MetadataHandle {
     image: Arc<ArcSwap<MetadataImage>>,
@@ -37,17 +37,18 @@ impl MetadataHandle {
         self.image.load_full()
     }
 
-    /// The cell in which the newest image stands.
+    /// Returns the cell that holds the latest image.
     pub fn shared(&self) -> Arc<ArcSwap<MetadataImage>> {
         Arc::clone(&self.image)
     }
 
-    /// As [`Self::image`], without touching the reference count; for a short look.
+    /// Returns the latest image like [`Self::image`], without changing its reference count. Hold the guard only
+    /// briefly.
     pub fn peek(&self) -> arc_swap::Guard<Arc<MetadataImage>> {
         self.image.load()
     }
 
-    /// Offset of the last record in the newest image.
+    /// Returns the offset of the last record in the latest image.
     pub fn offset(&self) -> Offset {
         *self.offset.borrow()
     }
@@ -66,23 +67,23 @@ impl MetadataHandle {
     }
 }
 
-/// Builds the images, and has them published.
+/// The builder of images, which also passes them to the publishers.
 pub struct MetadataLoader {
     image: Arc<MetadataImage>,
-    /// Records since `image`, while a metadata transaction is open or before they are published.
+    /// The records after `image` that are not published yet, for example because a metadata transaction is open.
     delta: Option<MetadataDelta>,
     last: Provenance,
     shared: Arc<ArcSwap<MetadataImage>>,
     offset: watch::Sender<Offset>,
-    /// There as soon as somebody acts on images.
+    /// Set when the first publisher is added.
     publishing: Option<Publishing>,
 }
 
-/// The thread on which images are acted on.
+/// The thread that calls the publishers.
 struct Publishing {
     tasks: mpsc::UnboundedSender<Task>,
     thread: Loop,
-    /// Of the last image that was handed over.
+    /// The offset of the last image sent to the thread.
     newest: Offset,
 }
 
@@ -92,7 +93,7 @@ enum Task {
 }
 
 impl Publishing {
-    /// `published` is told the offset of every image when all have acted on it.
+    /// Starts the thread. It calls `published` with the offset of each image after all publishers have applied it.
     fn start(
         shared: Arc<ArcSwap<MetadataImage>>,
         published: impl Fn(Offset) + Send + 'static,
@@ -110,9 +111,9 @@ impl Publishing {
                         published(image.provenance.offset);
                     }
                     Task::Add { mut publisher, image, added } => {
-                        publisher.publish(&everything(&image), &image);
+                        publisher.publish(&changes_from_empty(&image), &image);
                         publishers.push(publisher);
-                        // Whoever waited may have gone.
+                        // The receiver may have been dropped.
                         let _ = added.send(());
                     }
                 }
@@ -123,15 +124,15 @@ impl Publishing {
     }
 
     fn send(&self, task: Task) {
-        self.tasks.send(task).expect("invariant: the publishing thread ends after the loader");
+        self.tasks.send(task).expect("invariant: the publishing thread outlives the loader");
     }
 }
 
-/// What an image is beyond nothing.
-fn everything(image: &MetadataImage) -> MetadataChanges {
+/// Returns the changes from an empty image to `image`.
+fn changes_from_empty(image: &MetadataImage) -> MetadataChanges {
     let mut delta = MetadataDelta::new(&MetadataImage::default());
     for record in image.write(image.metadata_version()) {
-        delta.replay(&record).expect("invariant: what an image writes can be replayed");
+        delta.replay(&record).expect("invariant: the records of an image can be replayed");
     }
     delta.into_changes()
 }
@@ -146,8 +147,9 @@ impl MetadataLoader {
         (Self { image, delta: None, last, shared, offset: sender, publishing: None }, handle)
     }
 
-    /// Adds one who acts on images. It is told of everything that is known by now, and `added` when it has acted on
-    /// that. `published` must lead to [`Self::published`]. To be called inside the node's runtime.
+    /// Adds a publisher and sends it the whole current image. `added` is notified once the publisher has applied it.
+    ///
+    /// `published` must result in a call to [`Self::published`]. Must be called inside the node's runtime.
     pub fn add_publisher(
         &mut self,
         publisher: Box<dyn Publisher>,
@@ -163,12 +165,12 @@ impl MetadataLoader {
         Ok(())
     }
 
-    /// Everybody has acted on the image of this offset.
+    /// Records that all publishers have applied the image at `offset`.
     pub fn published(&mut self, offset: Offset) {
         self.offset.send_replace(offset);
     }
 
-    /// How much of what is committed below `high_watermark` everybody has acted on.
+    /// Returns the end offset of the committed records that all publishers have applied, at most `high_watermark`.
     pub fn published_end(&self, high_watermark: Offset) -> Offset {
         match self.is_publishing() {
             true => Offset(self.offset.borrow().0 + 1).min(high_watermark),
@@ -180,7 +182,7 @@ impl MetadataLoader {
         self.publishing.as_ref().is_some_and(|publishing| publishing.newest > *self.offset.borrow())
     }
 
-    /// Has everybody act on what was loaded; there are no images after this.
+    /// Waits until the publishers have applied all loaded images, and stops their thread. No images may follow.
     pub async fn close(&mut self) {
         if let Some(Publishing { tasks, thread, .. }) = self.publishing.take() {
             drop(tasks);
@@ -188,12 +190,12 @@ impl MetadataLoader {
         }
     }
 
-    /// The newest image.
+    /// Returns the latest image.
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
     }
 
-    /// Takes a snapshot in place of everything so far. Published with what follows.
+    /// Replaces all loaded metadata with a snapshot. The next [`Self::load`] publishes it.
     pub fn load_snapshot(
         &mut self,
         id: SnapshotId,
@@ -210,7 +212,7 @@ impl MetadataLoader {
         Ok(())
     }
 
-    /// Takes committed batches and publishes one image with all of them, and with a snapshot loaded before.
+    /// Replays committed batches and publishes one image that contains them and any snapshot loaded before.
     pub fn load(&mut self, batches: &[Committed]) -> Result<(), ReplayError> {
         if let Some(last) = batches.last() {
             let delta = self.delta.get_or_insert_with(|| MetadataDelta::new(&self.image));
@@ -224,7 +226,7 @@ impl MetadataLoader {
         Ok(())
     }
 
-    /// Whether a metadata transaction is open: what follows the newest image is not published yet.
+    /// Returns whether a metadata transaction is open. Its records are not published until it ends.
     pub fn in_transaction(&self) -> bool {
         self.delta.as_ref().is_some_and(MetadataDelta::in_transaction)
     }
@@ -236,7 +238,7 @@ impl MetadataLoader {
         let (offset, changes, is_publishing) =
             (image.provenance.offset, delta.into_changes(), self.is_publishing());
         match &mut self.publishing {
-            // What changes nothing, as most does while nothing happens, wakes nobody.
+            // Do not wake the publishing thread for an image without changes, the usual case in an idle cluster.
             Some(publishing) if is_publishing || !changes.is_empty() => {
                 publishing.newest = offset;
                 publishing.send(Task::Image { changes: Box::new(changes), image });
@@ -260,13 +262,13 @@ mod tests {
 
     struct Slow {
         seen: mpsc::Sender<i64>,
-        go_on: mpsc::Receiver<()>,
+        resume: mpsc::Receiver<()>,
     }
 
     impl Publisher for Slow {
         fn publish(&mut self, _: &MetadataChanges, image: &Arc<MetadataImage>) {
             self.seen.send(image.producer_ids.next_producer_id).unwrap();
-            self.go_on.recv().unwrap();
+            self.resume.recv().unwrap();
         }
     }
 
@@ -280,17 +282,17 @@ mod tests {
         ProducerIdsRecord { broker_id: 1, broker_epoch: 1, next_producer_id }.into()
     }
 
-    /// Who acts slowly holds up the answers to what he has not acted on, and nothing else.
+    /// A slow publisher delays only the responses that depend on images it has not applied yet.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn images_are_built_while_others_act_on_them_and_published_in_order() {
+    async fn slow_publisher_does_not_block_loading_and_gets_images_in_order() {
         let (mut loader, handle) = MetadataLoader::new();
         loader.load(&batch(0, ids(1000))).unwrap();
         assert_eq!((handle.offset(), loader.published_end(Offset(1))), (Offset(0), Offset(1)));
         let (seen, saw) = mpsc::channel();
-        let (proceed, go_on) = mpsc::channel();
+        let (proceed, resume) = mpsc::channel();
         let (done, published) = mpsc::channel();
         let (added, is_added) = oneshot::channel();
-        let publisher = Box::new(Slow { seen, go_on });
+        let publisher = Box::new(Slow { seen, resume });
         loader.add_publisher(publisher, added, move |offset| done.send(offset).unwrap()).unwrap();
         assert_eq!(saw.recv(), Ok(1000));
         proceed.send(()).unwrap();
@@ -298,7 +300,7 @@ mod tests {
 
         loader.load(&batch(1, ids(2000))).unwrap();
         assert_eq!(saw.recv(), Ok(2000));
-        // What changes nothing waits for its turn too.
+        // An image without changes is also published in order.
         loader.load(&batch(2, NoOpRecord {}.into())).unwrap();
         assert_eq!(loader.image().producer_ids.next_producer_id, 2000);
         assert_eq!((handle.offset(), loader.published_end(Offset(3))), (Offset(0), Offset(1)));
@@ -312,7 +314,7 @@ mod tests {
             loader.published(Offset(offset));
         }
         assert_eq!((handle.offset(), loader.published_end(Offset(3))), (Offset(2), Offset(3)));
-        // With nobody at work it passes at once.
+        // While the publishers are idle, such an image is published immediately.
         loader.load(&batch(3, NoOpRecord {}.into())).unwrap();
         assert_eq!((handle.offset(), loader.published_end(Offset(4))), (Offset(3), Offset(4)));
         loader.close().await;

@@ -1,9 +1,11 @@
-//! A node: what its roles share, and what starts and stops in which order.
+//! The startup and shutdown order of a node, and the state that its roles share.
 //!
-//! Ports are taken first, so that a port in use is found before anything is touched. Controllers' ports are open from
-//! then on and served as soon as the quorum's thread runs, as other nodes need them to elect. Clients' ports are opened
-//! when the logs are loaded, as a port that answers is taken for a broker that does, and served last. Stopping goes the
-//! other way: leaders move away, the quorum gets another leader, no requests, logs closed, the clean marker last.
+//! Ports are bound first, so that a port conflict is detected before anything is modified. Controller ports listen from
+//! then on and are served as soon as the quorum thread runs, because other nodes need them for elections. Client ports
+//! listen only after the logs are loaded, because an open port is taken to mean a working broker. They are served last.
+//!
+//! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
+//! the logs, and finally write the clean shutdown marker.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,14 +38,14 @@ use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::random;
 
-/// Log files that are kept open while nobody uses them, or a quarter of all descriptors where that is less.
+/// The maximum number of idle log files that are kept open. It is capped at a quarter of the file descriptor limit.
 const OPEN_FILES_MAX: usize = 512;
 /// Bytes of recently appended batches that are kept in memory.
 const TAIL_BYTES_MAX: usize = 8 << 20;
-/// How long the quorum may take to find another leader when the node stops.
+/// The time that the quorum has to elect another leader when the node stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a node does not start.
+/// An error that prevents a node from starting.
 #[derive(Debug, Error)]
 pub enum StartError {
     #[error(transparent)]
@@ -54,30 +56,30 @@ pub enum StartError {
     Controller(#[from] controller::StartError),
     #[error(transparent)]
     Broker(#[from] lifecycle::StartError),
-    /// The quorum on this node ended while the broker waited for it.
+    /// The quorum thread of this node exited while the broker was waiting for it.
     #[error("{0}")]
     Fault(String),
 }
 
-/// A started node, with what it takes to stop it.
+/// A started node, with the handles needed to stop it.
 pub struct RunningNode {
     pub node: Arc<Node>,
-    /// Where clients connect: listener name and address.
+    /// The name and bound address of each listener.
     pub addresses: Vec<(String, SocketAddr)>,
     network: Arc<Network>,
     fault: watch::Receiver<Option<String>>,
-    /// There if the node has the role.
+    /// Set if the node has the broker role.
     broker: Option<BrokerRole>,
 }
 
 impl RunningNode {
-    /// Starts a node on formatted directories. A broker comes back when a controller has taken it in. In a runtime of
-    /// one thread everything is a task of it, waits for the disk included.
+    /// Starts a node on formatted directories. For a broker, this returns once a controller has registered it. On a
+    /// single-threaded runtime, everything runs as a task of that runtime, including blocking disk I/O.
     pub async fn start(config: ServerConfig) -> Result<Self, StartError> {
         Self::start_in(Environment::default(), config).await
     }
 
-    /// As [`Self::start`], on other disks and networks than the machine's.
+    /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
         let Environment { disk, network: machine, quorum_runtime, authorizer, hook } = environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
@@ -94,7 +96,7 @@ impl RunningNode {
         let directories = storage::open(&context, &config, random::uuid)?;
         let incarnation = random::uuid();
         let rpc_network = RpcNetwork::over(Arc::clone(&machine));
-        let of_quorum = quorum_runtime.enter();
+        let quorum_guard = quorum_runtime.enter();
         let running = controller::start(controller::Options {
             config: &config,
             directories: &directories,
@@ -103,7 +105,7 @@ impl RunningNode {
             opened_ports: opened_ports.clone(),
             network: Arc::clone(&rpc_network),
         })?;
-        drop(of_quorum);
+        drop(quorum_guard);
         let client = ControllerClient::new(&config, running.controller.clone(), rpc_network);
         let broker = new_broker(&config, &directories, client.clone(), machine, &running.metadata);
         let node = Node::new(broker, running.metadata.clone(), running.controller.clone());
@@ -117,14 +119,14 @@ impl RunningNode {
             directories: directories.data.iter().map(|directory| directory.id).collect(),
             previous_epoch: BrokerEpoch::NONE,
         };
-        let of_quorum = quorum_runtime.enter();
+        let quorum_guard = quorum_runtime.enter();
         serve(controllers);
         if config.roles.controller {
             let endpoints = controller_endpoints(&config, &opened_ports);
             let request = registration::request(&config, &endpoints, incarnation);
             tokio::spawn(registration::keep(client, running.metadata.clone(), request));
         }
-        drop(of_quorum);
+        drop(quorum_guard);
         let mut fault = running.fault;
         let mut broker_role = None;
         if config.roles.broker {
@@ -151,7 +153,7 @@ impl RunningNode {
         Ok(Self { node, addresses, network, fault, broker: broker_role })
     }
 
-    /// Waits until the node cannot go on; says why.
+    /// Waits for a fatal error and returns its description.
     pub async fn failed(&self) -> String {
         let mut fault = self.fault.clone();
         let Some(mut storage) = self.broker.as_ref().map(BrokerRole::fault) else {
@@ -164,14 +166,15 @@ impl RunningNode {
         }
     }
 
-    /// Stops cleanly: leaders move away, what was asked is answered, the logs are closed and marked as whole.
+    /// Shuts down cleanly: moves leadership away, completes the requests in flight, closes the logs and marks them
+    /// clean.
     pub async fn stop(mut self) {
         if let Some(broker) = &self.broker {
             broker.leave().await;
         }
         let handed_over = tokio::time::timeout(HAND_OVER_TIMEOUT, self.node.controller().hand_over()).await;
         if handed_over.is_err() {
-            warn!("the quorum found no other leader in time");
+            warn!("timed out handing over quorum leadership; continuing the shutdown");
         }
         self.network.stop().await;
         if let Some(broker) = &mut self.broker {
@@ -186,7 +189,7 @@ impl RunningNode {
 
 /// The node's ports.
 struct Ports {
-    /// Listener name and address.
+    /// The name and bound address of each listener.
     addresses: Vec<(String, SocketAddr)>,
     controllers: Vec<OpenPort>,
     clients: Vec<ClosedPort>,
@@ -223,7 +226,7 @@ fn new_broker(
     Broker::new(context, RpcNetwork::over(machine), dirs, directories.offline.clone())
 }
 
-/// Starts the broker role and opens the clients' ports. Ends early if the quorum on this node does.
+/// Starts the broker role and opens the client ports. Fails early if the quorum thread of this node exits.
 async fn start_broker(
     node: &Node,
     registration: Registration,
@@ -236,7 +239,7 @@ async fn start_broker(
             BrokerRole::start(node.broker(), registration, node.metadata(), node.controller()).await?;
         let limits = LimitsPublisher::new(Arc::clone(&node.broker().context), limits);
         node.controller().add_publisher(Box::new(limits)).await.map_err(lifecycle::StartError::from)?;
-        // Before others are told of this broker: who comes at once waits a moment.
+        // Listen before the broker is announced, so that an early client waits briefly instead of failing to connect.
         let clients = open(clients)?;
         role.join().await?;
         Ok((role, clients))
@@ -246,18 +249,18 @@ async fn start_broker(
         started = start => started,
         reason = ended(fault) => return Err(StartError::Fault(reason)),
     };
-    // Whoever waits for the quorum's thread hears of its end before its reason is known.
+    // Callers of the quorum thread see it exit before the reason is published, so wait for the reason.
     if matches!(&started, Err(StartError::Broker(error)) if error.is_stopping()) {
         return Err(StartError::Fault(ended(fault).await));
     }
     started
 }
 
-/// Waits until the quorum's thread has ended; says why.
+/// Waits for a fault, such as the exit of the quorum thread, and returns its reason.
 async fn ended(fault: &mut watch::Receiver<Option<String>>) -> String {
     match fault.wait_for(Option::is_some).await {
         Ok(reason) => reason.clone().unwrap_or_default(),
-        Err(_) => "the controller's thread ended".to_owned(),
+        Err(_) => "the controller thread exited".to_owned(),
     }
 }
 
@@ -294,7 +297,7 @@ fn serve(
     }
 }
 
-/// What clients are told, with the ports that were opened on any free one.
+/// Returns the advertised broker endpoints, with port 0 replaced by the port that was bound.
 fn advertised(config: &ServerConfig, opened_ports: &[(String, u16)]) -> Vec<Endpoint> {
     let opened =
         |listener: &str| opened_ports.iter().find(|(name, _)| name == listener).map(|(_, port)| *port);

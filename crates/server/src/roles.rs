@@ -34,17 +34,17 @@ impl Node {
         self.metadata.peek()
     }
 
-    /// The newest image, now and later.
+    /// Returns the handle to the latest metadata image.
     pub fn metadata(&self) -> &MetadataHandle {
         &self.metadata
     }
 
-    /// What the broker's handlers work with; without partitions where the node is only a controller.
+    /// Returns the state that the broker's handlers use. It has no partitions on a controller-only node.
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
 
-    /// The quorum on this node, and the controller while it is the active one.
+    /// Returns the handle to this node's quorum, and to its controller while that is the active one.
     pub fn controller(&self) -> &ControllerHandle {
         &self.controller
     }

@@ -1,6 +1,6 @@
-//! Envelope (58): version 0. A broker passes a client's request on to the active controller (KIP-590).
+//! Envelope (58): version 0. A broker forwards a client's request to the active controller (KIP-590).
 //!
-//! [`seal`] is the broker's side, [`open`] the controller's.
+//! The broker calls [`seal`], and the controller calls [`open`].
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::context::RequestContext;
 
 const PRINCIPAL_VERSION: i16 = 0;
 
-/// The request with its header, on behalf of the client that sent it. `body` is what follows the header.
+/// Wraps a client's request and its header in an Envelope. `body` is the request without its header.
 pub fn seal(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, EncodeError> {
     let mut e = Encoder::new();
     let header = RequestHeader {
@@ -73,20 +73,20 @@ pub fn open(
 
 /// Returns whether any error code of an encoded response is NOT_CONTROLLER.
 pub fn says_not_controller(api_key: ApiKey, version: i16, response: &Bytes) -> bool {
-    fn says(tree: &Tree) -> bool {
+    fn contains_not_controller(tree: &Tree) -> bool {
         const NOT_CONTROLLER: Tree = Tree::Int(ErrorCode::NotController.code() as i64);
         match tree {
-            Tree::Array(items) => items.iter().any(says),
-            Tree::Struct(fields) => fields
-                .iter()
-                .any(|(name, field)| (*name == "ErrorCode" && *field == NOT_CONTROLLER) || says(field)),
+            Tree::Array(items) => items.iter().any(contains_not_controller),
+            Tree::Struct(fields) => fields.iter().any(|(name, field)| {
+                (*name == "ErrorCode" && *field == NOT_CONTROLLER) || contains_not_controller(field)
+            }),
             _ => false,
         }
     }
     let mut d = Decoder::new(response.clone());
     let header = ResponseHeader::decode(&mut d, api_key.response_header_version(version));
     let body = header.and_then(|_| api_key.response_schema().decode(&mut d, version));
-    body.is_ok_and(|body| says(&body.tree(version)))
+    body.is_ok_and(|body| contains_not_controller(&body.tree(version)))
 }
 
 fn address_of(bytes: &[u8]) -> Option<IpAddr> {
@@ -94,7 +94,7 @@ fn address_of(bytes: &[u8]) -> Option<IpAddr> {
     v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
 }
 
-/// A principal as brokers write it unless they are configured to do otherwise.
+/// Decodes a principal in the format of Kafka's default principal builder.
 fn principal_of(bytes: Bytes) -> Option<DefaultPrincipalData> {
     let mut d = Decoder::new(bytes);
     let version = d.i16().ok().filter(|version| *version == PRINCIPAL_VERSION)?;
@@ -105,9 +105,9 @@ fn principal_of(bytes: Bytes) -> Option<DefaultPrincipalData> {
 mod tests {
     use super::*;
 
-    /// Bytes that Apache Kafka 4.4.0's broker sent for a client without authentication.
+    /// The expected bytes were sent by an Apache Kafka 4.4.0 broker for an unauthenticated client.
     #[test]
-    fn a_principal_is_written_as_kafka_writes_it() {
+    fn principal_encoding_matches_kafka() {
         let context = RequestContext {
             api_key: ApiKey::DeleteTopics,
             api_version: 6,
@@ -124,7 +124,7 @@ mod tests {
         let principal = sealed.request_principal.unwrap();
         assert_eq!(&principal[..], b"\0\0\x05User\x0aANONYMOUS\0\0");
         assert_eq!(principal_of(principal.clone()).as_ref(), Some(&*context.principal));
-        assert_eq!(principal_of(principal.slice(1..)), None, "another version");
+        assert_eq!(principal_of(principal.slice(1..)), None, "an unknown version is rejected");
         assert_eq!(principal_of(principal.slice(..9)), None);
 
         let alice =

@@ -1,5 +1,5 @@
-//! The one place where somebody else may step between a request and its handler: test brokers, which delay requests,
-//! refuse them and lose answers. A node without a hook pays one branch per request.
+//! The hook that intercepts requests before their handlers. Test brokers use it to delay requests, fail them and drop
+//! responses. A node without a hook pays one branch per request.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -8,23 +8,24 @@ use bytes::Bytes;
 
 use super::context::RequestContext;
 
-/// What becomes of a request instead of its usual handling.
+/// An action that replaces the normal handling of a request.
 #[derive(Clone, Debug)]
 pub enum Intervention {
-    /// It is handled, later. What the connection sends behind it waits too.
+    /// Handles the request after a delay. Later requests on the connection also wait.
     Delay(Duration),
-    /// The connection is closed; the request is not handled.
+    /// Closes the connection without handling the request.
     Close,
-    /// It is handled, and the connection closed before the answer leaves.
+    /// Handles the request, then closes the connection without sending the response.
     LoseAnswer,
-    /// Another is handled in its place: this body, in the same version.
+    /// Handles this request body instead, with the same API version.
     Replace(Bytes),
-    /// It is not handled; this is the answer: response header and body, without the frame's length.
+    /// Sends this response without handling the request. It consists of header and body, without the frame length.
     Answer(Bytes),
 }
 
-/// Is shown every request before its handler.
+/// An interceptor that sees every request before its handler does.
 pub trait RequestHook: Debug + Send + Sync {
-    /// `body` is the request without its header, in the version that the context tells.
+    /// Returns the action for a request, or `None` to handle it normally. `body` is the request without its header,
+    /// encoded in the API version of `request`.
     fn intervene(&self, request: &RequestContext, body: Bytes) -> Option<Intervention>;
 }

@@ -1,8 +1,8 @@
-//! The loop of one client connection: frames in, requests dispatched, answers out in order.
+//! The loop of one client connection: reads frames, dispatches requests and sends the responses in order.
 //!
-//! Produce requests are pipelined: the next is dispatched while earlier ones wait for their acknowledgement, and
-//! all that one receive brought enter their shards together. Every other request waits until the answers
-//! before it are known, which is what a client sees from Apache Kafka too.
+//! Produce requests are pipelined. The next one is dispatched while earlier ones wait for their acknowledgement, and
+//! the shards process all requests from one socket read together. Any other request waits until all earlier responses
+//! are ready, which matches the behaviour of Apache Kafka.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -29,18 +29,18 @@ use crate::api::{
     self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
 };
 
-/// Produce requests of one connection whose answers are outstanding.
+/// The maximum number of pending produce requests per connection.
 const PIPELINED_MAX: usize = 128;
-/// Answers that may wait for a slow reader before no more of its requests are taken.
+/// The amount of unsent response data at which the connection stops reading requests from a slow client.
 const OUTGOING_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How often to look whether a large request comes in while others wait for the memory that is kept for it.
+/// The interval for checking that a large request makes progress while other connections wait for its reserved memory.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long a connection that is to be closed may take to send the answers before.
-const LAST_ANSWERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time allowed for sending earlier responses before a connection is closed because of a protocol error.
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Serves one connection until the peer closes it, breaks the protocol, is idle for too long, or the node
+/// Serves one connection until the peer closes it or violates the protocol, the idle timeout expires, or the node
 /// stops.
 pub async fn serve(
     connection: Connection,
@@ -55,7 +55,7 @@ pub async fn serve(
         listener,
         principal: api::anonymous(),
         client_id: None,
-        heard: None,
+        heartbeat_broker: None,
         pending: VecDeque::new(),
         completed: Arc::new(Notify::new()),
         more_received: Arc::new(Notify::new()),
@@ -63,15 +63,15 @@ pub async fn serve(
     match session.run(idle_max, &stopping).await {
         Ok(()) => {}
         Err(error) => {
-            // What was asked before the frame that broke the protocol is done, and answered.
+            // Complete the requests that preceded the invalid frame, and send their responses.
             session.enter_shards(0);
             if error.kind() == io::ErrorKind::InvalidData {
-                let _ = tokio::time::timeout(LAST_ANSWERS_TIMEOUT, session.finish()).await;
+                let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, session.finish()).await;
             }
             debug!(%peer, %error, "connection closed");
         }
     }
-    if let Some((broker, epoch)) = session.heard {
+    if let Some((broker, epoch)) = session.heartbeat_broker {
         session.listener.node.controller().lost(broker, epoch);
     }
 }
@@ -82,18 +82,18 @@ struct Session {
     listener: Arc<ListenerContext>,
     /// Every listener is PLAINTEXT, so this is always `User:ANONYMOUS`.
     principal: Arc<DefaultPrincipalData>,
-    /// The last client id seen; clients send the same one again and again.
+    /// The last client id seen. Clients normally send the same one in every request.
     client_id: Option<Str>,
-    /// The broker whose heartbeats come this way.
-    heard: Option<(NodeId, BrokerEpoch)>,
+    /// The broker that sends its heartbeats on this connection.
+    heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
     pending: VecDeque<PendingProduce>,
-    /// Told when one of `pending` completes on another thread.
+    /// Notified when a request in `pending` completes on another thread.
     completed: Arc<Notify>,
-    /// Told when something comes behind a fetch that waits.
+    /// Notified when more data arrives while a fetch is waiting.
     more_received: Arc<Notify>,
 }
 
-/// What ended a wait.
+/// The event that woke the connection loop.
 enum Wake {
     Received(Received),
     Completed,
@@ -102,14 +102,14 @@ enum Wake {
 }
 
 fn closed_by_hook() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "closed on purpose")
+    io::Error::new(io::ErrorKind::ConnectionAborted, "the request hook closed the connection")
 }
 
 impl Session {
     async fn run(&mut self, idle_max: Duration, stopping: &Stopping) -> io::Result<()> {
         let mut stop = pin!(stopping.begun());
-        let mut hears_of_stop = false;
-        // When the last wait began that something was received or sent before.
+        let mut stop_is_registered = false;
+        // The start of the most recent wait that followed a send or receive.
         let mut last_active = Instant::now();
         let mut is_active = false;
         let mut idle_check = pin!(tokio::time::sleep(idle_max));
@@ -122,7 +122,7 @@ impl Session {
                 let completed = Arc::clone(&self.completed);
                 let mut completed = pin!(completed.notified());
                 poll_fn(|cx| {
-                    // Send first: what the peer waits for goes before what it may send next.
+                    // Send before receiving, because the peer may be waiting for a response.
                     let unsent = self.connection.outgoing().len();
                     if let Poll::Ready(result) = self.connection.poll_flush(cx) {
                         result?;
@@ -131,7 +131,7 @@ impl Session {
                     if !self.pending.is_empty() && completed.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(io::Result::Ok(Wake::Completed));
                     }
-                    // Ready at once where frames were left for want of room.
+                    // This is ready immediately if frames were left in the buffer because of backpressure.
                     if self.takes_more()
                         && let Poll::Ready(received) = self.connection.poll_receive(cx)
                     {
@@ -139,16 +139,16 @@ impl Session {
                     }
                     if mem::take(&mut is_active) {
                         last_active = Instant::now();
-                        let look = last_active + PROGRESS_INTERVAL;
-                        if self.connection.is_in_large_frame() && idle_check.deadline() > look {
-                            idle_check.as_mut().reset(look);
+                        let next_check = last_active + PROGRESS_INTERVAL;
+                        if self.connection.is_in_large_frame() && idle_check.deadline() > next_check {
+                            idle_check.as_mut().reset(next_check);
                         }
                     }
                     if idle_check.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(Ok(Wake::Idle));
                     }
-                    // Asked once: from then on the stop wakes this task, whatever it waits for.
-                    if !mem::replace(&mut hears_of_stop, true) {
+                    // Poll only once. That registers the waker, so the stop signal wakes this task from any later wait.
+                    if !mem::replace(&mut stop_is_registered, true) {
                         let _ = stop.as_mut().poll(cx);
                     }
                     if stopping.has_begun() {
@@ -160,7 +160,7 @@ impl Session {
             };
             match wake {
                 Wake::Received(Received::Closed) => {
-                    // It may only have nothing more to ask. Who ends within a request has died.
+                    // The peer may have closed only its sending side. If it closed in mid-request, it is dead.
                     if !self.connection.is_in_large_frame() {
                         let _ = tokio::time::timeout(idle_max, self.finish()).await;
                     }
@@ -172,7 +172,7 @@ impl Session {
                     if self.connection.holds_up_others() {
                         return Err(io::Error::new(
                             io::ErrorKind::TimedOut,
-                            "others wait for a request to come in",
+                            "a large request stalled while other connections were waiting for memory",
                         ));
                     }
                     let idle = last_active.elapsed();
@@ -190,20 +190,20 @@ impl Session {
         }
     }
 
-    /// Whether the answers that are outstanding leave room for those of further requests.
+    /// Returns whether the pending and unsent responses leave room for more requests.
     fn takes_more(&mut self) -> bool {
         self.pending.len() < PIPELINED_MAX && self.connection.outgoing().len() < OUTGOING_BYTES_MAX
     }
 
-    /// Dispatches the whole frames that were received while there is room, and queues the answers that are ready.
+    /// Dispatches the complete frames in the buffer while there is room, and queues the responses that are ready.
     async fn take_frames(&mut self) -> io::Result<()> {
-        self.answer_completed()?;
+        self.queue_completed()?;
         let mut entered = self.pending.len();
         while self.takes_more()
             && let Some(frame) = self.connection.next_frame()?
         {
             let (context, mut body) = self.parse(frame)?;
-            let mut lose_answer = false;
+            let mut drop_response = false;
             if let Some(intervention) = pipeline::intervene(&self.listener, &context, &body) {
                 self.enter_shards(entered);
                 self.wait_for_pending().await?;
@@ -219,11 +219,11 @@ impl Session {
                     }
                     Intervention::LoseAnswer => {
                         self.connection.flush().await?;
-                        lose_answer = true;
+                        drop_response = true;
                     }
                     Intervention::Replace(other) => body = Decoder::new(other),
-                    Intervention::Answer(answer) => {
-                        self.queue(EncodedResponse::from_bytes(answer));
+                    Intervention::Answer(response) => {
+                        self.queue(EncodedResponse::from_bytes(response));
                         continue;
                     }
                 }
@@ -233,7 +233,7 @@ impl Session {
                 let pending =
                     pipeline::start_produce(&self.listener, admission, context, body, &self.completed)?;
                 self.pending.push_back(pending);
-                if lose_answer {
+                if drop_response {
                     self.enter_shards(entered);
                     self.wait_for_pending().await?;
                     return Err(closed_by_hook());
@@ -244,45 +244,46 @@ impl Session {
             self.wait_for_pending().await?;
             entered = 0;
             if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
-                self.heard = api::heartbeat_sender(&context, body.rest());
+                self.heartbeat_broker = api::heartbeat_sender(&context, body.rest());
             }
-            let answer = self.answer(admission, context, body).await?;
-            if lose_answer {
+            let response = self.handle_request(admission, context, body).await?;
+            if drop_response {
                 return Err(closed_by_hook());
             }
-            self.queue(answer);
+            self.queue(response);
         }
-        // Under load other connections have something too: who is the first to come back writes it all at once.
+        // Under load, other connections have batches too. Yield, so that the first task to resume writes them together.
         if self.pending.len() > entered + 1 {
             tokio::task::yield_now().await;
         }
         self.enter_shards(entered);
-        self.answer_completed()
+        self.queue_completed()
     }
 
-    /// Handles a request to its end, also when the peer has gone meanwhile. What was queued before is not held up. A
-    /// fetch may wait for long: what comes behind it is taken in meanwhile, a follower that has sent more is answered
-    /// at once, and for a peer that has gone nobody waits.
-    async fn answer(
+    /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile.
+    ///
+    /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
+    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
+    async fn handle_request(
         &mut self,
         admission: Admission,
         mut context: RequestContext,
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
         let Self { connection, listener, more_received, .. } = self;
-        let mut looks_behind = context.api_key == ApiKey::Fetch;
-        if looks_behind {
+        let mut reads_ahead = context.api_key == ApiKey::Fetch;
+        if reads_ahead {
             context.more_received = Some(Arc::clone(more_received));
         }
-        let mut answering = pin!(pipeline::handle(listener, admission, context, body));
+        let mut handling = pin!(pipeline::handle(listener, admission, context, body));
         poll_fn(|cx| {
-            if let Poll::Ready(answer) = answering.as_mut().poll(cx) {
-                return Poll::Ready(answer.map_err(io::Error::from));
+            if let Poll::Ready(response) = handling.as_mut().poll(cx) {
+                return Poll::Ready(response.map_err(io::Error::from));
             }
-            // What fails here fails again when the answer is there.
+            // Ignore a flush error here. It recurs when the response is sent.
             let _ = connection.poll_flush(cx);
-            if looks_behind && let Poll::Ready(more) = connection.poll_more(cx) {
-                looks_behind = false;
+            if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
+                reads_ahead = false;
                 if matches!(more, Ok(Received::Closed)) {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
                 }
@@ -296,7 +297,7 @@ impl Session {
     fn parse(&mut self, frame: Bytes) -> Result<(RequestContext, Decoder), Rejected> {
         let mut body = Decoder::new(frame);
         let (api_key, header) = RequestHeader::decode_frame(&mut body)?;
-        // Keep one copy of the client id instead of a slice that holds on to the frame.
+        // Keep one copy of the client id instead of a slice that retains the frame.
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(Str::from);
         }
@@ -314,18 +315,18 @@ impl Session {
         Ok((context, body))
     }
 
-    /// Lets the shards do what the produce requests from `first` on pushed.
+    /// Drains the shard queues of the pending produce requests, starting at index `first`.
     fn enter_shards(&self, first: usize) {
         for pending in self.pending.iter().skip(first) {
             pending.enter_shards();
         }
     }
 
-    /// Queues the answers of the oldest produce requests that are complete.
-    fn answer_completed(&mut self) -> io::Result<()> {
+    /// Queues the responses of the oldest produce requests that are complete.
+    fn queue_completed(&mut self) -> io::Result<()> {
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.is_complete()) {
-            if let Some(answer) = pipeline::finish_produce(pending)? {
-                self.queue(answer);
+            if let Some(response) = pipeline::finish_produce(pending)? {
+                self.queue(response);
             }
         }
         Ok(())
@@ -333,7 +334,7 @@ impl Session {
 
     async fn wait_for_pending(&mut self) -> io::Result<()> {
         loop {
-            self.answer_completed()?;
+            self.queue_completed()?;
             if self.pending.is_empty() {
                 return Ok(());
             }
@@ -349,11 +350,11 @@ impl Session {
         }
     }
 
-    fn queue(&mut self, answer: EncodedResponse) {
-        answer.append_to(self.connection.outgoing());
+    fn queue(&mut self, response: EncodedResponse) {
+        response.append_to(self.connection.outgoing());
     }
 
-    /// The last that is done: what was taken is answered, then the connection ends.
+    /// Completes the pending requests and sends all responses before the connection closes.
     async fn finish(&mut self) -> io::Result<()> {
         self.wait_for_pending().await?;
         self.connection.flush().await

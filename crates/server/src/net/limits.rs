@@ -47,18 +47,18 @@ impl Publisher for LimitsPublisher {
     }
 }
 
-/// How many files and connections the process may have open.
+/// Returns the maximum number of file descriptors that the process may have open.
 pub fn descriptors_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// What is kept for other nodes.
+/// Returns the limits for connections from other nodes, which have a reserved quarter of the file descriptors.
 pub fn node_limits() -> AcceptLimits {
     AcceptLimits { connections_max: descriptors_max() / 4, ..AcceptLimits::default() }
 }
 
-/// The limits on connections that the broker's settings ask for, and the system allows.
+/// Returns the limits for client connections: the broker's configs, capped by the file descriptor limit.
 pub fn accept_limits(layers: &Layers) -> AcceptLimits {
     let number = |name: &str| {
         layers.broker(name).and_then(|value| value.as_i64()).map_or(usize::MAX, |value| value.max(0) as usize)
@@ -68,10 +68,11 @@ pub fn accept_limits(layers: &Layers) -> AcceptLimits {
         _ => String::new(),
     };
     AcceptLimits {
-        // Each may be sent a log file of its own.
+        // Each connection may need a second descriptor for a log file that is being sent.
         connections_max: number("max.connections").min(descriptors_max() / 2),
         per_ip_max: number("max.connections.per.ip"),
-        // `address:count`, separated by commas. Of a host's addresses the first counts, IPv4 before IPv6, as in Java.
+        // The format is `address:count`, separated by commas. As in Java, a host name resolves to its first address,
+        // and IPv4 is preferred.
         per_ip_overrides: overrides
             .split(',')
             .filter_map(|entry| {
@@ -79,7 +80,10 @@ pub fn accept_limits(layers: &Layers) -> AcceptLimits {
                 let found =
                     (address, 0).to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
                 if found.is_none() {
-                    warn!(address, "max.connections.per.ip.overrides: no such host; its limit does not hold");
+                    warn!(
+                        address,
+                        "max.connections.per.ip.overrides: cannot resolve host; ignoring its limit"
+                    );
                 }
                 Some((found?.ip(), count.parse().ok()?))
             })

@@ -1,4 +1,4 @@
-//! Listeners and connections of a node: opens the ports, lets clients in, ends them when the node stops.
+//! The listeners of a node: binds the ports, accepts connections, and closes them when the node stops.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,21 +18,21 @@ use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, NetworkConfig};
 
-/// Unused receive buffers that are kept.
+/// The maximum total size of the idle receive buffers that are kept for reuse.
 const POOL_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Large requests under way, when `queued.max.request.bytes` does not say.
+/// The memory budget for large requests in flight if `queued.max.request.bytes` is not set.
 const REQUEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// A client that announces a large frame gets so much memory at first, and more as the frame arrives.
+/// The initial buffer size for a large frame. The buffer grows as the frame arrives.
 const LARGE_FIRST_BYTES: usize = 1024 * 1024;
-/// How long connections may take to end when the node stops.
+/// The time that connections have to finish when the node stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a failed accept (out of descriptors), so that it does not spin.
+/// The pause after a failed accept, such as when descriptors run out, so that the accept loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a listener says that it refuses connections.
-const REFUSALS_TOLD_EVERY: Duration = Duration::from_secs(60);
+/// The minimum interval between a listener's warnings about rejected connections.
+const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What all connections of a node share.
+/// The state that all connections of a node share.
 pub struct Network {
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
@@ -53,14 +53,14 @@ pub enum Peers {
     Nodes,
 }
 
-/// A port that is this node's, and where connections are refused.
+/// A port that is bound but not listening, so the operating system refuses connections to it.
 pub struct ClosedPort {
     pub endpoint: Endpoint,
     pub address: SocketAddr,
     port: Box<dyn BoundPort>,
 }
 
-/// A port that is open and not served yet: connections queue up in the system.
+/// A port that is listening but not served yet. Connections wait in the listen backlog.
 pub struct OpenPort {
     pub endpoint: Endpoint,
     listener: Box<dyn Acceptor>,
@@ -91,14 +91,15 @@ impl Network {
         }
     }
 
-    /// Takes a port.
+    /// Binds a port without listening on it.
     pub async fn bind(
         &self,
         machine: &dyn ottla_transport::Network,
         endpoint: &Endpoint,
         config: &NetworkConfig,
     ) -> Result<ClosedPort, ListenError> {
-        // Kafka's default sizes are too small for a fast network; -1 leaves them to the system, as we do unless told.
+        // Kafka's default sizes are too small for a fast network. Unless a larger size is configured, let the operating
+        // system choose, as with -1.
         let size = |bytes: i32| usize::try_from(bytes).ok().filter(|bytes| *bytes > DEFAULT_SOCKET_BYTES);
         let options = ListenOptions {
             host: &endpoint.host,
@@ -134,7 +135,7 @@ impl Network {
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let (admission, limits, told) = match peers {
+                    let (admission, limits, limit_name) = match peers {
                         Peers::Nodes => (&self.nodes, Arc::new(node_limits()), "a quarter"),
                         Peers::Clients => (
                             &self.clients,
@@ -143,12 +144,12 @@ impl Network {
                         ),
                     };
                     let Some(admitted) = admission.admit(peer.ip(), &limits) else {
-                        // Now and then: who is refused tries again.
-                        if warned.is_none_or(|last| last.elapsed() > REFUSALS_TOLD_EVERY) {
+                        // Rate-limit the warning, because rejected clients retry.
+                        if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
                             warned = Some(Instant::now());
                             let open = admission.open();
-                            warn!(%peer, open, "connections are refused: {told} of the files that the process may open \
-                                is reached");
+                            warn!(%peer, open, "rejecting connections: reached {limit_name} of the process's \
+                                open file limit");
                         }
                         continue;
                     };
@@ -168,7 +169,9 @@ impl Network {
                         drop(admitted);
                     });
                 }
-                Err(error) if is_of_peer(&error) => debug!(%error, "a client went away before it was let in"),
+                Err(error) if is_peer_error(&error) => {
+                    debug!(%error, "a client disconnected before its connection was accepted")
+                }
                 Err(error) => {
                     warn!(%error, listener = %context.name, "cannot accept connections");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -177,7 +180,7 @@ impl Network {
         }
     }
 
-    /// Takes no more requests, and waits until those under way are answered, or long enough.
+    /// Stops accepting requests, and waits for the responses to those in flight, for at most `STOP_TIMEOUT`.
     pub async fn stop(&self) {
         self.stopping.begin();
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -190,6 +193,6 @@ impl Network {
 /// Kafka's default of `socket.send.buffer.bytes` and `socket.receive.buffer.bytes`.
 const DEFAULT_SOCKET_BYTES: usize = 102_400;
 
-fn is_of_peer(error: &io::Error) -> bool {
+fn is_peer_error(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)
 }

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-/// Tells everyone who serves the node's connections that it stops, in the order in which they came. Every request looks
-/// whether it does: one load of what nobody changes.
+/// The stop signal for the tasks that serve connections. It wakes waiters in arrival order. Every request checks it,
+/// which costs one atomic load of a value that changes only once.
 #[derive(Default)]
 pub struct Stopping {
     has_begun: AtomicBool,
@@ -19,7 +19,7 @@ impl Stopping {
 
     /// Waits until the node stops.
     pub async fn begun(&self) {
-        // Told also if the node stops between the look and the wait.
+        // Create the future before checking the flag, so that a stop in between is not missed.
         let begins = self.begins.notified();
         if !self.has_begun() {
             begins.await;

@@ -1,6 +1,7 @@
-//! AddPartitionsToTxn (24): versions 0 to 5. Transactions are not coordinated here yet, and whoever leads a partition
-//! asks the coordinator whether records belong to one. Were it not served, Apache Kafka would take them unasked; as
-//! it is refused, they wait for another coordinator.
+//! AddPartitionsToTxn (24): versions 0 to 5. Always fails, because there is no transaction coordinator yet.
+//!
+//! A partition leader sends this request to verify that records belong to a transaction. If the API were not served, an
+//! Apache Kafka leader would accept the records unverified. The error makes them wait for another coordinator.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub async fn handle(
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     let error_code = ErrorCode::NotCoordinator.code();
-    let refused = |topic: AddPartitionsToTxnTopic| AddPartitionsToTxnTopicResult {
+    let failed = |topic: AddPartitionsToTxnTopic| AddPartitionsToTxnTopicResult {
         name: topic.name,
         results_by_partition: topic
             .partitions
@@ -30,6 +31,6 @@ pub async fn handle(
             })
             .collect(),
     };
-    let results_by_topic_v3_and_below = request.v3_and_below_topics.into_iter().map(refused).collect();
+    let results_by_topic_v3_and_below = request.v3_and_below_topics.into_iter().map(failed).collect();
     AddPartitionsToTxnResponse { error_code, results_by_topic_v3_and_below, ..Default::default() }
 }

@@ -14,9 +14,9 @@ pub async fn handle(
     _: &RequestContext,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    let asked = request.entries.clone();
+    let requested = request.entries.clone();
     controller.alter_client_quotas(request).await.unwrap_or_else(|error| {
-        let entries = asked.into_iter().map(|entry| AlterClientQuotasResponseEntryData {
+        let entries = requested.into_iter().map(|entry| AlterClientQuotasResponseEntryData {
             error_code: error.error_code().code(),
             error_message: Some(Str::from(error.to_string())),
             entity: entry

@@ -1,4 +1,4 @@
-//! AlterConfigs (33): versions 0 to 2. The old way: what is not named is deleted.
+//! AlterConfigs (33): versions 0 to 2. The legacy API, which deletes every config that the request omits.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ottla_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::incremental_alter_configs::{Checked, Refused, alter, check_keys, target};
+use super::incremental_alter_configs::{Checked, Rejection, alter, check_keys, target};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::config::dynamic::check_broker_change;
@@ -18,10 +18,10 @@ pub async fn handle(
     _: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    answer(broker, request, check).await
+    process(broker, request, check).await
 }
 
-/// On a controller's listener: what changes a broker's settings was checked by that broker.
+/// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
 pub mod at_controller {
     use super::*;
 
@@ -30,11 +30,11 @@ pub mod at_controller {
         _: &RequestContext,
         request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
-        answer(broker, request, |_, _| Checked::Forward).await
+        process(broker, request, |_, _| Checked::Forward).await
     }
 }
 
-async fn answer(
+async fn process(
     broker: &Arc<Broker>,
     request: AlterConfigsRequest,
     check: impl Fn(&Broker, &AlterConfigsResource) -> Checked,
@@ -43,32 +43,32 @@ async fn answer(
     let decide = |resources| async move {
         let response =
             broker.context.controller.alter_configs(AlterConfigsRequest { resources, validate_only }).await?;
-        let key_and_answer = |answer: AlterConfigsResourceResponse| {
-            ((answer.resource_type, answer.resource_name), (answer.error_code, answer.error_message))
+        let key_and_result = |result: AlterConfigsResourceResponse| {
+            ((result.resource_type, result.resource_name), (result.error_code, result.error_message))
         };
-        Ok(response.responses.into_iter().map(key_and_answer).collect())
+        Ok(response.responses.into_iter().map(key_and_result).collect())
     };
     let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
-    let answers = alter(resources, key, |resource| check(broker, resource), decide).await;
+    let results = alter(resources, key, |resource| check(broker, resource), decide).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
-    let responses = answers.into_iter().map(response).collect();
+    let responses = results.into_iter().map(response).collect();
     AlterConfigsResponse { responses, ..Default::default() }
 }
 
 fn check(broker: &Broker, resource: &AlterConfigsResource) -> Checked {
     let entries = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
-    if let Err(refused) = check_keys(entries, "Null value not supported for : ") {
-        return Checked::Answered(Err(refused));
+    if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
+        return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {
         Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
             Ok(()) => Checked::Forward,
-            Err(refused) => Checked::Answered(Err(refused)),
+            Err(rejection) => Checked::Done(Err(rejection)),
         },
-        // Log levels came after this request.
-        Some(ConfigResourceType::BrokerLogger) | None => Checked::Answered(Err((
+        // Only the newer IncrementalAlterConfigs can change log levels.
+        Some(ConfigResourceType::BrokerLogger) | None => Checked::Done(Err((
             ErrorCode::InvalidRequest,
             format!("Unknown resource type {}", resource.resource_type),
         ))),
@@ -76,7 +76,7 @@ fn check(broker: &Broker, resource: &AlterConfigsResource) -> Checked {
     }
 }
 
-fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Refused> {
+fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Rejection> {
     let target = target(broker, &resource.resource_name)?;
     let after: ConfigMap = resource
         .configs

@@ -21,7 +21,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-    let mut places: HashMap<Str, usize> = HashMap::new();
+    let mut positions: HashMap<Str, usize> = HashMap::new();
     for dir in request.dirs {
         let to = directory(broker, &dir.path);
         for topic in dir.topics {
@@ -30,18 +30,18 @@ pub async fn handle(
                 let error_code = started.err().unwrap_or(ErrorCode::None).code();
                 AlterReplicaLogDirPartitionResult { partition_index, error_code }
             });
-            let place = *places.entry(topic.name.clone()).or_insert(results.len());
-            if place == results.len() {
+            let position = *positions.entry(topic.name.clone()).or_insert(results.len());
+            if position == results.len() {
                 let (topic_name, partitions) = (topic.name.clone(), Vec::new());
                 results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
             }
-            results[place].partitions.extend(partitions);
+            results[position].partitions.extend(partitions);
         }
     }
     AlterReplicaLogDirsResponse { results, ..Default::default() }
 }
 
-/// The directory of an absolute path, written as DescribeLogDirs writes it.
+/// Returns the id of the log directory at `path`, which must be absolute and spelled as DescribeLogDirs reports it.
 ///
 /// Errors: LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR.
 fn directory(broker: &Broker, path: &Str) -> Result<Uuid, ErrorCode> {
@@ -56,8 +56,10 @@ fn directory(broker: &Broker, path: &Str) -> Result<Uuid, ErrorCode> {
     if broker.log_dirs.has_failed(dir.id) { Err(ErrorCode::KafkaStorageError) } else { Ok(dir.id) }
 }
 
+/// Starts moving a partition to the log directory `to`, or cancels its move if it is already stored there.
+///
 /// Errors: UNKNOWN_TOPIC_OR_PARTITION, REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, INVALID_REPLICA_ASSIGNMENT, and
-/// INVALID_TOPIC_EXCEPTION for a name that leaves no room for what a move's target is called.
+/// INVALID_TOPIC_EXCEPTION if the name of the future replica's directory would be too long.
 fn start(broker: &Arc<Broker>, topic: &str, partition: i32, to: Uuid) -> Result<(), ErrorCode> {
     let handle = broker.partitions.by_name(topic, partition).map_err(|error| match error {
         ErrorCode::NotLeaderOrFollower => ErrorCode::ReplicaNotAvailable,
@@ -76,7 +78,7 @@ fn start(broker: &Arc<Broker>, topic: &str, partition: i32, to: Uuid) -> Result<
     match handle.dir_id == to {
         true => broker.log_dir_moves.cancel(&handle.name),
         false if broker.log_dirs.cordoned().contains(&to) => return Err(ErrorCode::InvalidReplicaAssignment),
-        // An earlier move's target may lie where nobody can look: with the directory it would come back.
+        // An offline directory may hold the future replica of an earlier move, which would reappear with it.
         false if broker.log_dirs.any_offline() && !is_moving_there() => {
             return Err(ErrorCode::KafkaStorageError);
         }

@@ -1,7 +1,7 @@
-//! ApiVersions (18): versions 0 to 5. Tells which keys and versions this listener serves, and the features.
+//! ApiVersions (18): versions 0 to 5. Lists the API keys and versions that this listener serves, and the features.
 //!
-//! A version that is not known is answered in the form of version 0, so that every client can find the common
-//! one. KIP-35, KIP-511, KIP-584; version 5 checks that the client reached the node it meant.
+//! A request with an unknown version gets a version 0 response, so that every client can negotiate a common version.
+//! Version 5 checks that the client reached the intended node. See KIP-35, KIP-511 and KIP-584.
 
 use ottla_metadata::features::KRAFT_VERSION;
 use ottla_model::ErrorCode;
@@ -13,7 +13,7 @@ use ottla_protocol::{ApiKey, Listener, Str, Versions};
 use crate::api::context::RequestContext;
 use crate::api::listener::ListenerContext;
 
-/// Clients up to this version refuse features whose lowest level is zero.
+/// Clients up to this version reject features whose minimum level is zero.
 const MIN_LEVEL_ABOVE_ZERO_VERSION: i16 = 3;
 
 pub async fn handle(
@@ -88,7 +88,8 @@ fn offer(listener: &ListenerContext, context: &RequestContext) -> ApiVersionsRes
     }
 }
 
-/// What a broker passes on it offers as far as the active controller serves it.
+/// Returns the versions to advertise for `key`. For a forwarded API, a broker advertises only the versions that the
+/// active controller also serves.
 fn offered(listener: &ListenerContext, key: ApiKey) -> Option<ApiVersion> {
     let mut row = row(key, listener.kind);
     if listener.kind == Listener::Broker
@@ -108,13 +109,13 @@ fn row(key: ApiKey, listener: Listener) -> ApiVersion {
     let versions = key.stable_versions();
     ApiVersion {
         api_key: key as i16,
-        // Old librdkafka takes a broker without version 0 for one without batches, and stops.
+        // Old librdkafka versions fail without version 0: they conclude that the broker does not support batches.
         min_version: if key == ApiKey::Produce && listener == Listener::Broker { 0 } else { versions.min },
         max_version: versions.max,
     }
 }
 
-/// Letters and digits, with dots and dashes between them.
+/// Returns whether `text` consists of letters and digits, optionally with dots and dashes between them.
 fn is_software_name(text: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let outer = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());

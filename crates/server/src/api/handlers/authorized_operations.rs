@@ -1,5 +1,5 @@
-//! The operations that a client may perform, as answers carry them: a bit per operation id. Without an authorizer
-//! these are all that a kind of resource supports.
+//! The authorized operations fields of responses, with one bit per operation id. Without an authorizer, a client may
+//! perform every operation that the resource type supports.
 
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;

@@ -1,4 +1,4 @@
-//! BrokerHeartbeat (63): versions 0 to 2. A broker lives, wants to serve, or wants to stop.
+//! BrokerHeartbeat (63): versions 0 to 2. A broker renews its session, or requests to be unfenced or to shut down.
 
 use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
@@ -19,7 +19,7 @@ pub async fn handle(
     })
 }
 
-/// Whose heartbeat a request is.
+/// Returns the id and epoch of the broker that sent a heartbeat request.
 pub fn broker_of(context: &RequestContext, body: Bytes) -> Option<(NodeId, BrokerEpoch)> {
     let request = BrokerHeartbeatRequest::decode(&mut Decoder::new(body), context.api_version).ok()?;
     Some((NodeId(request.broker_id), BrokerEpoch(request.broker_epoch)))

@@ -15,11 +15,11 @@ pub async fn handle(
 ) -> CreatePartitionsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     controller.create_partitions(request).await.unwrap_or_else(|error| {
-        let refused = |name| CreatePartitionsTopicResult {
+        let failed = |name| CreatePartitionsTopicResult {
             name,
             error_code: error.error_code().code(),
             error_message: Some(Str::from(error.to_string())),
         };
-        CreatePartitionsResponse { results: names.into_iter().map(refused).collect(), ..Default::default() }
+        CreatePartitionsResponse { results: names.into_iter().map(failed).collect(), ..Default::default() }
     })
 }

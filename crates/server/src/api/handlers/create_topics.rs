@@ -13,12 +13,12 @@ pub async fn handle(
 ) -> CreateTopicsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     controller.create_topics(request).await.unwrap_or_else(|error| {
-        let refused = |name| CreatableTopicResult {
+        let failed = |name| CreatableTopicResult {
             name,
             error_code: error.error_code().code(),
             error_message: Some(Str::from(error.to_string())),
             ..Default::default()
         };
-        CreateTopicsResponse { topics: names.into_iter().map(refused).collect(), ..Default::default() }
+        CreateTopicsResponse { topics: names.into_iter().map(failed).collect(), ..Default::default() }
     })
 }

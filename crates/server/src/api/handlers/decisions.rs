@@ -1,5 +1,5 @@
-//! Requests that are the controller's alone: they go to it as they came. Where it did not decide, the answer says why:
-//! by its code and, where it has a place for one, a message.
+//! Requests that are passed to the controller unchanged. If the controller cannot process one, the response reports the
+//! reason in its error code and, if it has the field, its error message.
 
 use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
@@ -25,7 +25,7 @@ use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeatures
 use crate::api::context::RequestContext;
 use crate::controller::ControllerHandle;
 
-/// Declares a handler for each, named as what the controller is asked, with the fields that say why it did not decide.
+/// Declares one handler per entry. An entry names the controller's method and the error fields of the response.
 macro_rules! decisions {
     ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident { error_code $(, $message:ident)? };)*) => {$(
         $(#[$doc])*
@@ -44,27 +44,27 @@ macro_rules! decisions {
 }
 
 decisions! {
-    /// AllocateProducerIds (67): version 0. A broker wants the next block of producer ids.
+    /// AllocateProducerIds (67): version 0. A broker requests the next block of producer ids.
     allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse { error_code };
-    /// AlterPartition (56): versions 2 and 3. A leader tells who is in sync (KIP-497).
+    /// AlterPartition (56): versions 2 and 3. A leader requests an ISR change (KIP-497).
     alter_partition(AlterPartitionRequest) -> AlterPartitionResponse { error_code };
     /// AlterPartitionReassignments (45): versions 0 and 1.
     alter_partition_reassignments(AlterPartitionReassignmentsRequest)
         -> AlterPartitionReassignmentsResponse { error_code, error_message };
-    /// AssignReplicasToDirs (73): version 0. A broker tells in which log directories replicas lie (KIP-858).
+    /// AssignReplicasToDirs (73): version 0. A broker reports the log directories of its replicas (KIP-858).
     assign_replicas_to_dirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse { error_code };
-    /// BrokerRegistration (62): versions 0 to 4. A broker joins, or comes back as a new incarnation.
+    /// BrokerRegistration (62): versions 0 to 4. Registers a new broker, or a new incarnation of a known one.
     register_broker(BrokerRegistrationRequest) -> BrokerRegistrationResponse { error_code };
-    /// ControllerRegistration (70): version 0. A controller tells its endpoints and features (KIP-919).
+    /// ControllerRegistration (70): version 0. A controller registers its endpoints and features (KIP-919).
     register_controller(ControllerRegistrationRequest) -> ControllerRegistrationResponse { error_code, error_message };
-    /// ElectLeaders (43): versions 0 to 2. Moves leadership to preferred replicas, or to any that lives.
+    /// ElectLeaders (43): versions 0 to 2. Moves leadership to the preferred replica, or to any live replica.
     elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse { error_code };
     /// ListPartitionReassignments (46): version 0.
     list_partition_reassignments(ListPartitionReassignmentsRequest)
         -> ListPartitionReassignmentsResponse { error_code, error_message };
-    /// UnregisterBroker (64): version 0. Forgets a broker that will not come back.
+    /// UnregisterBroker (64): version 0. Removes the registration of a decommissioned broker.
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse { error_code, error_message };
-    /// UnregisterController (94): version 0. Forgets a controller that will not come back.
+    /// UnregisterController (94): version 0. Removes the registration of a decommissioned controller.
     unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse { error_code, error_message };
     /// UpdateFeatures (57): versions 0 to 2. Raises and lowers finalized feature levels.
     update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse { error_code, error_message };

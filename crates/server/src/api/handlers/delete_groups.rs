@@ -23,8 +23,8 @@ pub async fn handle(
     let mut seen = HashSet::new();
     let group_ids = request.groups_names.into_iter().filter(|id| seen.insert(id.clone()));
     let delete = |group_id: Str| async move {
-        let asked = Request::DeleteGroups(vec![group_id.clone()]);
-        expect_response!(groups::request(broker, context, &group_id, asked).await, DeleteGroups, error => {
+        let request = Request::DeleteGroups(vec![group_id.clone()]);
+        expect_response!(groups::request(broker, context, &group_id, request).await, DeleteGroups, error => {
             vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }]
         })
     };

@@ -15,7 +15,7 @@ use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::PartitionHandle;
 
-/// Deletes everything that is committed.
+/// The offset that requests deletion of all committed records.
 const UP_TO_HIGH_WATERMARK: i64 = -1;
 
 pub async fn handle(
@@ -24,7 +24,7 @@ pub async fn handle(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
-    // All are deleted before any is waited for.
+    // Start the deletion on every partition before waiting for any replicas.
     let mut deleted = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -51,7 +51,9 @@ pub async fn handle(
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-/// Waits until no live replica has anything below `offset`. Errors: REQUEST_TIMED_OUT, NOT_LEADER_OR_FOLLOWER.
+/// Waits until all live replicas have deleted the records below `offset`, and returns the low watermark.
+///
+/// Errors: REQUEST_TIMED_OUT, NOT_LEADER_OR_FOLLOWER.
 async fn wait_for_replicas(
     broker: &Arc<Broker>,
     handle: &Arc<PartitionHandle>,
@@ -73,7 +75,7 @@ async fn wait_for_replicas(
     }
 }
 
-/// Deletes here; what the other replicas are to have deleted too.
+/// Deletes records on the leader. Returns the partition and the log start offset that the followers must reach.
 async fn delete(
     broker: &Broker,
     topic: &str,

@@ -17,14 +17,14 @@ pub async fn handle(
         .topic_names
         .iter()
         .map(|name| DeleteTopicState { name: Some(name.clone()), ..Default::default() });
-    let asked: Vec<DeleteTopicState> = by_name.chain(request.topics.iter().cloned()).collect();
+    let requested: Vec<DeleteTopicState> = by_name.chain(request.topics.iter().cloned()).collect();
     controller.delete_topics(request).await.unwrap_or_else(|error| {
-        let refused = |topic: DeleteTopicState| DeletableTopicResult {
+        let failed = |topic: DeleteTopicState| DeletableTopicResult {
             name: topic.name,
             topic_id: topic.topic_id,
             error_code: error.error_code().code(),
             error_message: Some(Str::from(error.to_string())),
         };
-        DeleteTopicsResponse { responses: asked.into_iter().map(refused).collect(), ..Default::default() }
+        DeleteTopicsResponse { responses: requested.into_iter().map(failed).collect(), ..Default::default() }
     })
 }

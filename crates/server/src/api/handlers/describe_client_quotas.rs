@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (48): versions 0 and 1. From the image; KIP-546, KIP-612.
+//! DescribeClientQuotas (48): versions 0 and 1. Served from the metadata image (KIP-546, KIP-612).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use ottla_protocol::api::describe_client_quotas::{
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// What a part of an entity must be.
+/// A filter on one component of a quota entity.
 enum Match<'a> {
-    /// `None`: the default of its type.
+    /// Matches one name. `None` matches the default entity of the type.
     Name(Option<&'a str>),
     Any,
 }

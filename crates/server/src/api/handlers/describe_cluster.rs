@@ -1,4 +1,4 @@
-//! DescribeCluster (60): versions 0 to 2. Brokers on a broker's listener, controllers on a controller's.
+//! DescribeCluster (60): versions 0 to 2. Lists brokers on a broker listener, and controllers on a controller listener.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::roles::Node;
 
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-/// "Not asked for".
+/// The value of the authorized operations field when the client did not request it.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 pub async fn handle(
@@ -24,8 +24,8 @@ pub async fn handle(
     context: &RequestContext,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    if let Err(refused) = check_type(&request, context, BROKERS) {
-        return refused;
+    if let Err(error_response) = check_type(&request, context, BROKERS) {
+        return error_response;
     }
     let image = broker.image();
     let shown = image.cluster.brokers().filter(|known| request.include_fenced_brokers || !known.fenced);
@@ -69,8 +69,8 @@ fn describe_controllers(
     context: &RequestContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    if let Err(refused) = check_type(request, context, CONTROLLERS) {
-        return refused;
+    if let Err(error_response) = check_type(request, context, CONTROLLERS) {
+        return error_response;
     }
     let controllers = image.cluster.controllers().filter_map(|known| {
         let listener = known.listener(&context.listener)?;
@@ -97,7 +97,7 @@ fn check_type(
     served: i8,
 ) -> Result<(), DescribeClusterResponse> {
     let (code, message) = match request.endpoint_type {
-        asked if asked == served => return Ok(()),
+        requested if requested == served => return Ok(()),
         BROKERS | CONTROLLERS if context.api_version == 0 => {
             (ErrorCode::InvalidRequest, "The request was sent to an endpoint of another type")
         }

@@ -1,4 +1,4 @@
-//! DescribeConfigs (32): versions 1 to 4. Effective settings, where they come from, and what they mean.
+//! DescribeConfigs (32): versions 1 to 4. Returns effective config values with their sources and documentation.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -51,9 +51,9 @@ pub async fn handle(
     DescribeConfigsResponse { results, ..Default::default() }
 }
 
-type Refused = (ErrorCode, String);
+type Rejection = (ErrorCode, String);
 
-fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Described>, Refused> {
+fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Described>, Rejection> {
     let name: &str = &resource.resource_name;
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let image = broker.image();
@@ -108,14 +108,15 @@ fn describe(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<D
     }
 }
 
-/// What Kafka says when it has nothing to say about a request of wrong form.
+/// Kafka's default message for INVALID_REQUEST.
 const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being malformed by the client library or the \
     message was sent to an incompatible broker. See the broker logs for more details.";
 
-/// A broker's or logger's resource name is the number of a broker.
-fn broker_id(name: &str) -> Result<i32, Refused> {
-    let refused = || (ErrorCode::InvalidRequest, format!("Broker id must be an integer, but it is: {name}"));
-    name.parse().map_err(|_| refused())
+/// Parses the name of a BROKER or BROKER_LOGGER resource, which is a broker id.
+fn broker_id(name: &str) -> Result<i32, Rejection> {
+    let not_an_integer =
+        || (ErrorCode::InvalidRequest, format!("Broker id must be an integer, but it is: {name}"));
+    name.parse().map_err(|_| not_an_integer())
 }
 
 fn logger(name: String, level: String) -> Described {

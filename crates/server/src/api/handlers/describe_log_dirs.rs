@@ -1,4 +1,4 @@
-//! DescribeLogDirs (35): versions 1 to 5. What lies in each log directory, and the room that is left.
+//! DescribeLogDirs (35): versions 1 to 5. Lists the replicas and the free space of each log directory.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -30,7 +30,7 @@ pub async fn handle(
     DescribeLogDirsResponse { results: opened.chain(unopened).collect(), ..Default::default() }
 }
 
-/// Partitions of this broker by topic and index.
+/// The requested partitions that this broker hosts, by topic and index.
 type Wanted<'a> = HashSet<(&'a str, i32)>;
 
 fn describe(broker: &Broker, dir: &BrokerDir, wanted: Option<&Wanted<'_>>) -> DescribeLogDirsResult {
@@ -81,7 +81,7 @@ fn offline(path: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult { error_code, log_dir: path_text(path), ..Default::default() }
 }
 
-/// Java's text of a path: absolute, but not resolved.
+/// Formats a path as Java does: absolute, but not canonicalized.
 fn path_text(path: &Path) -> Str {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     Str::from(path.to_string_lossy().as_ref())

@@ -1,4 +1,4 @@
-//! DescribeProducers (61): version 0. The producers that a partition remembers.
+//! DescribeProducers (61): version 0. Lists the active producers of partitions.
 
 use std::collections::HashSet;
 use std::sync::Arc;

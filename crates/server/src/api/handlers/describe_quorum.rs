@@ -22,7 +22,7 @@ pub async fn handle(
 ) -> DescribeQuorumResponse {
     match &request.topics[..] {
         [topic] if *topic.topic_name == *METADATA_TOPIC && is_partition_0(topic) => {}
-        _ => return refused(&request),
+        _ => return unknown_partitions(&request),
     }
     match controller.describe_quorum().await {
         Ok(info) => describe(&info, context.api_version),
@@ -38,8 +38,8 @@ fn is_partition_0(topic: &DescribeQuorumRequestTopicData) -> bool {
     matches!(&topic.partitions[..], [partition] if partition.partition_index == 0)
 }
 
-/// Anything but the metadata partition is unknown here.
-fn refused(request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+/// Returns UNKNOWN_TOPIC_OR_PARTITION for every partition of a request that does not name only the metadata partition.
+fn unknown_partitions(request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     let topic = |topic: &DescribeQuorumRequestTopicData| DescribeQuorumResponseTopicData {
         topic_name: topic.topic_name.clone(),
         partitions: topic
@@ -55,7 +55,7 @@ fn refused(request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     DescribeQuorumResponse { topics: request.topics.iter().map(topic).collect(), ..Default::default() }
 }
 
-/// Only a leader knows the replicas.
+/// Builds the response. Only the leader knows the state of the replicas, so other nodes return NOT_LEADER_OR_FOLLOWER.
 fn describe(info: &QuorumInfo, version: i16) -> DescribeQuorumResponse {
     let mut response = DescribeQuorumResponse::default();
     let mut partition = DescribeQuorumResponsePartitionData::default();

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (75): version 0. Topics and their partitions by pages, with eligible leader replicas.
+//! DescribeTopicPartitions (75): version 0. Lists topics and partitions in pages, including eligible leader replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,9 +32,9 @@ pub async fn handle(
     };
     let cursor_is_listed = request.cursor.is_none() || all || names.iter().any(|name| **name == *from);
     if !cursor_is_listed || first < 0 {
-        let refused = |name| refused_topic(name, ErrorCode::InvalidRequest);
+        let failed = |name| failed_topic(name, ErrorCode::InvalidRequest);
         return DescribeTopicPartitionsResponse {
-            topics: names.into_iter().map(refused).collect(),
+            topics: names.into_iter().map(failed).collect(),
             ..Default::default()
         };
     }
@@ -54,7 +54,7 @@ pub async fn handle(
                 Some(_) => ErrorCode::InvalidTopicException,
                 None => ErrorCode::UnknownTopicOrPartition,
             };
-            response.topics.push(refused_topic(name, error));
+            response.topics.push(failed_topic(name, error));
             continue;
         };
         let first = if *name == *from { first } else { 0 };
@@ -84,7 +84,7 @@ pub async fn handle(
     response
 }
 
-fn refused_topic(name: Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+fn failed_topic(name: Str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     DescribeTopicPartitionsResponseTopic {
         error_code: error.code(),
         is_internal: internal_topics::is_internal(&name),

@@ -1,7 +1,7 @@
-//! Fetch (1): versions 4 to 18; version 7 brought sessions, 13 topic ids.
+//! Fetch (1): versions 4 to 18. Version 7 added sessions, and version 13 added topic ids.
 //!
-//! Committed data is read from the partitions' published views, without entering a shard, and leaves as file
-//! ranges. A request that finds too little waits at its partitions and reads again when one of them grew.
+//! Committed data is read from the partitions' published views without locking a shard, and is sent as file ranges. A
+//! request that finds fewer than `min_bytes` waits on its partitions and reads again when one of them grows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,11 +24,11 @@ use crate::broker::fetch_session::{FetchPlan, FetchTarget};
 use crate::broker::partition::{PartitionHandle, Served};
 use ottla_runtime::clock;
 
-/// Clients of earlier versions do not know KAFKA_STORAGE_ERROR, and would not look for another leader.
+/// Clients of earlier versions do not know KAFKA_STORAGE_ERROR, and would not try to find a new leader.
 const STORAGE_ERROR_VERSION: i16 = 6;
-/// From this version on consumers may be sent to followers.
+/// The first version in which consumers may be redirected to followers.
 const FOLLOWER_FETCH_VERSION: i16 = 11;
-/// Only with an answer it is found out that a peer has gone without a word.
+/// The cap on `max_wait_ms`. A peer that vanished without closing its connection is detected only by sending to it.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The only `replica.selector.class` that Apache Kafka ships, in `org.apache.kafka.common.replica`.
 const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
@@ -59,7 +59,7 @@ pub async fn handle(
             FOLLOWER_FETCH_VERSION.. => Served::ByAnyReplica,
             _ => Served::ByLeader,
         },
-        // Of its own, as it outlives the request.
+        // Copy the string, because it outlives the request buffer.
         rack: Some(rack).filter(|rack| reads_in_rack(broker) && !rack.is_empty()).map(|rack| rack.detached()),
     };
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
@@ -68,22 +68,22 @@ pub async fn handle(
         Err(error) => return failed(error),
     };
     let mut found = Found::read(broker, &plan, &limits);
-    if !found.answers(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
+    if !found.is_ready(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
         let deadline = Instant::now() + max_wait;
         let grown = Arc::new(Notify::new());
         loop {
-            // Registered before reading again, so that what grows in between is not missed.
+            // Register before reading again, so that an append in between is not missed.
             for target in &plan.targets {
                 if let Ok(handle) = lookup(broker, target, &limits) {
                     handle.waiters.register(&grown);
                 }
             }
             found = Found::read(broker, &plan, &limits);
-            if found.answers(&limits) || tokio::time::timeout_at(deadline, grown.notified()).await.is_err() {
+            if found.is_ready(&limits) || tokio::time::timeout_at(deadline, grown.notified()).await.is_err() {
                 break;
             }
         }
-        found = if found.answers(&limits) { found } else { Found::read(broker, &plan, &limits) };
+        found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits) };
     }
     let Found { mut partitions, files: Files(files), .. } = found;
     if context.api_version < STORAGE_ERROR_VERSION {
@@ -111,16 +111,16 @@ struct Limits {
     isolation: ReadLimit,
     by_topic_id: bool,
     served: Served,
-    /// Where the consumer is, if it may be sent to a replica near by.
+    /// The consumer's rack, if the consumer may be redirected to a replica in the same rack.
     rack: Option<Str>,
 }
 
-/// What one pass over the partitions found.
+/// The result of one read pass over the partitions.
 struct Found {
     partitions: Vec<PartitionData>,
     files: Files,
     bytes: u64,
-    /// Something that the client must be told at once.
+    /// Whether the response must be sent immediately, regardless of `min_bytes`.
     urgent: bool,
 }
 
@@ -148,7 +148,7 @@ impl Found {
         found
     }
 
-    fn answers(&self, limits: &Limits) -> bool {
+    fn is_ready(&self, limits: &Limits) -> bool {
         self.urgent || self.bytes >= limits.min_bytes
     }
 
@@ -178,19 +178,19 @@ impl Found {
             return Ok(data);
         }
         if let Some(rack) = &limits.rack
-            && let Some(near) = replica_in_rack(broker, handle, rack, offset)
+            && let Some(replica) = replica_in_rack(broker, handle, rack, offset)
         {
-            data.preferred_read_replica = near.0;
+            data.preferred_read_replica = replica.0;
             self.urgent = true;
             return Ok(data);
         }
         let room = limits.max_bytes.saturating_sub(self.bytes).min(request.partition_max_bytes.max(0) as u64);
-        // The first batch found is returned even if it is larger than every limit, or a reader would be stuck.
+        // Return the first batch even if it exceeds every limit. Otherwise the consumer could never make progress.
         let first_batch = if self.bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit };
         let upper_bound = view.limit(limits.isolation);
-        let plan = view
-            .read(offset, upper_bound, room as usize, first_batch)
-            .map_err(|error| refusal(&error, || broker.session.is_alive(tokio::time::Instant::now())))?;
+        let plan = view.read(offset, upper_bound, room as usize, first_batch).map_err(|error| {
+            read_error_code(&error, || broker.session.is_alive(tokio::time::Instant::now()))
+        })?;
         if limits.isolation == ReadLimit::LastStableOffset {
             let aborted = view
                 .aborted_transactions(offset, plan.upper_bound)
@@ -205,7 +205,7 @@ impl Found {
         }
         self.bytes += plan.found_bytes as u64;
         if plan.found_bytes > 0 && self.bytes < limits.min_bytes {
-            // The rest is in another segment, where only the next fetch reads.
+            // The remaining data is in another segment, which only the next fetch can read.
             self.urgent |= view.has_segment_between(offset, upper_bound);
         }
         data.records = Some(self.files.records(plan));
@@ -213,43 +213,45 @@ impl Found {
     }
 }
 
-/// What a consumer is told of a read that was refused.
+/// Maps a failed read to the error code for the consumer.
 ///
-/// Behind the log's end may lie what a successor wrote that this broker, cut off, has not heard of: a consumer that is
-/// told that there is no such offset begins anew, and commits that. While others may lead it is to look for them.
-fn refusal(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorCode {
+/// A broker that has lost contact with the controller may have been replaced by a new leader with a longer log.
+/// OFFSET_OUT_OF_RANGE for an offset past the log end would make the consumer reset its position and commit it. While
+/// another broker may be the leader, NOT_LEADER_OR_FOLLOWER makes the consumer look up the leader instead.
+fn read_error_code(error: &ReadError, is_alive: impl FnOnce() -> bool) -> ErrorCode {
     match error {
         ReadError::OffsetOutOfRange { offset, log_end, .. } if offset > log_end && !is_alive() => {
             ErrorCode::NotLeaderOrFollower
         }
         ReadError::Storage(error) => {
-            tracing::warn!(%error, "cannot read a log");
+            tracing::warn!(%error, "cannot read the log for a consumer fetch");
             error.error_code()
         }
         error => error.error_code(),
     }
 }
 
-/// The in-sync follower in `rack` that has most, if it has `offset` and the leader is elsewhere (KIP-392).
+/// Returns the in-sync follower in `rack` that has `offset` and the highest log end offset (KIP-392). Returns `None` if
+/// the leader is in `rack` itself.
 fn replica_in_rack(broker: &Broker, handle: &PartitionHandle, rack: &str, offset: Offset) -> Option<NodeId> {
     if !handle.leadership().leads {
         return None;
     }
     let image = broker.image();
-    let is_near = |id: NodeId| {
+    let is_in_rack = |id: NodeId| {
         image.cluster.broker(id).is_some_and(|known| !known.fenced && known.rack.as_deref() == Some(rack))
     };
-    if is_near(broker.context.node_id) {
+    if is_in_rack(broker.context.node_id) {
         return None;
     }
     let in_sync = handle.replicas.load();
     let readable = handle.readable.lock();
-    let can = readable.iter().filter(|follower| {
+    let candidates = readable.iter().filter(|follower| {
         in_sync.in_sync.contains(&follower.replica)
             && (follower.log_start..=follower.log_end).contains(&offset)
-            && is_near(follower.replica)
+            && is_in_rack(follower.replica)
     });
-    can.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
+    candidates.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
 }
 
 fn lookup(broker: &Broker, target: &FetchTarget, limits: &Limits) -> Result<Arc<PartitionHandle>, ErrorCode> {
@@ -265,15 +267,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_may_be_deposed_does_not_say_that_an_offset_does_not_exist() {
+    fn possibly_deposed_leader_returns_not_leader_for_offset_past_log_end() {
         let read = |offset| ReadError::OffsetOutOfRange {
             offset: Offset(offset),
             log_start: Offset(10),
             log_end: Offset(20),
         };
-        assert_eq!(refusal(&read(21), || true), ErrorCode::OffsetOutOfRange);
-        assert_eq!(refusal(&read(21), || false), ErrorCode::NotLeaderOrFollower);
-        // What was deleted is deleted everywhere.
-        assert_eq!(refusal(&read(9), || false), ErrorCode::OffsetOutOfRange);
+        assert_eq!(read_error_code(&read(21), || true), ErrorCode::OffsetOutOfRange);
+        assert_eq!(read_error_code(&read(21), || false), ErrorCode::NotLeaderOrFollower);
+        // An offset below the log start offset is out of range on every replica.
+        assert_eq!(read_error_code(&read(9), || false), ErrorCode::OffsetOutOfRange);
     }
 }

@@ -16,7 +16,7 @@ use ottla_transport::{FileRange, FileSource};
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
 
-/// From this version on topics are named by id.
+/// The first version that identifies topics by id.
 pub(super) const TOPIC_ID_VERSION: i16 = 13;
 
 /// Returns the limit on the records in a response: the request's `max_bytes`, capped by `fetch.max.bytes`.
@@ -29,9 +29,9 @@ pub(super) fn failed(error: ErrorCode) -> Reply<FetchResponse> {
     FetchResponse { error_code: error.code(), ..Default::default() }.into_reply()
 }
 
-/// Where the log parts from that of a reader who knows the epoch of what he read last.
+/// Returns the epoch and end offset at which the fetcher's log diverges from this one, based on its last fetched epoch.
 ///
-/// Errors: OFFSET_OUT_OF_RANGE if the log cannot tell.
+/// Errors: OFFSET_OUT_OF_RANGE if this log cannot determine it.
 pub(super) fn diverging_epoch(
     view: &LogView,
     request: &FetchPartition,
@@ -48,19 +48,19 @@ pub(super) fn diverging_epoch(
     Ok(diverges.then_some(EpochEndOffset { epoch: epoch.0, end_offset: end.0 }))
 }
 
-/// The file ranges of an answer.
+/// The file ranges of a response.
 #[derive(Default)]
 pub(super) struct Files(pub Vec<FileRange>);
 
 impl Files {
-    /// What was planned as a field of the answer; a file range is sent from the file.
+    /// Converts a read plan to the records field of a response. A file range is sent directly from the file.
     pub fn records(&mut self, plan: ReadPlan) -> Records {
         let mut memory: Vec<Bytes> = Vec::with_capacity(plan.parts.len());
         for part in plan.parts {
             match part {
                 ReadPart::Memory(bytes) => memory.push(bytes),
                 ReadPart::File { file, position, len } => {
-                    debug_assert!(memory.is_empty(), "a read is answered from memory or from a file");
+                    debug_assert!(memory.is_empty(), "a read plan must not mix memory and file parts");
                     let id = self.0.len() as u32;
                     self.0.push(FileRange { file: Box::new(LogFile(file)), position, len: len as u64 });
                     return Records::External { len: len as u32, id };
@@ -71,7 +71,7 @@ impl Files {
     }
 }
 
-/// A log's file as the transport sends it.
+/// A log file, adapted so that the transport can send from it.
 #[derive(Debug)]
 struct LogFile(Arc<dyn DiskFile>);
 

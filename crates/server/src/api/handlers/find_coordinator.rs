@@ -1,4 +1,4 @@
-//! FindCoordinator (10): versions 0 to 6; since version 4 for several keys.
+//! FindCoordinator (10): versions 0 to 6. From version 4, a request can contain several keys.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use super::leaders;
 use crate::api::context::RequestContext;
 use crate::broker::{Broker, internal_topics};
 
-/// From this version on several keys are asked for.
+/// The first version with several keys per request.
 const KEYS_VERSION: i16 = 4;
-/// From this version on there are share coordinators.
+/// The first version that supports share coordinators.
 const SHARE_VERSION: i16 = 6;
 
 const GROUP: i8 = 0;
@@ -46,7 +46,7 @@ fn find(broker: &Arc<Broker>, context: &RequestContext, key_type: i8, key: Str) 
     let outcome = endpoint(broker, context, key_type, &key);
     let error_code = outcome.as_ref().err().copied().unwrap_or_default().code();
     let (node_id, host, port) = outcome.clone().unwrap_or((-1, Str::EMPTY, -1));
-    // Only a type that Kafka does not know is explained.
+    // As in Kafka, only an unknown key type gets an error message.
     let error_message = match outcome {
         Err(error) if !(GROUP..=SHARE).contains(&key_type) => message(error),
         _ => "",
@@ -54,9 +54,11 @@ fn find(broker: &Arc<Broker>, context: &RequestContext, key_type: i8, key: Str) 
     Coordinator { key, node_id, host, port, error_code, error_message: Some(Str::from_static(error_message)) }
 }
 
-/// The broker that leads the partition that the key belongs to. Where groups' topic is missing it is created, meanwhile
-/// the client is told to try again (15). Transactions and share groups have a coordinator where Apache Kafka leads; a
-/// broker that is alone names itself, as it says clearly that it has none.
+/// Returns the id, host and port of the broker that leads the partition for `key`.
+///
+/// If the offsets topic is missing, this starts creating it and returns COORDINATOR_NOT_AVAILABLE, so the client
+/// retries. Transactions and share groups have a coordinator only on partitions that Apache Kafka leads. The only
+/// broker of a cluster returns itself for transactions, so that it can then report clearly that they are unsupported.
 fn endpoint(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -92,7 +94,7 @@ fn endpoint(
     at(partition.leader)
 }
 
-/// Kafka's words, which versions before 4 carry.
+/// Returns Kafka's message for `error`, which responses before version 4 contain.
 fn message(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::None => "NONE",

@@ -1,4 +1,4 @@
-//! What the group APIs have in common: finding the coordinator and telling it who asks.
+//! The parts that the group APIs share: routing a request to its coordinator, along with the client's identity.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use ottla_protocol::Str;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// How many groups one request has worked on at once.
-const AT_ONCE_MAX: usize = 64;
+/// The maximum number of groups that one request processes concurrently.
+const CONCURRENT_MAX: usize = 64;
 
 pub fn client_context(context: &RequestContext) -> ClientContext {
     ClientContext {
@@ -23,7 +23,7 @@ pub fn client_context(context: &RequestContext) -> ClientContext {
     }
 }
 
-/// Asks the coordinator of one group. Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS.
+/// Sends a request to the coordinator of one group. Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS.
 pub async fn request(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -33,12 +33,12 @@ pub async fn request(
     broker.groups.request(group_id, client_context(context), request).await
 }
 
-/// Waits for several of these at the same time, as each may wait for replicas. All outputs, in order.
+/// Runs coordinator requests concurrently, because each may wait for replication. Returns their outputs in order.
 pub async fn all<F: Future>(mut futures: impl Iterator<Item = F>) -> Vec<F::Output> {
     let mut outputs = Vec::new();
     loop {
         let mut some: Vec<_> =
-            futures.by_ref().take(AT_ONCE_MAX).map(|future| (Box::pin(future), None)).collect();
+            futures.by_ref().take(CONCURRENT_MAX).map(|future| (Box::pin(future), None)).collect();
         if some.is_empty() {
             return outputs;
         }
@@ -55,12 +55,12 @@ pub async fn all<F: Future>(mut futures: impl Iterator<Item = F>) -> Vec<F::Outp
     }
 }
 
-/// Takes the answer of the kind that was asked for.
+/// Unwraps the response variant that matches the request, or evaluates `$failure` with the error code.
 macro_rules! expect_response {
     ($outcome:expr, $kind:ident, $error:ident => $failure:expr) => {
         match $outcome {
             Ok(ottla_coordinator::group::Response::$kind(response)) => response,
-            Ok(other) => unreachable!("a coordinator answers what it was asked, not with {other:?}"),
+            Ok(other) => unreachable!("coordinator response does not match the request: {other:?}"),
             Err($error) => $failure,
         }
     };

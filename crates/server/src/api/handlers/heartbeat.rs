@@ -16,9 +16,9 @@ pub async fn handle(
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
-    let asked = Request::Heartbeat(request);
-    expect_response!(groups::request(broker, context, &group_id, asked).await, Heartbeat, error => {
-        // While the coordinator loads, no session runs: members shall just go on.
+    let request = Request::Heartbeat(request);
+    expect_response!(groups::request(broker, context, &group_id, request).await, Heartbeat, error => {
+        // No session expires while the coordinator is loading, so the member can continue.
         let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
         HeartbeatResponse { error_code: error.code(), ..Default::default() }
     })

@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs (44): versions 0 and 1. The broker answers for its own log levels and checks changes of
-//! its own settings; the controller decides about everything else.
+//! IncrementalAlterConfigs (44): versions 0 and 1. The broker changes its own log levels and validates changes to its
+//! own configs. The controller handles everything else.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,31 +18,31 @@ use crate::config::dynamic::{apply_change, check_broker_change};
 use crate::config::log_levels;
 use crate::controller::ControllerError;
 
-/// An answer's code and message.
-pub(super) type Refused = (ErrorCode, String);
+/// An error code and its message.
+pub(super) type Rejection = (ErrorCode, String);
 
-/// What becomes of one resource before the controller is asked.
+/// The result of validating one resource on the broker.
 pub(super) enum Checked {
-    /// For the controller to decide.
+    /// The resource must be sent to the controller.
     Forward,
-    /// Done, or refused.
-    Answered(Result<(), Refused>),
+    /// The broker has applied or rejected the change.
+    Done(Result<(), Rejection>),
 }
 
-/// Type and name.
+/// A resource type and name.
 type ResourceKey = (i8, Str);
-/// A code and a message.
-type Answered = (i16, Option<Str>);
+/// The error code and message of one resource in the response.
+type ResourceResult = (i16, Option<Str>);
 
 pub async fn handle(
     broker: &Arc<Broker>,
     _: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    answer(broker, request, check).await
+    process(broker, request, check).await
 }
 
-/// On a controller's listener: what changes a broker's settings was checked by that broker.
+/// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
 pub mod at_controller {
     use super::*;
 
@@ -51,7 +51,7 @@ pub mod at_controller {
         _: &RequestContext,
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        answer(broker, request, |broker, resource, validate_only| {
+        process(broker, request, |broker, resource, validate_only| {
             match ConfigResourceType::from_number(resource.resource_type) {
                 Some(ConfigResourceType::BrokerLogger) => check(broker, resource, validate_only),
                 _ => Checked::Forward,
@@ -61,7 +61,7 @@ pub mod at_controller {
     }
 }
 
-async fn answer(
+async fn process(
     broker: &Arc<Broker>,
     request: IncrementalAlterConfigsRequest,
     check: impl Fn(&Broker, &AlterConfigsResource, bool) -> Checked,
@@ -70,35 +70,34 @@ async fn answer(
     let decide = |resources| async move {
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
         let response = broker.context.controller.incremental_alter_configs(request).await?;
-        let key_and_answer = |answer: AlterConfigsResourceResponse| {
-            ((answer.resource_type, answer.resource_name), (answer.error_code, answer.error_message))
+        let key_and_result = |result: AlterConfigsResourceResponse| {
+            ((result.resource_type, result.resource_name), (result.error_code, result.error_message))
         };
-        Ok(response.responses.into_iter().map(key_and_answer).collect())
+        Ok(response.responses.into_iter().map(key_and_result).collect())
     };
     let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
-    let answers = alter(resources, key, |resource| check(broker, resource, validate_only), decide).await;
+    let results = alter(resources, key, |resource| check(broker, resource, validate_only), decide).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
-    let responses = answers.into_iter().map(response).collect();
+    let responses = results.into_iter().map(response).collect();
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
-/// Checks every resource here, lets the controller decide about those that passed, and puts the answers together in
-/// the order of the request.
+/// Validates every resource locally, sends those that pass to the controller, and merges the results in request order.
 pub(super) async fn alter<R, F>(
     mut resources: Vec<R>,
     key: impl Fn(&R) -> ResourceKey,
     check: impl Fn(&R) -> Checked,
     decide: impl FnOnce(Vec<R>) -> F,
-) -> Vec<(ResourceKey, Answered)>
+) -> Vec<(ResourceKey, ResourceResult)>
 where
-    F: Future<Output = Result<HashMap<ResourceKey, Answered>, ControllerError>>,
+    F: Future<Output = Result<HashMap<ResourceKey, ResourceResult>, ControllerError>>,
 {
     let keys: Vec<ResourceKey> = resources.iter().map(key).collect();
     let twice = named_twice(&keys);
     let check = |(resource, key)| match twice.contains(key) {
-        true => Checked::Answered(Err(once())),
+        true => Checked::Done(Err(duplicate_resource_error())),
         false => check(resource),
     };
     let checked: Vec<Checked> = resources.iter().zip(&keys).map(check).collect();
@@ -108,28 +107,28 @@ where
         true => Ok(HashMap::new()),
         false => decide(resources).await,
     };
-    let answer = |(key, checked): (ResourceKey, Checked)| {
-        // Apache Kafka's controllers answer in any order.
-        let answered = match (checked, &decided) {
-            (Checked::Answered(result), _) => code_and_message(result),
+    let merge = |(key, checked): (ResourceKey, Checked)| {
+        // Apache Kafka's controllers return the results in any order.
+        let outcome = match (checked, &decided) {
+            (Checked::Done(result), _) => code_and_message(result),
             (Checked::Forward, Ok(decided)) => decided.get(&key).cloned().unwrap_or_else(|| {
                 code_and_message(Err((
                     ErrorCode::UnknownServerError,
-                    "The controller did not answer for it.".into(),
+                    "The controller returned no result for this resource.".into(),
                 )))
             }),
             (Checked::Forward, Err(error)) => code_and_message(Err((error.error_code(), error.to_string()))),
         };
-        (key, answered)
+        (key, outcome)
     };
-    keys.into_iter().zip(checked).map(answer).collect()
+    keys.into_iter().zip(checked).map(merge).collect()
 }
 
-fn once() -> Refused {
+fn duplicate_resource_error() -> Rejection {
     (ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned())
 }
 
-fn code_and_message(result: Result<(), Refused>) -> Answered {
+fn code_and_message(result: Result<(), Rejection>) -> ResourceResult {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
         Err((error, message)) => (error.code(), Some(Str::from(message))),
@@ -141,11 +140,11 @@ fn named_twice<K: Clone + Eq + std::hash::Hash>(keys: &[K]) -> HashSet<K> {
     keys.iter().filter(|key| !seen.insert(*key)).cloned().collect()
 }
 
-/// No key twice, and no null where a value is needed.
+/// Rejects duplicate keys, and null where a value is required.
 pub(super) fn check_keys<'a>(
     entries: impl Iterator<Item = (&'a Str, bool)>,
     null_text: &str,
-) -> Result<(), Refused> {
+) -> Result<(), Rejection> {
     let mut seen = HashSet::new();
     let mut nulls = Vec::new();
     for (name, is_null) in entries {
@@ -166,27 +165,27 @@ fn check(broker: &Broker, resource: &AlterConfigsResource, validate_only: bool) 
     let is_null =
         |c: &AlterableConfig| c.value.is_none() && c.config_operation != AlterOperation::Delete as i8;
     let entries = resource.configs.iter().map(|config| (&config.name, is_null(config)));
-    if let Err(refused) = check_keys(entries, "Null value not supported for : ") {
-        return Checked::Answered(Err(refused));
+    if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
+        return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {
         Some(ConfigResourceType::BrokerLogger) => {
-            Checked::Answered(alter_loggers(broker, resource, validate_only))
+            Checked::Done(alter_loggers(broker, resource, validate_only))
         }
         Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
             Ok(()) => Checked::Forward,
-            Err(refused) => Checked::Answered(Err(refused)),
+            Err(rejection) => Checked::Done(Err(rejection)),
         },
         Some(_) => Checked::Forward,
-        None => Checked::Answered(Err((
+        None => Checked::Done(Err((
             ErrorCode::InvalidRequest,
             format!("Unknown resource type {}", resource.resource_type),
         ))),
     }
 }
 
-/// The broker whose settings are named must be this one.
-pub(super) fn check_is_this_broker(broker: &Broker, name: &str) -> Result<(), Refused> {
+/// Checks that the resource name is the id of this broker.
+pub(super) fn check_is_this_broker(broker: &Broker, name: &str) -> Result<(), Rejection> {
     let invalid = |message| Err((ErrorCode::InvalidRequest, message));
     match name.parse::<i32>() {
         Err(_) => invalid(format!("Node id must be an integer, but it is: {name}")),
@@ -197,7 +196,7 @@ pub(super) fn check_is_this_broker(broker: &Broker, name: &str) -> Result<(), Re
     }
 }
 
-fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Refused> {
+fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Rejection> {
     let target = target(broker, &resource.resource_name)?;
     let layers = broker.context.layers();
     let mut after = match target {
@@ -217,8 +216,8 @@ fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), 
         .map_err(|message| (ErrorCode::InvalidRequest, message))
 }
 
-/// Whose settings a BROKER resource of this name has.
-pub(super) fn target(broker: &Broker, name: &str) -> Result<BrokerTarget, Refused> {
+/// Returns the brokers that a BROKER resource with this name applies to.
+pub(super) fn target(broker: &Broker, name: &str) -> Result<BrokerTarget, Rejection> {
     match name {
         "" => Ok(BrokerTarget::AllBrokers),
         name => check_is_this_broker(broker, name).map(|()| BrokerTarget::ThisBroker),
@@ -229,7 +228,7 @@ fn alter_loggers(
     broker: &Broker,
     resource: &AlterConfigsResource,
     validate_only: bool,
-) -> Result<(), Refused> {
+) -> Result<(), Rejection> {
     check_is_this_broker(broker, &resource.resource_name)?;
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, message));
     let mut changes = Vec::new();

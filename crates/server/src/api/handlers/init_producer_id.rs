@@ -1,4 +1,4 @@
-//! InitProducerId (22): versions 0 to 5. Gives idempotent producers their id.
+//! InitProducerId (22): versions 0 to 5. Assigns ids to idempotent producers.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ pub async fn handle(
     _: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let refused = |code: ErrorCode| InitProducerIdResponse {
+    let failed = |code: ErrorCode| InitProducerIdResponse {
         error_code: code.code(),
         producer_id: -1,
         producer_epoch: -1,
         ..Default::default()
     };
     match &request.transactional_id {
-        Some(id) if id.is_empty() => return refused(ErrorCode::InvalidRequest),
-        // There is no transaction coordinator yet; this one is not worth a retry.
-        Some(_) => return refused(ErrorCode::UnsupportedVersion),
+        Some(id) if id.is_empty() => return failed(ErrorCode::InvalidRequest),
+        // There is no transaction coordinator yet, so return an error that clients do not retry.
+        Some(_) => return failed(ErrorCode::UnsupportedVersion),
         None => {}
     }
     match broker
@@ -31,6 +31,6 @@ pub async fn handle(
         .await
     {
         Ok(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
-        Err(code) => refused(code),
+        Err(code) => failed(code),
     }
 }

@@ -11,7 +11,7 @@ use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use ottla_runtime::random;
 
-/// From this version on the protocol name may be null.
+/// The first version in which the protocol name may be null.
 const NULLABLE_PROTOCOL_NAME_VERSION: i16 = 7;
 
 pub async fn handle(
@@ -19,10 +19,10 @@ pub async fn handle(
     context: &RequestContext,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
-    // Others may join for minutes: the request's memory is not held meanwhile.
+    // The rebalance may take minutes. Copy the ids so that they do not retain the request buffer.
     let (group_id, member_id) = (request.group_id.detached(), request.member_id.detached());
-    let asked = Request::JoinGroup { request, member_uuid: random::bytes16() };
-    expect_response!(groups::request(broker, context, &group_id, asked).await, JoinGroup, error => JoinGroupResponse {
+    let request = Request::JoinGroup { request, member_uuid: random::bytes16() };
+    expect_response!(groups::request(broker, context, &group_id, request).await, JoinGroup, error => JoinGroupResponse {
         error_code: error.code(),
         member_id,
         protocol_name: (context.api_version < NULLABLE_PROTOCOL_NAME_VERSION).then_some(Str::EMPTY),

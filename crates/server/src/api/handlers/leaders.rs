@@ -1,4 +1,4 @@
-//! Who leads a partition, as clients are told: in metadata, and in answers to those who asked the wrong broker.
+//! The brokers and partition leaders that are reported to clients, in metadata and in responses from a non-leader.
 
 use std::collections::BTreeSet;
 
@@ -10,30 +10,31 @@ use ottla_protocol::api::produce::{self, ProduceResponse};
 
 use crate::api::context::RequestContext;
 
-/// From these versions on, clients are told where to go instead (KIP-951).
+/// The first versions whose error responses name the current leader (KIP-951).
 const PRODUCE_LEADERS_VERSION: i16 = 10;
 const FETCH_LEADERS_VERSION: i16 = 16;
 
-/// Where clients of `listener` reach a broker that is not fenced.
+/// Returns the endpoint of broker `id` on `listener`, unless the broker is fenced.
 pub fn endpoint<'a>(image: &'a MetadataImage, id: NodeId, listener: &str) -> Option<&'a Listener> {
     image.cluster.broker(id).filter(|known| !known.fenced)?.listener(listener)
 }
 
-/// The brokers that clients of `listener` are told: those that are not fenced. Where that is none, the one that
-/// answers, which Apache Kafka leaves out: since its version 2.10 librdkafka forgets every broker that it is not
-/// told, so that a client which asked the last one while it stopped would never look for it again.
+/// Returns the brokers to report to clients of `listener`: all unfenced brokers or, if there are none, this broker.
+///
+/// Apache Kafka returns an empty list in that case. Since version 2.10, librdkafka forgets every broker that a response
+/// omits, so a client that queried the last broker during its shutdown would never reconnect.
 pub fn brokers<'a>(
     image: &'a MetadataImage,
     own: NodeId,
     listener: &'a str,
 ) -> impl Iterator<Item = (&'a BrokerRegistration, &'a Listener)> {
-    let nobody_is_alive = image.cluster.alive_brokers().next().is_none();
-    let answering = image.cluster.broker(own).filter(|_| nobody_is_alive);
-    let told = image.cluster.alive_brokers().chain(answering);
-    told.filter_map(|known| Some((&**known, known.listener(listener)?)))
+    let all_fenced = image.cluster.alive_brokers().next().is_none();
+    let fallback = image.cluster.broker(own).filter(|_| all_fenced);
+    let reported = image.cluster.alive_brokers().chain(fallback);
+    reported.filter_map(|known| Some((&**known, known.listener(listener)?)))
 }
 
-/// The leader, if clients of `listener` can reach it.
+/// Returns the partition's leader, if clients of `listener` can reach it.
 ///
 /// Errors: LEADER_NOT_AVAILABLE, LISTENER_NOT_FOUND.
 pub fn leader(
@@ -46,7 +47,7 @@ pub fn leader(
     registration.listener(listener).map(|_| partition.leader).ok_or(ErrorCode::ListenerNotFound)
 }
 
-/// The replicas whose broker clients of `listener` cannot reach, or whose log directory is offline.
+/// Returns the replicas whose broker is unreachable on `listener`, or whose log directory is offline.
 pub fn offline_replicas(
     image: &MetadataImage,
     partition: &PartitionRegistration,
@@ -62,14 +63,14 @@ pub fn offline_replicas(
     partition.replicas.iter().filter(|id| !is_online(**id)).map(|id| id.0).collect()
 }
 
-/// The broker that clients shall take for the controller: any will do, as each forwards. -1 if there is none.
+/// Returns the broker to report as the controller, or -1 if none is reachable. Any broker works, because all forward.
 pub fn controller(image: &MetadataImage, own: NodeId, listener: &str) -> i32 {
     let others = image.cluster.alive_brokers().map(|known| known.id);
     let mut candidates = std::iter::once(own).chain(others);
     candidates.find(|id| endpoint(image, *id, listener).is_some()).unwrap_or(NodeId::NONE).0
 }
 
-/// Adds to `response` who leads the partitions that this broker does not lead.
+/// Adds the current leader and its endpoint for each partition that failed with NOT_LEADER_OR_FOLLOWER.
 pub fn add_to_produce_response(
     image: &MetadataImage,
     context: &RequestContext,
@@ -93,7 +94,7 @@ pub fn add_to_produce_response(
     response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
 }
 
-/// As [`add_to_produce_response`], for consumers; also where they knew an older leader epoch.
+/// Adds the current leaders like [`add_to_produce_response`], and also does so for FENCED_LEADER_EPOCH.
 pub fn add_to_fetch_response(image: &MetadataImage, context: &RequestContext, response: &mut FetchResponse) {
     if context.api_version < FETCH_LEADERS_VERSION {
         return;
@@ -123,14 +124,14 @@ fn port(listener: &Listener) -> i32 {
     listener.port.into()
 }
 
-/// The leaders that an answer names.
+/// The leaders that a response refers to.
 #[derive(Default)]
 struct Leaders {
     named: BTreeSet<NodeId>,
 }
 
 impl Leaders {
-    /// The leader of a partition of a topic, named by id or else by name.
+    /// Returns the leader of a partition and records it. The topic is looked up by id, or by name if the id is zero.
     fn of(
         &mut self,
         image: &MetadataImage,
@@ -201,7 +202,8 @@ mod tests {
         .into()
     }
 
-    /// Brokers 1 and 2 are well, 3 has no EXTERNAL listener, 4 is fenced. They lead partitions 1 to 4; nobody leads 0.
+    /// Builds an image in which brokers 1 and 2 are healthy, 3 has no EXTERNAL listener, and 4 is fenced. Partitions 1,
+    /// 3 and 4 are led by the broker with the same id, and partition 0 has no leader.
     fn image() -> MetadataImage {
         let all: Vec<Uuid> = (1..=4).map(directory).collect();
         let lost = vec![directory(1), Uuid::from_u128(9999), directory(3), directory(4)];
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_the_leaders_that_they_can_reach() {
+    fn leader_is_reported_only_if_reachable_on_the_listener() {
         let image = image();
         let of = |index: i32, listener: &str| {
             let partition = image.topics.partition(TOPIC, index).unwrap();
@@ -236,17 +238,17 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_the_brokers_that_are_alive_or_else_the_one_that_answers() {
-        let told = |image: &MetadataImage, listener| -> Vec<i32> {
+    fn broker_list_has_live_brokers_or_falls_back_to_this_broker() {
+        let reported = |image: &MetadataImage, listener| -> Vec<i32> {
             brokers(image, NodeId(4), listener).map(|(known, _)| known.id.0).collect()
         };
-        assert_eq!(told(&image(), "PLAINTEXT"), [1, 2, 3]);
-        assert_eq!(told(&image(), "EXTERNAL"), [1, 2]);
+        assert_eq!(reported(&image(), "PLAINTEXT"), [1, 2, 3]);
+        assert_eq!(reported(&image(), "EXTERNAL"), [1, 2]);
         let mut delta = MetadataDelta::new(&MetadataImage::default());
         [3, 4].iter().for_each(|id| delta.replay(&broker(*id, &["EXTERNAL"], true)).unwrap());
-        let nobody_alive = delta.apply(Provenance::NONE);
-        assert_eq!(told(&nobody_alive, "EXTERNAL"), [4]);
-        assert!(told(&nobody_alive, "OTHER").is_empty());
+        let fenced_image = delta.apply(Provenance::NONE);
+        assert_eq!(reported(&fenced_image, "EXTERNAL"), [4]);
+        assert!(reported(&fenced_image, "OTHER").is_empty());
     }
 
     #[test]
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_is_this_broker_or_another_that_is_reached() {
+    fn reported_controller_is_this_broker_or_another_reachable_one() {
         let image = image();
         assert_eq!(controller(&image, NodeId(2), "EXTERNAL"), 2);
         assert_eq!(controller(&image, NodeId(4), "EXTERNAL"), 1);
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_at_the_wrong_broker_is_told_the_leader_and_its_address() {
+    fn produce_response_from_non_leader_names_the_leader_and_its_endpoint() {
         let context = |api_version| RequestContext {
             api_key: ApiKey::Produce,
             api_version,
@@ -287,16 +289,16 @@ mod tests {
             partition_responses: vec![wrong(1), wrong(3), wrong(9), Default::default()],
             ..Default::default()
         }];
-        let asked = ProduceResponse { responses, ..Default::default() };
-        let mut response = asked.clone();
+        let original = ProduceResponse { responses, ..Default::default() };
+        let mut response = original.clone();
         add_to_produce_response(&image(), &context(9), &mut response);
-        assert_eq!(response, asked, "too old to understand it");
+        assert_eq!(response, original, "version 9 has no current leader field");
         add_to_produce_response(&image(), &context(10), &mut response);
-        let told = &response.responses[0].partition_responses;
-        let told: Vec<_> =
-            told.iter().map(|p| (p.current_leader.leader_id, p.current_leader.leader_epoch)).collect();
-        assert_eq!(told, [(1, 5), (3, 5), (-1, -1), (-1, -1)]);
+        let reported = &response.responses[0].partition_responses;
+        let reported: Vec<_> =
+            reported.iter().map(|p| (p.current_leader.leader_id, p.current_leader.leader_epoch)).collect();
+        assert_eq!(reported, [(1, 5), (3, 5), (-1, -1), (-1, -1)]);
         let nodes: Vec<_> = response.node_endpoints.iter().map(|node| (node.node_id, &*node.host)).collect();
-        assert_eq!(nodes, [(1, "host-1")], "3 cannot be reached on this listener");
+        assert_eq!(nodes, [(1, "host-1")], "broker 3 is unreachable on this listener");
     }
 }

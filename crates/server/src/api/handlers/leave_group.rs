@@ -1,4 +1,4 @@
-//! LeaveGroup (13): versions 0 to 5; since version 3 several members at once.
+//! LeaveGroup (13): versions 0 to 5. From version 3, a request can remove several members.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::groups::{self, expect_response};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// From this version on members are listed, and each has an error of its own.
+/// The first version with a list of members, each with its own error code.
 const MEMBERS_VERSION: i16 = 3;
 
 pub async fn handle(
@@ -22,8 +22,8 @@ pub async fn handle(
         request.members = vec![MemberIdentity { member_id, ..Default::default() }];
     }
     let group_id = request.group_id.clone();
-    let asked = Request::LeaveGroup(request);
-    let mut response = expect_response!(groups::request(broker, context, &group_id, asked).await, LeaveGroup, error => {
+    let request = Request::LeaveGroup(request);
+    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, LeaveGroup, error => {
         LeaveGroupResponse { error_code: error.code(), ..Default::default() }
     });
     if context.api_version < MEMBERS_VERSION

@@ -1,4 +1,4 @@
-//! ListConfigResources (74): versions 0 and 1. What settings can be described for.
+//! ListConfigResources (74): versions 0 and 1. Lists the resources whose configs can be described.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub async fn handle(
         }
     }
     if context.api_version == 0 {
-        // Then the request was for client metrics only.
+        // Version 0 lists only client metrics resources.
         wanted = vec![ClientMetrics];
     } else if wanted.is_empty() {
         wanted = vec![Group, ClientMetrics, BrokerLogger, Broker, Topic];

@@ -14,8 +14,8 @@ pub async fn handle(
     context: &RequestContext,
     request: ListGroupsRequest,
 ) -> ListGroupsResponse {
-    let asked = || Request::ListGroups(request.clone());
-    match broker.groups.request_all(&groups::client_context(context), asked).await {
+    let new_request = || Request::ListGroups(request.clone());
+    match broker.groups.request_all(&groups::client_context(context), new_request).await {
         Err(error) => ListGroupsResponse { error_code: error.code(), ..Default::default() },
         Ok(responses) => {
             let mut response = ListGroupsResponse::default();

@@ -1,4 +1,4 @@
-//! ListOffsets (2): versions 1 to 11. Offsets at the ends of a log, at its largest timestamp, or at a time.
+//! ListOffsets (2): versions 1 to 11. Finds the offset of a log's start or end, its largest timestamp, or a given time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,14 +22,14 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const READ_COMMITTED: i8 = 1;
-/// A tool that looks at any replica.
+/// The replica id of a debugging tool, which may query any replica.
 const DEBUGGING: i32 = -2;
 /// The first version whose clients know OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
-/// From this version on the answer has a place for the epoch.
+/// The first version whose response contains the leader epoch.
 const LEADER_EPOCH_VERSION: i16 = 4;
 
-/// An answer: timestamp, offset, and the epoch that it belongs to.
+/// The result of a lookup: a timestamp, an offset, and the leader epoch of that offset.
 type Found = (Millis, Offset, LeaderEpoch);
 const NOTHING: Found = (Millis::NONE, Offset::NONE, LeaderEpoch::NONE);
 
@@ -103,7 +103,7 @@ fn list(
     let leader_epoch = handle.check_epoch(LeaderEpoch(partition.current_leader_epoch), served)?;
     let view = handle.view();
     let latest = view.limit(limit);
-    // A leader that has just been elected does not know yet what its predecessor had committed.
+    // A newly elected leader does not yet know how far the previous leader had committed.
     let is_known = limit == ReadLimit::LogEnd || view.high_watermark() >= handle.epoch_start();
     let unknown = match version {
         OFFSET_NOT_AVAILABLE_VERSION.. => ErrorCode::OffsetNotAvailable,
@@ -117,10 +117,10 @@ fn list(
             let epoch = view.epochs().earliest().filter(|first| first.start_offset <= start);
             Ok((Millis::NONE, start, epoch.map_or(LeaderEpoch::NONE, |first| first.epoch)))
         }
-        // Nothing is tiered.
+        // Tiered storage is not implemented.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
         timestamp => {
-            // Batches are read, and may have to be decompressed.
+            // The lookup reads batches and may have to decompress them.
             let found = loops::run_long_here(|| match timestamp {
                 MAX_TIMESTAMP => view.max_timestamp(),
                 _ => view.offset_for_timestamp(Millis(timestamp)),

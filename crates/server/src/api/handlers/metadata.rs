@@ -1,4 +1,4 @@
-//! Metadata (3): versions 0 to 13. Brokers, topics and leaders as this broker knows them; may create topics.
+//! Metadata (3): versions 0 to 13. Returns this broker's view of brokers, topics and leaders, and may create topics.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::{authorized_operations, leaders};
 use crate::api::context::RequestContext;
 use crate::broker::{Broker, internal_topics};
 
-/// Up to this version replicas on brokers that are away are left out.
+/// The last version that omits replicas on unavailable brokers.
 const LIVE_REPLICAS_ONLY_VERSION: i16 = 0;
-/// From this version on a missing listener has a code of its own.
+/// The first version that reports a missing listener as LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION: i16 = 6;
-/// In these versions a topic may be asked for by name only, although there is an id in the request.
+/// The versions whose request has a topic id field but must identify topics by name.
 const IDS_NOT_ALLOWED_VERSIONS: std::ops::RangeInclusive<i16> = 10..=11;
 
 pub async fn handle(
@@ -39,7 +39,7 @@ pub async fn handle(
         response.cluster_authorized_operations = authorized_operations::CLUSTER;
     }
     let wanted = match request.topics {
-        // Before version 1 there was no null: an empty list asked for all.
+        // Version 0 has no null list: an empty list requests all topics.
         Some(topics) if version > 0 || !topics.is_empty() => Some(topics),
         _ => None,
     };
@@ -47,13 +47,14 @@ pub async fn handle(
         && IDS_NOT_ALLOWED_VERSIONS.contains(&version)
         && topics.iter().any(|topic| !topic.topic_id.is_zero())
     {
-        response.topics = topics.iter().map(|topic| refused(topic, ErrorCode::InvalidRequest)).collect();
+        response.topics = topics.iter().map(|topic| failed_topic(topic, ErrorCode::InvalidRequest)).collect();
         return response;
     }
     if let Some(topics) = &wanted
         && topics.iter().any(|topic| topic.topic_id.is_zero() && topic.name.is_none())
     {
-        response.topics = topics.iter().map(|topic| refused(topic, ErrorCode::UnknownServerError)).collect();
+        response.topics =
+            topics.iter().map(|topic| failed_topic(topic, ErrorCode::UnknownServerError)).collect();
         return response;
     }
     response.brokers = leaders::brokers(&image, broker.context.node_id, &context.listener)
@@ -82,11 +83,11 @@ pub async fn handle(
             (Uuid::ZERO, Some(name)) => match image.topics.by_name(&name) {
                 Some(known) => describe.topic(known),
                 None if invalid_topic_name(&name).is_some() => {
-                    refused_name(name, ErrorCode::InvalidTopicException)
+                    failed_name(name, ErrorCode::InvalidTopicException)
                 }
                 None => {
                     missing.push(name.clone());
-                    refused_name(name, ErrorCode::UnknownTopicOrPartition)
+                    failed_name(name, ErrorCode::UnknownTopicOrPartition)
                 }
             },
             (id, _) => match image.topics.by_id(id) {
@@ -105,7 +106,7 @@ pub async fn handle(
     response
 }
 
-fn refused(topic: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTopic {
+fn failed_topic(topic: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: error.code(),
         name: topic.name.clone().or(Some(Str::default())),
@@ -114,7 +115,7 @@ fn refused(topic: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTo
     }
 }
 
-fn refused_name(name: Str, error: ErrorCode) -> MetadataResponseTopic {
+fn failed_name(name: Str, error: ErrorCode) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: error.code(),
         is_internal: internal_topics::is_internal(&name),
@@ -123,7 +124,7 @@ fn refused_name(name: Str, error: ErrorCode) -> MetadataResponseTopic {
     }
 }
 
-/// How topics are described in one answer.
+/// The parameters for describing the topics of one response.
 struct Describe<'a> {
     image: &'a MetadataImage,
     listener: &'a str,

@@ -1,4 +1,4 @@
-//! OffsetCommit (8): versions 2 to 10; version 10 names topics by id.
+//! OffsetCommit (8): versions 2 to 10. Version 10 identifies topics by id.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::groups::{self, expect_response};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// From this version on topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
 pub async fn handle(
@@ -22,22 +22,22 @@ pub async fn handle(
     context: &RequestContext,
     mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let asked_for: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let mut response = refuse_unknown_topics(broker, context.api_version, &mut request);
+    let requested: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let mut response = reject_unknown_topics(broker, context.api_version, &mut request);
     if request.topics.is_empty() {
         merge_topics(&mut response);
         return response;
     }
     let group_id = request.group_id.clone();
     let accepted: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let asked = Request::OffsetCommit(request);
-    let (committed, failure) = match groups::request(broker, context, &group_id, asked).await {
+    let request = Request::OffsetCommit(request);
+    let (committed, failure) = match groups::request(broker, context, &group_id, request).await {
         Err(error) => (OffsetCommitResponse::default(), error),
         outcome => {
             (expect_response!(outcome, OffsetCommit, error => unreachable!("{error}")), ErrorCode::None)
         }
     };
-    // The coordinator answers for the partitions that were left, in their order.
+    // The coordinator returns results for the remaining partitions, in request order.
     let mut errors = committed.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code);
     let mut left = accepted;
     for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -46,23 +46,23 @@ pub async fn handle(
             partition.error_code = errors.next().unwrap_or(failure.code());
         }
     }
-    if accepted < asked_for {
+    if accepted < requested {
         merge_topics(&mut response);
     }
     response
 }
 
-/// A topic that the request names several times is answered once. Kafka does so if it refuses something by itself; else
-/// it passes on what the coordinator says.
+/// Merges the response entries of a topic that the request names more than once. Kafka does this only if the broker
+/// itself rejects a partition. Otherwise it returns the coordinator's response unchanged.
 fn merge_topics(response: &mut OffsetCommitResponse) {
     if response.topics.len() < 2 {
         return;
     }
-    let mut places: HashMap<(Uuid, Str), usize> = HashMap::with_capacity(response.topics.len());
+    let mut positions: HashMap<(Uuid, Str), usize> = HashMap::with_capacity(response.topics.len());
     let mut merged: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(response.topics.len());
     for topic in response.topics.drain(..) {
-        let place = *places.entry((topic.topic_id, topic.name.clone())).or_insert(merged.len());
-        match merged.get_mut(place) {
+        let position = *positions.entry((topic.topic_id, topic.name.clone())).or_insert(merged.len());
+        match merged.get_mut(position) {
             Some(known) => known.partitions.extend(topic.partitions),
             None => merged.push(topic),
         }
@@ -70,9 +70,9 @@ fn merge_topics(response: &mut OffsetCommitResponse) {
     response.topics = merged;
 }
 
-/// Takes topics and partitions that do not exist out of the request and gives the answer to all of it, in which only
-/// they have errors. Fills in names and ids of the others.
-fn refuse_unknown_topics(
+/// Removes unknown topics and partitions from the request, and fills in the names and ids of the other topics. Returns
+/// a response for the whole original request, in which only the removed partitions have errors.
+fn reject_unknown_topics(
     broker: &Broker,
     version: i16,
     request: &mut OffsetCommitRequest,

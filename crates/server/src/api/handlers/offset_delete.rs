@@ -19,18 +19,22 @@ pub async fn handle(
     context: &RequestContext,
     mut request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let unknown = refuse_unknown_topics(broker, &mut request);
+    let unknown = reject_unknown_topics(broker, &mut request);
     let group_id = request.group_id.clone();
-    let asked = Request::OffsetDelete(request);
-    let mut response = expect_response!(groups::request(broker, context, &group_id, asked).await, OffsetDelete, error => {
+    let request = Request::OffsetDelete(request);
+    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, OffsetDelete, error => {
         OffsetDeleteResponse { error_code: error.code(), ..Default::default() }
     });
     if response.error_code == 0 {
-        let mut places: HashMap<Str, usize> =
-            response.topics.iter().enumerate().map(|(place, topic)| (topic.name.clone(), place)).collect();
+        let mut positions: HashMap<Str, usize> = response
+            .topics
+            .iter()
+            .enumerate()
+            .map(|(position, topic)| (topic.name.clone(), position))
+            .collect();
         for topic in unknown {
-            let place = *places.entry(topic.name.clone()).or_insert(response.topics.len());
-            match response.topics.get_mut(place) {
+            let position = *positions.entry(topic.name.clone()).or_insert(response.topics.len());
+            match response.topics.get_mut(position) {
                 Some(known) => known.partitions.extend(topic.partitions),
                 None => response.topics.push(topic),
             }
@@ -39,8 +43,8 @@ pub async fn handle(
     response
 }
 
-/// Takes topics and partitions that do not exist out of the request and answers them.
-fn refuse_unknown_topics(
+/// Removes unknown topics and partitions from the request, and returns their error results.
+fn reject_unknown_topics(
     broker: &Broker,
     request: &mut OffsetDeleteRequest,
 ) -> Vec<OffsetDeleteResponseTopic> {

@@ -1,4 +1,4 @@
-//! OffsetFetch (9): versions 1 to 10; since version 8 for several groups, in version 10 with topic ids.
+//! OffsetFetch (9): versions 1 to 10. Version 8 added multiple groups, and version 10 added topic ids.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use super::groups::{self, expect_response};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// From this version on the answer has a place for an error of the whole group.
+/// The first version whose response has a group-level error code.
 const GROUP_ERROR_VERSION: i16 = 2;
-/// From this version on the request names several groups.
+/// The first version with several groups per request.
 const GROUPS_VERSION: i16 = 8;
-/// From this version on topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
 pub async fn handle(
@@ -44,7 +44,7 @@ pub async fn handle(
         });
         topics.collect::<Vec<_>>()
     });
-    let asked = topics.clone().unwrap_or_default();
+    let requested = topics.clone().unwrap_or_default();
     let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
     let group = fetch(broker, context, group, request.require_stable).await;
     if group.error_code != 0 && version < GROUP_ERROR_VERSION {
@@ -57,7 +57,7 @@ pub async fn handle(
                 .collect(),
             ..Default::default()
         };
-        let topics = asked.into_iter().map(failed).map(single_group_topic).collect();
+        let topics = requested.into_iter().map(failed).map(single_group_topic).collect();
         return OffsetFetchResponse { topics, ..Default::default() };
     }
     let topics = group.topics.into_iter().map(single_group_topic).collect();
@@ -70,7 +70,7 @@ async fn fetch(
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    // What was committed may be long: it is told once.
+    // Committed metadata can be large, so return each partition only once.
     let mut seen = HashSet::new();
     for topic in group.topics.iter_mut().flatten() {
         topic.partition_indexes.retain(|index| seen.insert((topic.topic_id, topic.name.clone(), *index)));
@@ -78,20 +78,20 @@ async fn fetch(
     let by_id = context.api_version >= TOPIC_ID_VERSION;
     let unknown = if by_id { name_topics(&broker.image(), &mut group) } else { Vec::new() };
     if !by_id {
-        // What was committed for a topic that is gone is not another's of the same name.
+        // Pass the topic ids, so that the offsets of a deleted topic do not apply to a new topic with the same name.
         let image = broker.image();
         for topic in group.topics.iter_mut().flatten() {
             topic.topic_id = image.topics.id(&topic.name).unwrap_or_default();
         }
     }
     let group_id = group.group_id.clone();
-    let asked = Request::OffsetFetch { group, require_stable };
-    let mut response = expect_response!(groups::request(broker, context, &group_id, asked).await, OffsetFetch, error => {
+    let request = Request::OffsetFetch { group, require_stable };
+    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, OffsetFetch, error => {
         OffsetFetchResponseGroup { group_id, error_code: error.code(), ..Default::default() }
     });
     if by_id && response.error_code == 0 {
         let image = broker.image();
-        // All offsets of a group: those of topics that are gone have no id to be named by.
+        // A fetch of all of a group's offsets may include deleted topics. Omit them, because they have no id.
         response.topics.retain_mut(|topic| {
             if topic.topic_id.is_zero() {
                 topic.topic_id = image.topics.id(&topic.name).unwrap_or_default();
@@ -103,7 +103,7 @@ async fn fetch(
     response
 }
 
-/// Fills in the names of topics; those whose id is not known are taken out and answered here.
+/// Fills in the topic names. Removes topics with unknown ids from `group`, and returns their error results.
 fn name_topics(image: &MetadataImage, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     let mut unknown = Vec::new();
     let Some(topics) = &mut group.topics else { return unknown };
@@ -135,7 +135,7 @@ fn failed(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartition
     }
 }
 
-/// The form of versions before there were several groups.
+/// Converts a topic to the single-group format of versions before 8.
 fn single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,

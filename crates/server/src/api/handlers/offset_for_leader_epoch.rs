@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (23): versions 2 to 4. Where a leader's epoch ended, so that a client that read on finds
-//! out where it parted from the log.
+//! OffsetForLeaderEpoch (23): versions 2 to 4. Returns the end offset of a leader epoch, so that a client that read
+//! past it can find where its position diverges from the log.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
 
-/// A tool that looks at any replica.
+/// The replica id of a debugging tool, which may query any replica.
 const DEBUGGING: i32 = -2;
 
 pub async fn handle(

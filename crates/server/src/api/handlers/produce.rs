@@ -1,7 +1,7 @@
-//! Produce (0): versions 3 to 13; version 13 names topics by id.
+//! Produce (0): versions 3 to 13. Version 13 identifies topics by id.
 //!
-//! Batches are validated by the connection's own thread, then pushed to their partitions' shards; the ticket
-//! holds the request's outcomes until the last one is there.
+//! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
+//! outcome of each partition until all are complete.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,21 +24,21 @@ use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, S
 use crate::broker::partition::{Shard, Work};
 use ottla_runtime::{clock, loops};
 
-/// From this version on topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 4;
 
-/// How many records an answer blames: the batches of a small request may hold millions.
+/// The maximum number of record errors in a response. Even a small request can contain millions of records.
 const RECORD_ERRORS_MAX: usize = 10_000;
 
-/// A produce request that was pushed to its shards.
+/// A produce request whose batches are queued in their shards.
 pub struct PendingProduce {
     broker: Arc<Broker>,
     context: RequestContext,
     acks: Acks,
     acks_are_valid: bool,
-    /// When waiting for replicas ends.
+    /// The deadline for replication.
     deadline: Millis,
     ticket: Arc<ProduceTicket>,
     topics: Vec<PendingTopic>,
@@ -77,15 +77,15 @@ pub fn start(
         shards: Vec::with_capacity(1),
         record_errors_left: RECORD_ERRORS_MAX,
     };
-    let refused = refused_whole(&request);
-    // To decompress many batches may take long.
+    let request_error = request_level_error(&request);
+    // Decompressing many batches can take a long time.
     let stalls = Stalls::default();
     let mut index = 0;
     for topic in request.topic_data {
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             partitions.push(data.index);
-            let outcome = match refused {
+            let outcome = match request_error {
                 Some(ref outcome) => Err(outcome.clone()),
                 None => stalls
                     .call(|| pending.push(&topic.name, topic.topic_id, data.index, data.records, index, now)),
@@ -95,21 +95,21 @@ pub fn start(
             }
             index += 1;
         }
-        // A slice of the request would hold on to its memory until the last replica has the records.
+        // Copy the name: a slice would retain the request buffer until the last replica has the records.
         pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
     }
     pending.ticket.seal();
     pending
 }
 
-/// Of several entries for a partition the last one counts, as in Apache Kafka.
+/// Keeps only the last entry of a partition that occurs more than once, as Apache Kafka does.
 fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     let count = topics.iter().map(|topic| topic.partition_data.len()).sum();
     if count < 2 {
         return;
     }
     let mut seen = HashSet::with_capacity(count);
-    // Their places, the first one last.
+    // The positions of the entries to remove, in reverse order.
     let mut repeated = Vec::new();
     for (at, topic) in topics.iter().enumerate().rev() {
         for (place, data) in topic.partition_data.iter().enumerate().rev() {
@@ -131,8 +131,9 @@ fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     topics.retain(|topic| !topic.partition_data.is_empty());
 }
 
-/// What fails every partition of a request at once, as Kafka looks at all first batches before anything else.
-fn refused_whole(request: &ProduceRequest) -> Option<AppendOutcome> {
+/// Returns the error that fails every partition of the request, if any. Kafka checks the first batch of every partition
+/// before it does anything else.
+fn request_level_error(request: &ProduceRequest) -> Option<AppendOutcome> {
     let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let mut transactional = false;
     for data in partitions {
@@ -143,7 +144,8 @@ fn refused_whole(request: &ProduceRequest) -> Option<AppendOutcome> {
             }
         }
     }
-    // Without an id transactional batches are refused for good; with one too, as transactions are not served yet.
+    // Transactional batches fail permanently without a transactional id. They also fail with one, because transactions
+    // are not implemented yet.
     transactional.then(|| AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed))
 }
 
@@ -180,7 +182,7 @@ impl PendingProduce {
         let batch = batch.map_err(|mut invalid| {
             invalid.record_errors.truncate(self.record_errors_left);
             self.record_errors_left -= invalid.record_errors.len();
-            // Kafka tells where the log starts for what its log refuses, and not for what is found before.
+            // Kafka returns the log start offset for errors from its log, but not for errors detected earlier.
             let log_start_offset = match invalid.error {
                 ErrorCode::CorruptMessage | ErrorCode::MessageTooLarge => Offset::NONE,
                 _ => handle.log_start_offset(),
@@ -196,7 +198,7 @@ impl PendingProduce {
         Ok(())
     }
 
-    /// Lets the shards do what was pushed.
+    /// Locks each shard that has batches of this request and drains its queue.
     pub fn enter_shards(&self) {
         for shard in &self.shards {
             shard.enter();
@@ -265,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_partition_that_is_named_again_the_last_entry_counts() {
+    fn last_entry_wins_when_a_partition_is_repeated() {
         let topic = |name: &'static str, partitions: &[(i32, &'static [u8])]| TopicProduceData {
             name: name.into(),
             partition_data: partitions

@@ -1,7 +1,7 @@
-//! Fetch (1) of a follower: it reads to the log's end, and what it asks for tells what it has.
+//! Fetch (1) from a follower. A follower reads up to the log end, and its fetch offsets report its progress.
 //!
-//! A fetch notes first what the follower has, then reads what changed since its last one, and waits where nothing did.
-//! Partitions that nobody writes to cost nothing.
+//! The handler first records the follower's progress. It then reads the partitions that changed since the previous
+//! fetch, and waits if there are none. Idle partitions cost nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +25,9 @@ use crate::broker::partition::{Shard, Slot, Work};
 use crate::broker::replication::{ReplicaFetch, SessionPartition};
 use ottla_runtime::clock;
 
-/// A round costs the same whatever it brings. So a follower that was just given so much waits until there is as much
-/// again. Who writes less before he waits for an acknowledgement never makes it wait; the time is for the last round
-/// of a busy while.
+/// A fetch has a fixed cost regardless of its size. A follower that just received this many bytes therefore waits for
+/// as many again, for at most `COLLECT_TIME`. A producer that writes less before it waits for an acknowledgement never
+/// triggers the wait. The time limit covers the last fetch of a burst.
 const COLLECTED_BYTES: u64 = 256 * 1024;
 const COLLECT_TIME: Duration = Duration::from_millis(1);
 
@@ -55,7 +55,7 @@ pub async fn handle(
     let ready = Arc::clone(&fetch.session.ready);
     let collects = fetch.session.lock().collects;
     if collects && ready.begin_wait(COLLECTED_BYTES) {
-        // What has come by then is enough.
+        // On timeout, continue with the data that has arrived.
         let _ = tokio::time::timeout(COLLECT_TIME, ready.changed.notified()).await;
     }
     let found = loop {
@@ -68,7 +68,7 @@ pub async fn handle(
             }
         }
         let found = broker.reads.call(|| reader.read(&fetch, &mut places));
-        if is_urgent || is_over || found.answers(reader.min_bytes) {
+        if is_urgent || is_over || found.is_ready(reader.min_bytes) {
             break found;
         }
         if ready.begin_wait(1) {
@@ -77,7 +77,7 @@ pub async fn handle(
                 Some(more_received) => tokio::select! {
                     biased;
                     _ = changed => {}
-                    // The follower has more to ask for.
+                    // The follower has sent another request.
                     () = more_received.notified() => break found,
                 },
                 None => drop(changed.await),
@@ -90,12 +90,12 @@ pub async fn handle(
     Reply { message: response, files: found.files.0 }
 }
 
-/// Who fetches.
+/// The follower that sent the fetch.
 #[derive(Clone, Copy)]
 struct Replica {
     id: NodeId,
     epoch: BrokerEpoch,
-    /// A newer incarnation of the broker is registered.
+    /// Whether a newer incarnation of the follower's broker is registered.
     outdated: bool,
 }
 
@@ -116,29 +116,29 @@ struct Reader<'a> {
     min_bytes: u64,
 }
 
-/// What one pass found.
+/// The result of one read pass.
 #[derive(Default)]
 struct Found {
     partitions: Vec<(u32, PartitionData)>,
     files: Files,
     bytes: u64,
-    /// Something that the follower must be told at once.
+    /// Whether the response must be sent immediately, regardless of `min_bytes`.
     urgent: bool,
-    /// There was no room for all.
+    /// Whether a size limit cut the read short.
     is_cut: bool,
-    /// The place of the first partition that there was no room for at all.
-    refused: Option<u32>,
+    /// The session position of the first partition that had data but returned none because of a size limit.
+    first_skipped: Option<u32>,
 }
 
 impl Found {
-    fn answers(&self, min_bytes: u64) -> bool {
+    fn is_ready(&self, min_bytes: u64) -> bool {
         self.urgent || self.bytes >= min_bytes
     }
 }
 
 impl Reader<'_> {
-    /// Tells the partitions that the request names what the follower has of them. Returns the places of those that are
-    /// to be read: all but the ones that it has everything of, and that will say so when there is more.
+    /// Reports the follower's progress to each partition in the request. Returns the session positions of the
+    /// partitions to read, omitting those that are caught up and will notify the session when they grow.
     fn note_progress(&self, fetch: &ReplicaFetch) -> Vec<u32> {
         let mut shards: Vec<Arc<Shard>> = Vec::new();
         let mut places = Vec::new();
@@ -163,14 +163,15 @@ impl Reader<'_> {
         places
     }
 
-    /// Which leader is told.
+    /// Queues the follower's progress in the partition's shard. Returns the slot and leader epoch that it was reported
+    /// to.
     fn push_progress(
         &self,
         handle: &Arc<PartitionHandle>,
         request: &FetchPartition,
         shards: &mut Vec<Arc<Shard>>,
     ) -> (Slot, LeaderEpoch) {
-        let told = (handle.slot, handle.leader_epoch());
+        let reported_to = (handle.slot, handle.leader_epoch());
         let fetch = FollowerFetch {
             replica: self.replica.id,
             broker_epoch: self.replica.epoch,
@@ -181,7 +182,7 @@ impl Reader<'_> {
         if !shards.iter().any(|shard| Arc::ptr_eq(shard, &handle.shard)) {
             shards.push(Arc::clone(&handle.shard));
         }
-        told
+        reported_to
     }
 
     fn lookup(&self, partition: &SessionPartition) -> Result<Arc<PartitionHandle>, ErrorCode> {
@@ -192,7 +193,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Whether the follower may read where it wants to; else where the logs part.
+    /// Validates the follower's fetch position. Returns the diverging epoch if its log diverges from the leader's.
     fn check(
         &self,
         handle: &PartitionHandle,
@@ -203,7 +204,7 @@ impl Reader<'_> {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         if !handle.replicas.load().all.contains(&self.replica.id) {
-            // The follower may know of its assignment before this broker does.
+            // The follower may learn of its assignment before this broker does.
             return Err(match request.current_leader_epoch {
                 0.. => ErrorCode::UnknownLeaderEpoch,
                 _ => ErrorCode::NotLeaderOrFollower,
@@ -246,8 +247,8 @@ impl Reader<'_> {
                 next = Some(place + 1);
             }
         }
-        // What found no room is first when there is most: a large batch goes only then.
-        if let Some(next) = found.refused.or(next) {
+        // Start the next read at the partition that did not fit, because only the first may return an oversized batch.
+        if let Some(next) = found.first_skipped.or(next) {
             state.begin_at(next);
         }
         drop(state);
@@ -281,8 +282,9 @@ impl Reader<'_> {
         }
         let is_throttled = handle.is_throttled(Side::Leader);
         let is_in_sync = handle.replicas.load().in_sync.contains(&self.replica.id);
-        // What it may still have to be let in for is looked at with every fetch. And who leads only now, or in another
-        // log directory, has not heard where the follower is, which does not say it again.
+        // Report the progress of a follower outside the ISR on every fetch, because it may now qualify to join. Also
+        // report it after a leader change or a log directory move: the partition does not know the follower's position
+        // then, and the follower does not resend it.
         if !is_in_sync || partition.noted_by != Some((handle.slot, handle.leader_epoch())) {
             partition.noted_by = Some(self.push_progress(handle, request, shards));
         }
@@ -299,7 +301,7 @@ impl Reader<'_> {
         let end = view.limit(ReadLimit::LogEnd);
         let plan = view.read(offset, end, room as usize, first_batch).map_err(|error| error.error_code())?;
         if plan.size_bytes == 0 && offset < end {
-            found.refused.get_or_insert(place);
+            found.first_skipped.get_or_insert(place);
             partition.keep();
         }
         found.bytes += plan.found_bytes as u64;

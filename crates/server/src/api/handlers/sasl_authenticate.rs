@@ -1,4 +1,4 @@
-//! SaslAuthenticate (36): versions 0 to 2, on a listener without SASL: whoever is here is let in already.
+//! SaslAuthenticate (36): versions 0 to 2. Fails on a listener without SASL, where every client is already admitted.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! SaslHandshake (17): versions 0 and 1, on a listener without SASL: there is nothing to agree on.
+//! SaslHandshake (17): versions 0 and 1. Fails on a listener without SASL, which has no mechanism to negotiate.
 
 use std::sync::Arc;
 

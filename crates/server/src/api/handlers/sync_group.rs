@@ -10,7 +10,7 @@ use super::groups::{self, expect_response};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
-/// From this version on protocol type and name have to be there.
+/// The first version that requires the protocol type and name.
 const PROTOCOL_REQUIRED_VERSION: i16 = 5;
 
 pub async fn handle(
@@ -24,10 +24,10 @@ pub async fn handle(
         return failed(ErrorCode::InconsistentGroupProtocol);
     }
     let group_id = request.group_id.clone();
-    let asked = Request::SyncGroup(request);
-    expect_response!(groups::request(broker, context, &group_id, asked).await, SyncGroup, error => {
-        // Where the coordinator loads, what the members had agreed on is lost: they join again. Java's client gives up
-        // if it is told of the loading.
+    let request = Request::SyncGroup(request);
+    expect_response!(groups::request(broker, context, &group_id, request).await, SyncGroup, error => {
+        // A loading coordinator has lost the rebalance in progress, so the members must rejoin. The Java client treats
+        // COORDINATOR_LOAD_IN_PROGRESS as fatal here.
         let is_lost = error == ErrorCode::CoordinatorLoadInProgress;
         failed(if is_lost { ErrorCode::RebalanceInProgress } else { error })
     })

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers (27): versions 1 and 2. Ends transactions in partitions that this broker leads, for a transaction
-//! coordinator, which sends again what is not done.
+//! WriteTxnMarkers (27): versions 1 and 2. A transaction coordinator ends transactions in partitions that this broker
+//! leads. The coordinator retries markers that fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,7 @@ use crate::broker::partition::{Acks, Completion, StagedAppend};
 use crate::broker::{Broker, internal_topics};
 use ottla_runtime::clock;
 
-/// From this version on of `transaction.version` every transaction of a producer has an epoch of its own, which ends
-/// with the marker.
+/// The first `transaction.version` in which each transaction has its own producer epoch, which the marker ends.
 const EPOCH_PER_TRANSACTION: i8 = 2;
 
 /// Kafka's default of `request.timeout.ms`.
@@ -34,17 +33,17 @@ pub async fn handle(
     _: &RequestContext,
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
-    // All are written before any is waited for: one partition's followers hold up no other.
+    // Append all markers before waiting for any, so that one partition's followers do not delay the other partitions.
     let mut pushed = Vec::new();
     for marker in &request.markers {
         for topic in &marker.topics {
             let push = |partition| (partition, push(broker, marker, &topic.name, partition));
-            // Each once, however often it is named.
+            // Write one marker per partition, even if the request repeats the partition.
             let partitions: BTreeSet<i32> = topic.partition_indexes.iter().copied().collect();
             pushed.push((marker.producer_id, topic, partitions.into_iter().map(push).collect::<Vec<_>>()));
         }
     }
-    // The coordinator looks for one result of a producer.
+    // The coordinator expects one result per producer.
     let mut results: BTreeMap<i64, Vec<WritableTxnMarkerTopicResult>> = BTreeMap::new();
     for (producer_id, topic, written) in pushed {
         let mut partitions = Vec::with_capacity(written.len());
@@ -62,8 +61,9 @@ pub async fn handle(
     WriteTxnMarkersResponse { markers: results.into_iter().map(result).collect() }
 }
 
-/// Has the marker appended, and tells when it is replicated. Errors: those of appends, and NOT_LEADER_OR_FOLLOWER
-/// where the offsets of groups are not loaded yet.
+/// Appends the marker to a partition. The returned channel receives the result once the marker is replicated.
+///
+/// Errors: those of an append, and NOT_LEADER_OR_FOLLOWER if the partition's group offsets are not loaded yet.
 fn push(
     broker: &Arc<Broker>,
     marker: &WritableTxnMarker,
@@ -75,20 +75,20 @@ fn push(
     let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
     let control = EndTxnMarker { result, coordinator_epoch: marker.coordinator_epoch };
     let batch = control.to_batch(producer_id, ProducerEpoch(marker.producer_epoch), clock::now());
-    let batch = Batch::parse(&batch).expect("invariant: a batch that was built can be read");
+    let batch = Batch::parse(&batch).expect("invariant: a newly built marker batch is valid");
     let coordinator = match topic == internal_topics::CONSUMER_OFFSETS {
         true => Some(broker.groups.marker_target(partition).ok_or(ErrorCode::NotLeaderOrFollower)?),
         false => None,
     };
-    let (tell, written) = oneshot::channel();
+    let (sender, written) = oneshot::channel();
     let epoch = coordinator.as_ref().map(MarkerTarget::epoch);
     let on_complete = Box::new(move |outcome: AppendOutcome| {
         if let Some(coordinator) = coordinator.filter(|_| outcome.error.is_ok()) {
-            // What the transaction has committed for groups counts from now on, or never.
+            // The transaction's pending offset commits now become visible, or are discarded.
             coordinator.marker_committed(producer_id, result);
         }
-        // Who asked may have gone.
-        let _ = tell.send(outcome.error);
+        // The receiver may have been dropped.
+        let _ = sender.send(outcome.error);
     });
     let origin = AppendOrigin::Marker { bumped_epoch: marker.transaction_version >= EPOCH_PER_TRANSACTION };
     let append = StagedAppend {
