@@ -23,7 +23,7 @@ impl AutoTopics {
         Self { broker, in_flight: Arc::default() }
     }
 
-    /// Starts to create the topics and returns at once. The client finds them when it retries.
+    /// Starts to create the topics and returns immediately. The client finds them when it retries.
     pub fn create_in_background(&self, mut names: Vec<Str>) {
         {
             let mut in_flight = self.in_flight.lock();
@@ -41,8 +41,8 @@ impl AutoTopics {
     }
 }
 
-/// Creates topics that a client asked for, or that the broker needs, with the settings they get then. Failures are
-/// logged; whoever missed the topic asks again.
+/// Creates topics that a client requested or that the broker needs, with the configs for automatic creation. Failures
+/// are only logged, because the client that needs the topic retries.
 async fn create_automatically(broker: &BrokerContext, names: Vec<Str>) {
     let topics = names.into_iter().map(|name| automatic_topic(&broker.config, name)).collect();
     let request = CreateTopicsRequest { topics, ..Default::default() };
@@ -114,7 +114,7 @@ fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
             ],
         ),
         _ => {
-            // What this broker's file does not say the controller decides, whose file may.
+            // If this broker's config file has no value, -1 lets the controller apply its own config.
             let set = |name: &str| config.static_broker.contains_key(name);
             let partitions = if set("num.partitions") { defaults.num_partitions } else { -1 };
             let replicas = if set("default.replication.factor") { defaults.replication_factor } else { -1 };
@@ -128,9 +128,9 @@ mod tests {
     use super::*;
     use crate::config;
 
-    /// Not the controller's, which may be another process with other settings.
+    /// The controller's defaults must not apply, because it may be another process with different configs.
     #[test]
-    fn a_topic_is_created_on_first_use_by_the_brokers_settings() {
+    fn auto_created_topic_uses_the_brokers_defaults() {
         let overrides = ["num.partitions=7".to_owned(), "default.replication.factor=2".to_owned()];
         let (config, _) = config::load(None, &overrides).unwrap();
         let topic = automatic_topic(&config, "orders".into());

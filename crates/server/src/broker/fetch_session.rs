@@ -1,8 +1,8 @@
-//! Incremental fetch sessions (KIP-227): what a client fetches is remembered, so that it names only changes
-//! and is answered only with changes.
+//! Incremental fetch sessions (KIP-227). The broker caches the partitions that a client fetches, so that requests and
+//! responses contain only changes.
 //!
-//! Owns the sessions of this broker, bounded by `max.incremental.fetch.session.cache.slots`. Knows nothing of
-//! logs: it turns a request into the list of partitions to read, and filters what was read.
+//! Owns the sessions of this broker, bounded by `max.incremental.fetch.session.cache.slots`. This module does not
+//! access logs: it turns a request into a list of partitions to read, and filters the results.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
 use parking_lot::Mutex;
 
-/// A session idle for this long gives way to a new one.
+/// The idle time after which a session may be evicted for a new one.
 const IDLE_BEFORE_EVICTION_MS: i64 = 120_000;
-/// From this version on topics are named by id.
+/// The first Fetch version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
 
 /// A topic as the request named it: by id (v13 and later, name empty) or by name (id zero).
@@ -32,7 +32,7 @@ pub struct FetchTarget {
     pub request: FetchPartition,
 }
 
-/// The partitions to read for one request, and the session that the answer belongs to.
+/// The partitions to read for one request, and the session that the response belongs to.
 #[derive(Debug)]
 pub struct FetchPlan {
     pub targets: Vec<FetchTarget>,
@@ -55,7 +55,7 @@ struct Session {
     next_epoch: i32,
     last_used: Millis,
     partitions: HashMap<PartitionKey, SessionPartition>,
-    /// Reading order; partitions that returned records move to the end, so that none starves.
+    /// The reading order. Partitions that returned records move to the end, so that no partition starves.
     order: BTreeMap<u64, PartitionKey>,
     next_position: u64,
 }
@@ -77,16 +77,16 @@ pub struct FetchSessions {
 }
 
 impl FetchSessions {
-    /// Sessions whose ids start at a place given by `seed`, so that a restarted broker does not honour those
-    /// of its predecessor.
+    /// Returns an empty cache. Session ids start at a value derived from `seed`, so that ids from before a restart are
+    /// not accepted.
     pub fn new(slots_max: usize, seed: u64) -> Self {
         Self { slots_max, sessions: Mutex::default(), next_id: AtomicU64::new(seed) }
     }
 
-    /// Turns a request into what is to be read.
+    /// Returns the partitions to read for a request.
     ///
-    /// Errors: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR; the
-    /// answer then carries the code alone.
+    /// Errors: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR. The response then
+    /// contains only the error code.
     pub fn plan(&self, request: FetchRequest, version: i16, now: Millis) -> Result<FetchPlan, ErrorCode> {
         let by_topic_id = version >= TOPIC_ID_VERSION;
         match (request.session_id, request.session_epoch) {
@@ -135,7 +135,7 @@ impl FetchSessions {
             state.update(target);
         }
         if state.partitions.is_empty() {
-            // Who looks for an idle session locks it while he holds the table.
+            // Lock order: eviction locks each session while it holds the session table, so unlock the session first.
             drop(state);
             self.sessions.lock().remove(&id);
             return Ok(FetchPlan { targets: Vec::new(), kind: Kind::Sessionless });
@@ -179,8 +179,7 @@ impl FetchSessions {
         Kind::Created(id)
     }
 
-    /// Filters what was read to what the client has to be told, in the form of the answer: the session id and
-    /// the topics.
+    /// Returns the session id and the topics for the response. An incremental response omits unchanged partitions.
     pub fn finish(
         &self,
         plan: FetchPlan,
@@ -245,7 +244,7 @@ impl Session {
             .collect()
     }
 
-    /// Notes what the client is told of a partition; whether there is anything to tell.
+    /// Records the offsets that are sent to the client. Returns whether the response must include the partition.
     fn remember(&mut self, target: &FetchTarget, data: &PartitionData) -> bool {
         let key = (target.topic.clone(), data.partition_index);
         let Some(partition) = self.partitions.get_mut(&key) else { return true };
@@ -257,7 +256,7 @@ impl Session {
             || data.diverging_epoch != Default::default()
             || partition.high_watermark != data.high_watermark
             || partition.log_start_offset != data.log_start_offset;
-        // After an error the recovery is news too.
+        // Reset the high watermark on an error, so that the recovery is also reported as a change.
         partition.high_watermark = if failed { -1 } else { data.high_watermark };
         partition.log_start_offset = data.log_start_offset;
         if has_records {
@@ -271,8 +270,8 @@ impl Session {
     }
 }
 
-/// The partitions that a request names, in memory of their own, as sessions keep them; of one named twice the last
-/// entry counts.
+/// Returns the partitions that a request names, detached from the request buffer because sessions retain them. If a
+/// partition is listed twice, the last entry wins.
 pub fn targets_of(request: FetchRequest) -> Vec<FetchTarget> {
     let mut targets: Vec<FetchTarget> = Vec::new();
     for topic in request.topics {
@@ -297,7 +296,7 @@ pub fn targets_of(request: FetchRequest) -> Vec<FetchTarget> {
     targets
 }
 
-/// Partitions as an answer lists them: neighbours of a topic together.
+/// Groups consecutive partitions of the same topic, as a response lists them.
 pub fn by_topic(partitions: impl Iterator<Item = (TopicKey, PartitionData)>) -> Vec<FetchableTopicResponse> {
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     for (key, data) in partitions {
@@ -350,36 +349,36 @@ mod tests {
         plan.targets.iter().map(|target| target.request.partition).collect()
     }
 
-    fn told(topics: &[FetchableTopicResponse]) -> Vec<i32> {
+    fn returned(topics: &[FetchableTopicResponse]) -> Vec<i32> {
         topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition_index).collect()
     }
 
-    /// Opens a session over partitions 0 and 1 whose high watermarks are 5 and 6.
+    /// Opens a session for partitions 0 and 1, whose high watermarks are 5 and 6.
     fn open(sessions: &FetchSessions) -> SessionId {
         let plan = sessions.plan(request(0, 0, &[0, 1]), VERSION, Millis(0)).unwrap();
         let read = vec![data(0, 5, b"", ErrorCode::None), data(1, 6, b"", ErrorCode::None)];
         let (id, topics) = sessions.finish(plan, read);
-        assert_eq!(told(&topics), [0, 1], "a full fetch is told everything");
+        assert_eq!(returned(&topics), [0, 1], "a full fetch returns all partitions");
         id
     }
 
     #[test]
-    fn an_incremental_fetch_is_told_changes_and_what_had_records_goes_last() {
+    fn incremental_fetch_returns_changes_and_reads_partitions_with_records_last() {
         let sessions = FetchSessions::new(10, 1);
         let id = open(&sessions);
         let plan = sessions.plan(request(id, 1, &[]), VERSION, Millis(0)).unwrap();
         assert_eq!(planned(&plan), [0, 1]);
         let read = vec![data(0, 5, b"batch", ErrorCode::None), data(1, 6, b"", ErrorCode::None)];
-        assert_eq!(told(&sessions.finish(plan, read).1), [0]);
+        assert_eq!(returned(&sessions.finish(plan, read).1), [0]);
 
         let plan = sessions.plan(request(id, 2, &[]), VERSION, Millis(0)).unwrap();
         assert_eq!(planned(&plan), [1, 0]);
         let read = vec![data(1, -1, b"", ErrorCode::NotLeaderOrFollower), data(0, 5, b"", ErrorCode::None)];
-        assert_eq!(told(&sessions.finish(plan, read).1), [1]);
+        assert_eq!(returned(&sessions.finish(plan, read).1), [1]);
 
         let plan = sessions.plan(request(id, 3, &[]), VERSION, Millis(0)).unwrap();
         let read = vec![data(1, 6, b"", ErrorCode::None), data(0, 5, b"", ErrorCode::None)];
-        assert_eq!(told(&sessions.finish(plan, read).1), [1], "that the error is over is news");
+        assert_eq!(returned(&sessions.finish(plan, read).1), [1], "recovery from an error is a change");
     }
 
     #[test]
@@ -398,20 +397,20 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_known_by_its_id_epoch_and_way_of_naming_topics() {
+    fn session_requires_matching_id_epoch_and_topic_id_usage() {
         let sessions = FetchSessions::new(10, 1);
         let id = open(&sessions);
-        let refused = |id, epoch, version| sessions.plan(request(id, epoch, &[]), version, Millis(0)).err();
-        assert_eq!(refused(id + 1, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(refused(0, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(refused(id, 2, VERSION), Some(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(refused(id, 1, 12), Some(ErrorCode::FetchSessionTopicIdError));
-        assert_eq!(refused(id, -1, VERSION), None);
+        let error_of = |id, epoch, version| sessions.plan(request(id, epoch, &[]), version, Millis(0)).err();
+        assert_eq!(error_of(id + 1, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(error_of(0, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(error_of(id, 2, VERSION), Some(ErrorCode::InvalidFetchSessionEpoch));
+        assert_eq!(error_of(id, 1, 12), Some(ErrorCode::FetchSessionTopicIdError));
+        assert_eq!(error_of(id, -1, VERSION), None);
         assert_eq!(sessions.sessions.lock().len(), 0, "epoch -1 closes the session");
     }
 
     #[test]
-    fn a_session_keeps_nothing_of_the_request_that_opened_it() {
+    fn session_does_not_retain_the_request_buffer() {
         let sessions = FetchSessions::new(1, 1);
         let frame = Bytes::from(b"orders".to_vec());
         let mut named = request(0, 0, &[0]);
@@ -422,11 +421,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_gives_way_only_where_somebody_was_idle() {
+    fn full_cache_evicts_only_idle_sessions() {
         let sessions = FetchSessions::new(1, 1);
         let first = open(&sessions);
         let plan = sessions.plan(request(0, 0, &[0]), VERSION, Millis(1)).unwrap();
-        assert_eq!(sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]).0, 0, "no room");
+        assert_eq!(sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]).0, 0, "the cache is full");
         let later = Millis(IDLE_BEFORE_EVICTION_MS + 1);
         let plan = sessions.plan(request(0, 0, &[0]), VERSION, later).unwrap();
         let (second, _) = sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]);
@@ -434,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_partition_named_twice_the_last_entry_counts() {
+    fn last_entry_wins_for_a_duplicate_partition() {
         let sessions = FetchSessions::new(1, 1);
         let mut twice = request(0, -1, &[3, 2, 3]);
         twice.topics[0].partitions[2].fetch_offset = 9;

@@ -1,10 +1,10 @@
-//! Topics that the brokers keep for themselves.
+//! The topics that brokers use for their own state.
 
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
-/// Whether clients are kept from writing to the topic.
+/// Returns whether `topic` is internal, which means that clients may not produce to it.
 pub fn is_internal(topic: &str) -> bool {
     matches!(topic, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
 }

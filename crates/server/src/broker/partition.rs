@@ -1,7 +1,7 @@
 //! The partitions of this broker, and the shards that own them.
 //!
-//! A [`Partition`] is written only inside its [`Shard`]. Everything else reaches it through its [`PartitionHandle`],
-//! which [`Partitions`] finds by topic name or id.
+//! A [`Partition`] is written only inside its [`Shard`]. All other code accesses it through its [`PartitionHandle`],
+//! which [`Partitions`] looks up by topic name or id.
 
 mod append;
 mod follower;

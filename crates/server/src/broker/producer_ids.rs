@@ -1,4 +1,4 @@
-//! Producer ids: handed out from blocks that the controller gives.
+//! Allocates producer ids from blocks that the controller assigns.
 
 use ottla_model::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
 use ottla_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;
@@ -6,15 +6,16 @@ use tokio::sync::Mutex;
 
 use crate::controller::ControllerClient;
 
-/// The block in use. An id is given once, by whoever holds the lock; who needs a new block waits for the controller,
-/// and the others for him.
+/// The current block of producer ids. Each id is allocated once, under the lock. A caller that needs a new block holds
+/// the lock while it waits for the controller, so other callers wait too.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     block: Mutex<std::ops::Range<i64>>,
 }
 
 impl ProducerIds {
-    /// An id that no producer of the cluster has had. Errors: COORDINATOR_LOAD_IN_PROGRESS while there is no block.
+    /// Returns a producer id that is unique in the cluster. Errors: COORDINATOR_LOAD_IN_PROGRESS if no block is
+    /// available.
     pub async fn next(
         &self,
         controller: &ControllerClient,
@@ -24,14 +25,14 @@ impl ProducerIds {
         let mut block = self.block.lock().await;
         if block.is_empty() {
             let request = AllocateProducerIdsRequest { broker_id: broker.0, broker_epoch: epoch.0 };
-            let answer = controller.allocate_producer_ids(request).await;
-            let given = answer.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-            if given.error_code != 0 {
-                let code = ErrorCode::from_code(given.error_code);
-                tracing::warn!(?code, "the controller gave no producer ids");
+            let result = controller.allocate_producer_ids(request).await;
+            let response = result.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+            if response.error_code != 0 {
+                let code = ErrorCode::from_code(response.error_code);
+                tracing::warn!(?code, "the controller rejected an AllocateProducerIds request");
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             }
-            *block = given.producer_id_start..given.producer_id_start + i64::from(given.producer_id_len);
+            *block = response.producer_id_start..response.producer_id_start + i64::from(response.producer_id_len);
         }
         block.next().map(ProducerId).ok_or(ErrorCode::CoordinatorLoadInProgress)
     }

@@ -1,8 +1,8 @@
-//! Keeps the broker's partitions in step with the metadata image: creates, leads, resigns, deletes, and passes
-//! changed settings on.
+//! Keeps the broker's partitions in step with the metadata image: creates and deletes them, changes their roles, and
+//! applies config changes.
 //!
-//! Runs on the thread that publishes images, one image after the other; may wait for the disk. Invariant: after an
-//! image was applied, the table has every topic of it, and a handle for every partition that lives here.
+//! Runs on the thread that publishes images, one image at a time, and may block on the disk. Invariant: after an image
+//! has been applied, the table contains all of its topics and a handle for every partition that this broker hosts.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -38,16 +38,16 @@ pub struct Reconciler {
     /// One runtime for each internal topic that has a coordinator.
     coordinators: Vec<Arc<dyn Coordinators>>,
     replica_context: Arc<ReplicaContext>,
-    /// Found on disk and not taken up yet, with the index of their directory.
+    /// Logs that were found on disk and have no partition yet, with the index of their directory.
     loaded: BTreeMap<TopicPartition, (usize, Log)>,
-    /// Of moves that were under way at the last stop, with the index of their directory.
+    /// The future logs of moves that were in progress at the last shutdown, with the index of their directory.
     futures: Vec<(usize, Log)>,
-    /// Partitions (topic id, index) whose log the disk refused: as in Kafka, none is made elsewhere before the next
-    /// start.
-    unmade: HashSet<(Uuid, i32)>,
+    /// Partitions (topic id, index) whose log could not be created. As in Kafka, they are not retried in another
+    /// directory until the next start.
+    failed_creations: HashSet<(Uuid, i32)>,
 }
 
-/// What loading the directories found.
+/// A summary of loading the log directories.
 #[derive(Clone, Copy, Debug)]
 pub struct Loaded {
     pub logs: usize,
@@ -82,12 +82,12 @@ impl Reconciler {
             replica_context,
             loaded: BTreeMap::new(),
             futures: Vec::new(),
-            unmade: HashSet::new(),
+            failed_creations: HashSet::new(),
         }
     }
 
-    /// Loads the logs of every directory that the image gives to this broker; others are put aside as strays. A
-    /// directory that the disk fails is offline from now on; the last error is returned if all are.
+    /// Loads the logs that the image assigns to this broker from every directory, and marks other logs as strays. A
+    /// directory with a disk error goes offline. If all directories are offline, returns the last error.
     pub fn load(&mut self, image: &MetadataImage) -> Result<Loaded, StorageError> {
         let (broker, log_dirs) = (Arc::clone(&self.broker), Arc::clone(&self.log_dirs));
         let layers = broker.layers_of(image);
@@ -113,8 +113,8 @@ impl Reconciler {
             sum.clean &= found.clean;
             if !found.deleted_dirs.is_empty() {
                 let (partitions, dir) = (found.deleted_dirs.len(), &dir.dir);
-                info!(dir = %dir.path().display(), partitions, "removing the rest of deleted partitions");
-                // What comes next may need the room.
+                info!(dir = %dir.path().display(), partitions, "removing leftover directories of deleted partitions");
+                // If the disk is nearly full, delete now because the next steps may need the space.
                 match dir.space().is_ok_and(|(total, usable)| usable < total / 20) {
                     true => log_dirs::remove(dir, &found.deleted_dirs),
                     false => log_dirs::remove_later(dir.clone(), found.deleted_dirs, 0),
@@ -123,20 +123,23 @@ impl Reconciler {
             self.futures.extend(found.future_logs.into_iter().map(|log| (index, log)));
             for log in found.logs {
                 sum.logs += 1;
-                self.take_in(image, index, log)?;
+                self.register_log(image, index, log)?;
             }
         }
         if let Some(error) = last_fault.filter(|_| log_dirs.online().next().is_none()) {
             return Err(error);
         }
-        self.take_up_abandoned(image)?;
+        self.promote_abandoned_futures(image)?;
         Ok(sum)
     }
 
-    /// Notes a log that was found. A move between directories that a crash or a fault ended before its last step has
-    /// left two of a partition: the one that goes further is kept, as the controller may not have heard where that is,
-    /// and the other set aside. Where the controller knows neither of them it was no move, and somebody has to look.
-    fn take_in(&mut self, image: &MetadataImage, index: usize, log: Log) -> Result<(), StorageError> {
+    /// Registers a log that was found on disk.
+    ///
+    /// A move that was interrupted before its last step, by a crash or a disk error, leaves two logs for one partition.
+    /// The more advanced log is kept, because the controller may not know its directory yet, and the other becomes a
+    /// stray. If the controller knows neither directory, the duplicate is not from a move and an operator must resolve
+    /// it.
+    fn register_log(&mut self, image: &MetadataImage, index: usize, log: Log) -> Result<(), StorageError> {
         let (dirs, name) = (self.log_dirs.opened(), log.partition().clone());
         let Some(other) = self.loaded.remove(&name) else {
             self.loaded.insert(name, (index, log));
@@ -149,32 +152,32 @@ impl Reconciler {
         if !copies.iter().any(|(index, _)| Some(dirs[*index].id) == known) {
             return Err(StorageError::Foreign {
                 path: copies[0].1.path().to_owned(),
-                reason: format!("also lies in {}", dirs[copies[1].0].dir.path().display()),
+                reason: format!("the partition is also stored in {}", dirs[copies[1].0].dir.path().display()),
             });
         }
-        // A log that was emptied does not tell its epoch.
-        let tell = copies.iter().all(|(_, log)| last_record(log).0.is_some());
+        // An empty log has no last epoch, so epochs are compared only if both logs have one.
+        let have_epochs = copies.iter().all(|(_, log)| last_record(log).0.is_some());
         copies.sort_by_key(|(index, log)| {
             let (epoch, end) = last_record(log);
-            (epoch.filter(|_| tell), end, Some(dirs[*index].id) == known)
+            (epoch.filter(|_| have_epochs), end, Some(dirs[*index].id) == known)
         });
         let [(from, aside), kept] = copies;
         let aside = dirs[from].dir.stray_log(aside)?;
-        warn!(kept = %kept.1.path().display(), aside = %aside.display(), "a partition was there twice");
+        warn!(kept = %kept.1.path().display(), aside = %aside.display(), "found two logs for one partition: marked one as stray");
         self.loaded.insert(name, kept);
         Ok(())
     }
 
-    /// Where a partition's log is gone and the controller has heard that it moved, the move's target is the log.
-    fn take_up_abandoned(&mut self, image: &MetadataImage) -> Result<(), StorageError> {
+    /// Promotes a future log if the partition has no current log and the controller has already recorded the move.
+    fn promote_abandoned_futures(&mut self, image: &MetadataImage) -> Result<(), StorageError> {
         for (index, mut log) in std::mem::take(&mut self.futures) {
             let (dir, name) = (&self.log_dirs.opened()[index], log.partition().clone());
             let topic = image.topics.by_name(&name.topic);
             let registration = topic.and_then(|topic| topic.partitions.get(&name.partition));
-            let lives_here =
+            let is_assigned_here =
                 registration.and_then(|known| known.directory(self.broker.node_id)) == Some(dir.id);
-            if lives_here && !self.loaded.contains_key(&name) {
-                info!(partition = %name, dir = %dir.dir.path().display(), "taking up a move's target as the log");
+            if is_assigned_here && !self.loaded.contains_key(&name) {
+                info!(partition = %name, dir = %dir.dir.path().display(), "promoting the future replica of an interrupted move");
                 dir.dir.promote_future_log(&mut log)?;
                 self.loaded.insert(name, (index, log));
             } else {
@@ -184,36 +187,36 @@ impl Reconciler {
         Ok(())
     }
 
-    /// Goes on with the moves that were under way at the last stop. What was copied for others is removed, unless the
-    /// partition is only offline.
+    /// Resumes the moves that were in progress at the last shutdown. Deletes any other future log, unless its partition
+    /// is merely offline.
     pub fn resume_moves(&mut self, replacer: &Arc<dyn LogReplacer>) {
         let image = self.broker.image().clone();
         for (index, log) in std::mem::take(&mut self.futures) {
             let (broker, dir) = (&self.broker, &self.log_dirs.opened()[index]);
-            let is_ours = lives_here(&image, broker.node_id, log.partition(), log.topic_id());
+            let is_ours = is_assigned_here(&image, broker.node_id, log.partition(), log.topic_id());
             match self.partitions.by_name(&log.partition().topic, log.partition().partition) {
                 Ok(handle) if is_ours && handle.dir_id != dir.id => {
-                    info!(partition = %handle.name, to = %dir.dir.path().display(), "going on with a move");
+                    info!(partition = %handle.name, to = %dir.dir.path().display(), "resuming a log directory move");
                     self.moves.start(&handle, dir.id, Some(log), Arc::clone(replacer));
                 }
                 Err(_) if is_ours => {
-                    warn!(path = %log.path().display(), "cannot go on with a move: the partition is offline");
+                    warn!(path = %log.path().display(), "cannot resume a log directory move: the partition is offline");
                 }
                 _ => {
-                    warn!(path = %log.path().display(), "nothing to move here: removing it");
+                    warn!(path = %log.path().display(), "deleting stale future replica directory");
                     log_dirs::remove_later(dir.dir.clone(), vec![log.path().to_owned()], 0);
                 }
             }
         }
     }
 
-    /// Closes every log and marks the directories as cleanly stopped by the broker's incarnation `epoch`. One that
-    /// fails does not keep the others from it.
+    /// Closes all logs and writes the clean shutdown marker with the broker `epoch` to each directory. A failure in one
+    /// directory does not prevent the others from closing.
     pub fn close(&mut self, epoch: BrokerEpoch) -> Result<(), StorageError> {
         self.fetchers.stop();
         let table = self.partitions.table();
         let mut first_error = None;
-        // What failed is not marked as whole: the next start looks through it.
+        // A failed directory gets no clean shutdown marker, so the next start recovers it.
         for dir in self.log_dirs.online() {
             let here = table.partitions().filter(|handle| handle.dir_id == dir.id);
             let closed = dir
@@ -225,7 +228,7 @@ impl Reconciler {
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Does what an image asks for beyond the one before.
+    /// Applies the changes between the previous image and `image`.
     pub fn apply(&mut self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
         let deleted_topics = self.apply_to_partitions(image, changes);
         let update = ImageUpdate { image, changes, deleted_topics: &deleted_topics };
@@ -251,8 +254,8 @@ impl Reconciler {
         let layers = self.broker.layers_of(image);
         if !changes.topics.is_empty() {
             let mut table = PartitionTable::clone(&self.partitions.table());
-            // What goes first: a topic of the same name may have come since, with the same directories.
-            deleted = self.delete_gone(image, changes, &mut table);
+            // Delete first: a new topic with the same name would use the same directories.
+            deleted = self.delete_unassigned(image, changes, &mut table);
             for (id, change) in &changes.topics {
                 if let Some(topic) = image.topics.by_id(*id) {
                     self.apply_topic(image, &layers, (topic, change), &mut table);
@@ -269,19 +272,20 @@ impl Reconciler {
         self.coordinators.iter().find(|coordinators| coordinators.topic() == topic)
     }
 
-    /// Deletes logs that were found on disk, and whose partitions have gone since.
+    /// Deletes logs that were found on disk but whose partitions have since been removed from this broker.
     fn delete_found(&mut self, image: &MetadataImage) {
         let node_id = self.broker.node_id;
         for (index, dir) in self.log_dirs.opened().iter().enumerate() {
-            let gone = self.loaded.extract_if(.., |name, (lies_in, log)| {
-                *lies_in == index && !lives_here(image, node_id, name, log.topic_id())
+            let gone = self.loaded.extract_if(.., |name, (dir_index, log)| {
+                *dir_index == index && !is_assigned_here(image, node_id, name, log.topic_id())
             });
             delete_logs(dir, gone.map(|(_, (_, log))| log).collect());
         }
     }
 
-    /// Deletes the partitions that do not live here any more; names and ids of the topics that are deleted.
-    fn delete_gone(
+    /// Deletes the partitions that are no longer assigned to this broker. Returns the names and ids of the deleted
+    /// topics.
+    fn delete_unassigned(
         &self,
         image: &MetadataImage,
         changes: &MetadataChanges,
@@ -290,12 +294,12 @@ impl Reconciler {
         let (mut deleted, mut gone) = (Vec::new(), Vec::new());
         for id in changes.topics.keys() {
             let topic = image.topics.by_id(*id);
-            let lives_here = |handle: &&Arc<PartitionHandle>| {
+            let is_assigned_here = |handle: &&Arc<PartitionHandle>| {
                 let registration = topic.and_then(|topic| topic.partitions.get(&handle.name.partition));
                 registration.is_some_and(|known| known.replicas.contains(&self.broker.node_id))
             };
             let Some(known) = table.topic_by_id(*id) else { continue };
-            gone.extend(known.partitions.iter().flatten().filter(|handle| !lives_here(handle)).cloned());
+            gone.extend(known.partitions.iter().flatten().filter(|handle| !is_assigned_here(handle)).cloned());
             if topic.is_none() {
                 deleted.push((Str::from(&*known.name), *id));
                 table.remove(*id);
@@ -319,18 +323,18 @@ impl Reconciler {
         for (index, registration) in &topic.partitions {
             let slot = *index as usize;
             let handle = known.as_ref().and_then(|known| known.partitions.get(slot).cloned().flatten());
-            let lives_here = registration.replicas.contains(&self.broker.node_id);
+            let is_assigned_here = registration.replicas.contains(&self.broker.node_id);
             partitions[slot] = match handle {
-                Some(handle) if lives_here => {
+                Some(handle) if is_assigned_here => {
                     if change.partitions.contains(index) || change.kind == TopicChangeKind::Created {
                         self.apply_registration(&handle, registration);
                     }
                     Some(handle)
                 }
-                // No other log is made for one that nobody can look at, or that may be half made.
-                None if lives_here
+                // Do not create a second log if the first may be in an offline directory or partially created.
+                None if is_assigned_here
                     && !self.log_dirs.may_be_offline(registration)
-                    && !self.unmade.contains(&(topic.id, *index)) =>
+                    && !self.failed_creations.contains(&(topic.id, *index)) =>
                 {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
@@ -340,7 +344,7 @@ impl Reconciler {
                         }
                         Err(error) => {
                             error!(partition = %name, %error, "cannot open the partition's log");
-                            self.unmade.insert((topic.id, *index));
+                            self.failed_creations.insert((topic.id, *index));
                             None
                         }
                     }
@@ -358,8 +362,8 @@ impl Reconciler {
         table.insert(TopicPartitions { name: Arc::clone(&topic.name), id: topic.id, partitions });
     }
 
-    /// Takes up a log that was found on disk, or makes a new one. Where that cannot be done the controller hears that
-    /// the replica is lost, so that it leads nothing.
+    /// Creates a partition from a log that was found on disk, or from a new log. On failure, reports the replica to the
+    /// controller as lost, so that it is not elected leader.
     fn create(
         &mut self,
         name: &TopicPartition,
@@ -394,14 +398,14 @@ impl Reconciler {
                 partition.set_settings(settings, clock::steady());
                 partition
             });
-            Arc::clone(&state.partition(slot).expect("just added").handle)
+            Arc::clone(&state.partition(slot).expect("the partition was just added").handle)
         });
         Ok(handle)
     }
 
-    /// Puts a caught-up log of the directory `to` in the place of a partition's log, which is deleted. Gives the log
-    /// back if it is not what the other is by now. Who reads is told to come again, who waits for an answer waits on.
-    /// After an error the partition stays where it was.
+    /// Replaces a partition's log with a caught-up future log in the directory `to`, and deletes the old log. Returns
+    /// the future log if it no longer matches the current log. Readers get a retriable error, and pending
+    /// acknowledgements carry over. After an error the partition keeps its old log.
     fn replace_log(
         &mut self,
         handle: &Arc<PartitionHandle>,
@@ -421,7 +425,7 @@ impl Reconciler {
             return Ok(Some(log));
         }
         let from = self.log_dirs.opened().iter().position(|dir| dir.id == handle.dir_id);
-        let from = from.expect("invariant: a partition lies in one of the broker's directories");
+        let from = from.expect("invariant: a partition is stored in one of the broker's directories");
         let (slot, last, epoch) = (handle.slot, last_record(&log), registration.partition_epoch);
         let removed = handle.shard.run_blocking(move |state| {
             let partition = state.partition(slot)?;
@@ -434,10 +438,10 @@ impl Reconciler {
         self.fetchers.forget(handle);
         log.set_high_watermark(old.high_watermark());
         log.increment_log_start(old.log_start_offset());
-        // Synced before the other, which may be durable, goes.
+        // Sync before deleting the old log, whose records may already be durable.
         let synced = log_dirs::sync(&mut log);
         let promoted = synced.and_then(|()| self.log_dirs.opened()[to].dir.promote_future_log(&mut log));
-        let taken_up = if promoted.is_ok() {
+        let current = if promoted.is_ok() {
             let (dir, delay_ms) = (&self.log_dirs.opened()[from].dir, old.config().file_delete_delay_ms);
             match dir.delete_log(old) {
                 Ok(path) => log_dirs::remove_later(dir.clone(), vec![path], delay_ms),
@@ -447,7 +451,7 @@ impl Reconciler {
         } else {
             (from, old)
         };
-        self.loaded.insert(handle.name.clone(), taken_up);
+        self.loaded.insert(handle.name.clone(), current);
         let settings =
             TopicSettings::resolve(&self.broker.layers_of(&image), &image.configs.topic(&topic.name));
         let moved = match self.create(&handle.name, topic.id, registration, &settings) {
@@ -471,7 +475,7 @@ impl Reconciler {
         promoted.map(|()| None)
     }
 
-    /// The directory that the controller chose, else the one with the fewest logs of those that take new ones.
+    /// Returns the directory that the controller assigned, or else the uncordoned directory with the fewest logs.
     fn choose_dir(&self, registration: &PartitionRegistration) -> &BrokerDir {
         let assigned = registration.directory(self.broker.node_id);
         let online = || self.log_dirs.online();
@@ -487,7 +491,7 @@ impl Reconciler {
             .expect("a broker has a log directory")
     }
 
-    /// Puts a partition into the role that the metadata gives to this broker.
+    /// Applies the role that the metadata assigns to this broker for a partition.
     fn apply_registration(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
         let known = Registration {
             replicas: registration.replicas.clone(),
@@ -507,7 +511,7 @@ impl Reconciler {
         self.apply_leader(handle, registration);
     }
 
-    /// Puts the partition's fetcher to work or to rest.
+    /// Starts or stops fetching a partition, depending on its leader.
     fn apply_leader(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
         let is_online = !handle.view().is_offline();
         if is_online && registration.has_leader() && registration.leader != self.broker.node_id {
@@ -517,7 +521,7 @@ impl Reconciler {
         }
     }
 
-    /// Stops partitions and renames their directories, all at once; the files go after `file.delete.delay.ms`.
+    /// Stops partitions and renames their directories in one batch. The files are deleted after `file.delete.delay.ms`.
     fn delete(&self, handles: Vec<Arc<PartitionHandle>>) {
         for dir in self.log_dirs.opened() {
             let mut logs = Vec::new();
@@ -542,7 +546,7 @@ impl Reconciler {
         ] {
             let ignored = configs::ignored(target, &image.configs.of(&resource));
             if changes.configs.contains(&resource) && !ignored.is_empty() {
-                warn!(broker = %resource.name, "ignoring dynamic settings that are not valid: {}", ignored.join(", "));
+                warn!(broker = %resource.name, "ignoring invalid dynamic configs: {}", ignored.join(", "));
             }
         }
         for topic in image.topics.iter() {
@@ -555,7 +559,7 @@ impl Reconciler {
             for handle in known.partitions.iter().flatten() {
                 let settings = settings.clone();
                 handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
-                // There may be more fetchers, or fewer.
+                // `num.replica.fetchers` may have changed.
                 if broker_changed && let Some(registration) = topic.partitions.get(&handle.name.partition) {
                     self.apply_leader(handle, registration);
                 }
@@ -577,24 +581,25 @@ impl LogReplacer for Mutex<Reconciler> {
     }
 }
 
-/// Renames the logs' directories, all at once; the files go after `file.delete.delay.ms`.
+/// Renames the logs' directories in one batch. The files are deleted after `file.delete.delay.ms`.
 fn delete_logs(dir: &BrokerDir, logs: Vec<Log>) {
     let Some(delay_ms) = logs.iter().map(|log| log.config().file_delete_delay_ms).max() else { return };
-    logs.iter().for_each(|log| info!(partition = %log.partition(), "deleting"));
+    logs.iter().for_each(|log| info!(partition = %log.partition(), "deleting the partition's log"));
     match dir.dir.delete_logs(logs) {
         Ok(paths) => log_dirs::remove_later(dir.dir.clone(), paths, delay_ms),
         Err(error) => warn!(%error, "cannot delete logs"),
     }
 }
 
-/// How far a log goes: the epoch of its last record, as a leader may have begun one without any, and its end.
+/// Returns the epoch of the log's last record and the log end offset. The log's latest epoch is not used, because a
+/// leader may have started an epoch without writing a record.
 fn last_record(log: &Log) -> (Option<LeaderEpoch>, Offset) {
     let end = log.log_end_offset();
     (log.view().epochs().epoch_of(end + -1), end)
 }
 
-/// Whether a log on disk belongs to a partition of this broker.
-fn lives_here(
+/// Returns whether a log on disk belongs to a partition that is assigned to this broker.
+fn is_assigned_here(
     image: &MetadataImage,
     node_id: NodeId,
     partition: &TopicPartition,
@@ -606,7 +611,7 @@ fn lives_here(
     registration.is_some_and(|registration| registration.replicas.contains(&node_id))
 }
 
-/// What is to become of a log on disk.
+/// Decides whether a log on disk is loaded or marked as a stray.
 fn disposition(
     image: &MetadataImage,
     layers: &Layers,
@@ -614,14 +619,14 @@ fn disposition(
     partition: &TopicPartition,
     topic_id: Option<Uuid>,
 ) -> Disposition {
-    if lives_here(image, node_id, partition, topic_id) {
+    if is_assigned_here(image, node_id, partition, topic_id) {
         return Disposition::Load(TopicSettings::resolve(layers, &image.configs.topic(&partition.topic)).log);
     }
-    warn!(%partition, "the metadata does not know this partition here: set aside as -stray");
+    warn!(%partition, "partition is not assigned to this broker: renaming its directory to -stray");
     Disposition::Stray
 }
 
-/// Takes a partition out of its shard, unless it is gone already; its log.
+/// Removes a partition from its shard and returns its log. Returns `None` if it was already removed.
 fn take_log(handle: &Arc<PartitionHandle>) -> Option<Log> {
     let slot = handle.slot;
     handle.shard.run_blocking(move |state| {

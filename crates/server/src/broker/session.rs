@@ -9,25 +9,29 @@ use tokio::time::Instant;
 
 use crate::config::ServerConfig;
 
-/// Whether the controller still counts this broker among the living, as far as the broker can know by itself.
+/// A conservative local estimate of whether the controller still considers this broker alive.
 ///
-/// A broker that is not heard of for `broker.session.timeout.ms`, or a part of it after its connection ended, is fenced
-/// and others lead, and it may be the last to learn of it. The controller counts from when it hears a heartbeat or that
-/// the connection ended, this from when the heartbeat was sent. And the controller that took it may have been deposed
-/// for a while, such as the one on this node if the node is cut off: it waits half as long again as
-/// `controller.quorum.fetch.timeout.ms`, after which the others elect one, before it gives up.
+/// The controller fences a broker that sends no heartbeat for `broker.session.timeout.ms`, or for a fraction of that
+/// after its connection closes. Other brokers then become leaders, and the fenced broker may be the last to find out.
+/// The controller measures from when it receives a heartbeat or sees the connection close; this estimate measures from
+/// when the heartbeat was sent.
+///
+/// The controller that accepted the heartbeat may also have been replaced already, for example if it runs on this node
+/// and the node is partitioned from the others. The other voters start an election after
+/// `controller.quorum.fetch.timeout.ms`, but the old controller resigns only after 1.5 times that timeout.
 #[derive(Debug)]
 pub struct Session {
     timeout: Duration,
-    /// When the last heartbeat was sent that the controller took from an unfenced broker.
+    /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     last_heard: parking_lot::Mutex<Option<Instant>>,
 }
 
 impl Session {
     pub fn new(config: &ServerConfig) -> Arc<Self> {
         let lifecycle = &config.lifecycle;
-        // Half of it, and as much for what was under way. A session as short as that is alive from one heartbeat to the
-        // next, or nobody would ever be told that an offset does not exist.
+        // Subtract half the fetch timeout for a replaced controller, and another half for messages in flight. The
+        // result must still span consecutive heartbeats, or the broker could never report that an offset does not
+        // exist.
         let sure_ms = i64::from(lifecycle.session_timeout_ms) - i64::from(config.quorum.fetch_timeout_ms);
         let sure_ms = sure_ms.max(2 * i64::from(lifecycle.heartbeat_interval_ms));
         let lost_ms = i64::from(lifecycle.session_timeout_ms) / LOST_SESSION_PART;
@@ -35,7 +39,7 @@ impl Session {
         Arc::new(Self { timeout, last_heard: parking_lot::Mutex::default() })
     }
 
-    /// Not fenced at `now`, unless clocks run at different speeds.
+    /// Returns whether the broker is certain to be unfenced at `now`, assuming that clocks run at the same rate.
     pub fn is_alive(&self, now: Instant) -> bool {
         self.last_heard.lock().is_some_and(|sent| now.saturating_duration_since(sent) < self.timeout)
     }
@@ -54,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_lives_as_long_as_the_controller_counts_it() {
+    fn session_is_extended_only_by_accepted_unfenced_heartbeats() {
         let session = Session { timeout: Duration::from_secs(9), last_heard: parking_lot::Mutex::default() };
         let begun = Instant::now();
         let after = |seconds| begun + Duration::from_secs(seconds);
@@ -62,13 +66,13 @@ mod tests {
         let fenced = BrokerHeartbeatResponse { is_fenced: true, ..taken.clone() };
         let stale =
             BrokerHeartbeatResponse { error_code: ErrorCode::StaleBrokerEpoch.code(), ..taken.clone() };
-        assert!(!session.is_alive(begun), "nobody knows of it");
+        assert!(!session.is_alive(begun), "no heartbeat was accepted yet");
         session.answered(begun, &taken);
         assert!(session.is_alive(after(8)));
         assert!(!session.is_alive(after(9)));
         session.answered(after(8), &fenced);
         session.answered(after(8), &stale);
-        assert!(!session.is_alive(after(9)), "neither answer keeps it");
+        assert!(!session.is_alive(after(9)), "neither response extends the session");
         session.answered(after(8), &taken);
         assert!(session.is_alive(after(16)));
     }

@@ -1,4 +1,4 @@
-//! A coordinator whose partition changes hands.
+//! Tests of a coordinator whose partition changes leaders.
 
 use ottla_commit_log::{
     Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
@@ -30,8 +30,8 @@ use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
 const SELF: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 
-/// For tests in which nobody's patience is to end.
-const PATIENCE_MS: i64 = 600_000;
+/// A write timeout for tests in which no write should time out.
+const LONG_TIMEOUT_MS: i64 = 600_000;
 
 struct Host {
     groups: CoordinatorRuntime<GroupCoordinator>,
@@ -75,7 +75,7 @@ impl Host {
         }
     }
 
-    /// The metadata gives the partition to `leader`, as the shard sees it.
+    /// Applies a registration with `leader` to the partition in its shard.
     async fn apply(&self, leader: NodeId, epoch: i32, partition_epoch: i32, isr: &[NodeId]) {
         let registration = Registration {
             replicas: vec![SELF, OTHER],
@@ -91,7 +91,7 @@ impl Host {
         self.partition.shard.run(apply).await;
     }
 
-    async fn ask(&self, request: Request) -> Result<Response, ErrorCode> {
+    async fn send(&self, request: Request) -> Result<Response, ErrorCode> {
         self.groups.request("g", ClientContext::default(), request).await
     }
 
@@ -103,7 +103,7 @@ impl Host {
         let group_id = Str::from("g");
         let request =
             OffsetCommitRequest { group_id, generation_id_or_member_epoch: -1, topics, ..Default::default() };
-        match self.ask(Request::OffsetCommit(request)).await? {
+        match self.send(Request::OffsetCommit(request)).await? {
             Response::OffsetCommit(response) => Ok(response.topics[0].partitions[0].error_code),
             other => panic!("{other:?}"),
         }
@@ -111,7 +111,7 @@ impl Host {
 
     async fn committed(&self) -> Result<i64, ErrorCode> {
         let group = OffsetFetchRequestGroup { group_id: Str::from("g"), ..Default::default() };
-        match self.ask(Request::OffsetFetch { group, require_stable: false }).await? {
+        match self.send(Request::OffsetFetch { group, require_stable: false }).await? {
             Response::OffsetFetch(group) => {
                 Ok(group.topics.first().map_or(-1, |topic| topic.partitions[0].committed_offset))
             }
@@ -119,15 +119,15 @@ impl Host {
         }
     }
 
-    /// What is committed, as soon as the coordinator tells.
+    /// Returns the committed offset once the coordinator has loaded.
     async fn committed_when_loaded(&self) -> i64 {
-        when_told(async || self.committed().await).await
+        when_loaded(async || self.committed().await).await
     }
 
-    /// The ids of all groups.
+    /// Returns the ids of all groups.
     async fn list(&self) -> Result<Vec<Str>, ErrorCode> {
-        let asked = || Request::ListGroups(Default::default());
-        let mut responses = self.groups.request_all(&ClientContext::default(), asked).await?;
+        let request = || Request::ListGroups(Default::default());
+        let mut responses = self.groups.request_all(&ClientContext::default(), request).await?;
         match responses.remove(0) {
             Response::ListGroups(groups) => Ok(groups.into_iter().map(|group| group.group_id).collect()),
             other => panic!("{other:?}"),
@@ -135,39 +135,39 @@ impl Host {
     }
 }
 
-/// The first answer that is not that the coordinator loads.
-async fn when_told<T>(ask: impl AsyncFn() -> Result<T, ErrorCode>) -> T {
-    let told = async {
+/// Retries `request` until it returns something other than COORDINATOR_LOAD_IN_PROGRESS.
+async fn when_loaded<T>(request: impl AsyncFn() -> Result<T, ErrorCode>) -> T {
+    let result = async {
         loop {
-            match ask().await {
+            match request().await {
                 Err(ErrorCode::CoordinatorLoadInProgress) => tokio::task::yield_now().await,
-                told => return told.unwrap(),
+                result => return result.unwrap(),
             }
         }
     };
-    timeout(Duration::from_secs(10), told).await.expect("the coordinator is loaded")
+    timeout(Duration::from_secs(10), result).await.expect("the coordinator is loaded")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_tells_nothing_that_might_be_taken_back() {
-    let host = Arc::new(Host::new(PATIENCE_MS).await);
+async fn coordinator_does_not_expose_uncommitted_state() {
+    let host = Arc::new(Host::new(LONG_TIMEOUT_MS).await);
     assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
     host.apply(SELF, 0, 0, &[SELF]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
     assert_eq!(host.commit(10).await, Ok(0));
 
-    // With a second replica in sync that fetches nothing, a commit waits.
+    // The ISR has a second replica that never fetches, so the commit stays pending.
     host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
-    assert_eq!(host.commit(11).await, Ok(ErrorCode::NotCoordinator.code()), "it appends in the epoch before");
+    assert_eq!(host.commit(11).await, Ok(ErrorCode::NotCoordinator.code()), "the append uses the previous epoch");
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
-    assert_eq!(host.committed().await, Ok(10), "the same broker leads: its coordinator goes on");
-    let asking = Arc::clone(&host);
-    let waiting = tokio::spawn(async move { asking.commit(20).await });
+    assert_eq!(host.committed().await, Ok(10), "the coordinator survives an epoch bump");
+    let client = Arc::clone(&host);
+    let waiting = tokio::spawn(async move { client.commit(20).await });
     while host.partition.view().log_end_offset() == host.partition.view().high_watermark() {
         tokio::task::yield_now().await;
     }
 
-    // After another has led, the coordinator finds the commit in the log, where it may not stay.
+    // After another broker was the leader, the coordinator reloads and finds the commit, which may still be truncated.
     host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
     assert_eq!(waiting.await.unwrap(), Ok(ErrorCode::NotCoordinator.code()));
@@ -175,7 +175,7 @@ async fn a_coordinator_tells_nothing_that_might_be_taken_back() {
         tokio::task::spawn_blocking(|| ()).await.unwrap();
         assert_eq!(host.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
     }
-    // The other replica is out: what this one has is what there is.
+    // The other replica leaves the ISR, so the whole local log is committed.
     host.apply(SELF, 3, 3, &[SELF]).await;
     assert_eq!(host.committed_when_loaded().await, 20);
 
@@ -184,10 +184,10 @@ async fn a_coordinator_tells_nothing_that_might_be_taken_back() {
     assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
 }
 
-/// As when one image moves the coordinator here and deletes the topic.
+/// This happens when a single image both moves the coordinator to this broker and deletes the topic.
 #[tokio::test]
 async fn a_topic_that_is_deleted_while_a_coordinator_loads_leaves_no_offsets() {
-    let host = Host::new(PATIENCE_MS).await;
+    let host = Host::new(LONG_TIMEOUT_MS).await;
     host.apply(SELF, 0, 0, &[SELF]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
     assert_eq!(host.commit(10).await, Ok(0));
@@ -198,7 +198,7 @@ async fn a_topic_that_is_deleted_while_a_coordinator_loads_leaves_no_offsets() {
     assert_eq!(host.committed_when_loaded().await, -1);
 }
 
-/// With too few replicas in sync nothing more is committed, for hours perhaps.
+/// With too few in-sync replicas, the log's tail may stay uncommitted for hours.
 #[tokio::test]
 async fn groups_are_listed_though_the_last_records_are_not_committed() {
     let host = Host::new(1).await;
@@ -207,20 +207,20 @@ async fn groups_are_listed_though_the_last_records_are_not_committed() {
     assert_eq!(host.commit(10).await, Ok(0));
     host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
-    host.ask(Request::DeleteGroups(vec!["g".into()])).await.expect("an answer, though it is not deleted yet");
+    host.send(Request::DeleteGroups(vec!["g".into()])).await.expect("a response, although the deletion is uncommitted");
 
     host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
-    assert_eq!(when_told(async || host.list().await).await, ["g"], "its deletion might be taken back");
+    assert_eq!(when_loaded(async || host.list().await).await, ["g"], "the deletion may still be truncated");
     assert_eq!(host.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
     host.apply(SELF, 3, 3, &[SELF]).await;
     assert_eq!(host.committed_when_loaded().await, -1);
     assert_eq!(host.list().await, Ok(vec![]));
 }
 
-/// In format 1, as an offset of 2016 that nobody has moved since.
+/// The record uses message format 1, like an offset that was committed in 2016 and never updated.
 #[test]
-fn what_old_brokers_wrote_is_loaded() {
+fn legacy_message_format_is_loaded() {
     let string = |text: &str| [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat();
     let key = [&1i16.to_be_bytes()[..], &string("g"), &string("t"), &0i32.to_be_bytes()].concat();
     let times = [1i64.to_be_bytes(), i64::MAX.to_be_bytes()].concat();

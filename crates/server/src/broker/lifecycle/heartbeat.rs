@@ -1,4 +1,4 @@
-//! The broker's life as the cluster sees it: registered, fenced, unfenced, shutting down.
+//! The broker's state in the cluster: registered, fenced, unfenced or shutting down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -23,42 +23,42 @@ use crate::controller::{ControllerClient, ControllerError};
 use crate::metadata::MetadataHandle;
 use ottla_runtime::watch;
 
-/// How long to wait between heartbeats while something is expected to happen.
+/// The interval between heartbeats while a state change is expected.
 const EAGER_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long to wait between attempts to register.
+/// The interval between registration attempts.
 const REGISTRATION_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a broker that stops waits for an answer that may never come.
-const LAST_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a stopping broker waits for a response that may never arrive.
+const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the broker tells of itself.
+/// The data that the broker sends when it registers.
 #[derive(Clone, Debug)]
 pub struct Registration {
     pub node_id: NodeId,
     pub cluster_id: String,
     pub incarnation: Uuid,
-    /// Advertised, with the ports that were opened.
+    /// The advertised listeners, with the ports that were actually bound.
     pub listeners: Vec<Endpoint>,
     pub rack: Option<String>,
-    /// Ids of the online log directories.
+    /// The ids of the online log directories.
     pub directories: Vec<Uuid>,
-    /// From the marker of a clean stop, else -1.
+    /// The broker epoch from the clean shutdown marker, or -1 if there is none.
     pub previous_epoch: BrokerEpoch,
 }
 
-/// Why the broker is not part of the cluster.
+/// Why the broker could not join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LifecycleError {
-    #[error("the controller refused to register this broker: {0}")]
+    #[error("the controller rejected this broker's registration: {0}")]
     Refused(ErrorCode),
-    #[error("no controller has taken this broker in within {} ms", .0.as_millis())]
+    #[error("could not register with a controller within {} ms", .0.as_millis())]
     NoController(Duration),
     #[error(transparent)]
     Controller(#[from] ControllerError),
 }
 
-/// Registers the broker and keeps it alive. Cheap to clone.
+/// Registers the broker and sends its heartbeats. Cheap to clone.
 #[derive(Clone)]
 pub struct BrokerLifecycle {
     controller: ControllerClient,
@@ -71,8 +71,8 @@ pub struct BrokerLifecycle {
     log_dirs: Arc<LogDirs>,
     session: Arc<Session>,
     heartbeat_timeout: Duration,
-    wish: Arc<watch::Sender<Intent>>,
-    /// Held while a heartbeat is under way.
+    intent: Arc<watch::Sender<Intent>>,
+    /// Held while a heartbeat is in flight.
     turn: Arc<Mutex<watch::Receiver<Intent>>>,
 }
 
@@ -91,7 +91,7 @@ impl BrokerLifecycle {
         let node_id = config.node_id;
         let heartbeat_timeout_ms =
             config.network.controller_socket_timeout_ms.min(config.lifecycle.session_timeout_ms / 2);
-        let (wish, wishes) = watch::channel(Intent::Load);
+        let (intent, intents) = watch::channel(Intent::Load);
         let election_timeout = Duration::from_millis(config.quorum.election_timeout_ms.max(0) as u64);
         Self {
             controller,
@@ -104,17 +104,17 @@ impl BrokerLifecycle {
             log_dirs,
             session,
             heartbeat_timeout: Duration::from_millis(heartbeat_timeout_ms.max(1) as u64),
-            wish: Arc::new(wish),
-            turn: Arc::new(Mutex::new(wishes)),
+            intent: Arc::new(intent),
+            turn: Arc::new(Mutex::new(intents)),
         }
     }
 
-    /// The epoch of the registration; none before [`Self::register`].
+    /// Returns the broker epoch, or -1 before [`Self::register`].
     pub fn epoch(&self) -> BrokerEpoch {
         BrokerEpoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Registers this incarnation. The broker is fenced, and the registration is in the image when it returns.
+    /// Registers this incarnation. On return, the registration is in the image and the broker is still fenced.
     pub async fn register(&self, registration: &Registration) -> Result<BrokerEpoch, LifecycleError> {
         let listener = |endpoint: &Endpoint| Listener {
             name: Str::from(&endpoint.listener),
@@ -143,15 +143,15 @@ impl BrokerLifecycle {
             log_dirs,
             previous_broker_epoch: registration.previous_epoch.0,
         };
-        let registered = timeout(self.registration_timeout, self.register_until_answered(request)).await;
+        let registered = timeout(self.registration_timeout, self.register_with_retries(request)).await;
         let response = registered.map_err(|_| LifecycleError::NoController(self.registration_timeout))??;
         self.epoch.store(response.broker_epoch, Ordering::Release);
-        // The epoch is the offset of the registration's record.
+        // The broker epoch is the offset of the registration record.
         self.metadata.wait_for(Offset(response.broker_epoch)).await;
         Ok(BrokerEpoch(response.broker_epoch))
     }
 
-    async fn register_until_answered(
+    async fn register_with_retries(
         &self,
         request: BrokerRegistrationRequest,
     ) -> Result<BrokerRegistrationResponse, LifecycleError> {
@@ -163,11 +163,11 @@ impl BrokerLifecycle {
             };
             match ErrorCode::from_code(response.error_code) {
                 Some(ErrorCode::None) => return Ok(response),
-                // Its session of an earlier life has to end first.
+                // The session of the previous incarnation must expire first.
                 Some(ErrorCode::DuplicateBrokerRegistration) => {
                     if !std::mem::replace(&mut waits, true) {
                         tracing::warn!(
-                            "another process has this broker's id: waiting for its session to end"
+                            "another process is registered with this broker id: waiting for its session to expire"
                         );
                     }
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;
@@ -177,17 +177,19 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Says that the broker is ready; comes back when clients may see it. A controller that first heard with this of a
-    /// directory that failed would have the broker lead what lies there.
+    /// Requests unfencing, and returns once the broker is visible to clients.
+    ///
+    /// Failed log directories are reported first. If the controller learned of them in the same heartbeat, it would
+    /// make the broker the leader of their partitions.
     pub async fn unfence(&self) -> Result<(), LifecycleError> {
         while !self.log_dirs.failed().is_empty() && self.heartbeat().await?.error_code != 0 {
             tokio::time::sleep(EAGER_INTERVAL).await;
         }
-        self.wish.send_replace(Intent::Serve);
+        self.intent.send_replace(Intent::Serve);
         let mut metadata = self.metadata.clone();
         loop {
             let response = self.heartbeat().await?;
-            // The answer may be here before the metadata that clients are told.
+            // The response may arrive before the metadata that is served to clients.
             let is_seen = metadata.peek().cluster.is_alive(self.node_id);
             if response.error_code == 0 && !response.is_fenced && is_seen {
                 return Ok(());
@@ -196,13 +198,13 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Tells the controller that the broker lives, until dropped.
+    /// Sends heartbeats to the controller until the future is dropped.
     pub async fn keep_alive(&self, registration: &Registration) {
         let mut metadata = self.metadata.clone();
         loop {
             tokio::select! {
                 biased;
-                // A directory that fails is told at once.
+                // Report a failed directory immediately.
                 () = self.log_dirs.changed.notified() => {}
                 () = Self::leaders_leave(&mut metadata) => {}
                 () = tokio::time::sleep(self.interval) => {}
@@ -210,17 +212,17 @@ impl BrokerLifecycle {
             if self.is_known_without_directories() {
                 match self.register(registration).await {
                     Ok(_) => self.log_dirs.assign_all(),
-                    Err(error) => tracing::warn!(%error, "the controller does not know the log directories"),
+                    Err(error) => tracing::warn!(%error, "cannot register the log directories with the controller"),
                 }
             }
             match self.heartbeat().await {
                 Ok(response) if response.error_code != 0 => {
                     let code = ErrorCode::from_code(response.error_code);
-                    tracing::warn!(?code, "the controller refused a heartbeat");
+                    tracing::warn!(?code, "the controller rejected a heartbeat");
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    tracing::debug!(%error, "no heartbeat");
+                    tracing::debug!(%error, "heartbeat failed");
                     if error == LifecycleError::Controller(ControllerError::Stopping) {
                         return;
                     }
@@ -229,8 +231,8 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Comes back with news while a broker is on its way out: it may not stop before all others are known to have heard
-    /// who leads in its place.
+    /// Returns on a metadata change while any broker is in controlled shutdown. That broker may stop only after all
+    /// other brokers have reported that they have seen the new leaders.
     async fn leaders_leave(metadata: &mut MetadataHandle) {
         loop {
             metadata.changed().await;
@@ -241,7 +243,7 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Whether the cluster has begun to keep log directories apart (metadata.version 3.7-IV2) since the broker
+    /// Returns whether the cluster has enabled log directory assignments (metadata.version 3.7-IV2) since the broker
     /// registered.
     fn is_known_without_directories(&self) -> bool {
         let image = self.metadata.peek();
@@ -250,11 +252,11 @@ impl BrokerLifecycle {
             && known.is_some_and(|known| known.directories.is_empty())
     }
 
-    /// Asks to be let go: leaders move elsewhere where they can. Comes back when the broker may stop: also soon after
-    /// no other broker is left to lead, or no controller to answer.
+    /// Requests a controlled shutdown, which moves leadership to other brokers where possible. Returns when the broker
+    /// may stop, or soon after no other broker is left to lead or no controller is reachable.
     pub async fn controlled_shutdown(&self) -> Result<(), LifecycleError> {
-        let let_go = async {
-            self.wish.send_replace(Intent::ShutDown);
+        let approved = async {
+            self.intent.send_replace(Intent::ShutDown);
             loop {
                 let response = self.heartbeat().await?;
                 if response.should_shut_down || response.error_code != 0 {
@@ -264,54 +266,57 @@ impl BrokerLifecycle {
             }
         };
         let left_alone = async {
-            self.others_go().await;
-            tokio::time::sleep(LAST_ANSWER_TIMEOUT).await;
+            self.others_leaving().await;
+            tokio::time::sleep(LAST_RESPONSE_TIMEOUT).await;
         };
         tokio::select! {
             biased;
-            outcome = let_go => outcome,
+            outcome = approved => outcome,
             () = left_alone => Ok(()),
             () = self.controller.cut_off_for(self.election_timeout) => Ok(()),
         }
     }
 
-    /// Waits until all other brokers are fenced or on their way out. Never comes back if there are none.
-    async fn others_go(&self) {
+    /// Waits until all other brokers are fenced or in controlled shutdown. Never returns if there are no other brokers.
+    async fn others_leaving(&self) {
         let mut metadata = self.metadata.clone();
         loop {
-            let goes = |known: &Arc<BrokerRegistration>| known.fenced || known.in_controlled_shutdown;
-            let others_go = {
+            let is_leaving = |known: &Arc<BrokerRegistration>| known.fenced || known.in_controlled_shutdown;
+            let others_leaving = {
                 let image = metadata.peek();
                 let mut others = image.cluster.brokers().filter(|known| known.id != self.node_id).peekable();
-                others.peek().is_some() && others.all(goes)
+                others.peek().is_some() && others.all(is_leaving)
             };
-            if others_go {
+            if others_leaving {
                 return;
             }
             metadata.changed().await;
         }
     }
 
-    /// One at a time: a late wish to serve would bring a broker back that has been let go. One that is not answered is
-    /// given up for another, in time for the session and for a new wish.
+    /// Sends a heartbeat and returns the response.
+    ///
+    /// Heartbeats are sent one at a time, because a delayed request to unfence would reactivate a broker that has
+    /// completed its controlled shutdown. A heartbeat without a response is abandoned and resent, early enough to keep
+    /// the session alive and to report a new intent.
     async fn heartbeat(&self) -> Result<BrokerHeartbeatResponse, LifecycleError> {
-        let mut wishes = self.turn.lock().await;
+        let mut intents = self.turn.lock().await;
         loop {
-            let wish = *wishes.borrow();
+            let intent = *intents.borrow();
             let request = BrokerHeartbeatRequest {
                 broker_id: self.node_id.0,
                 broker_epoch: self.epoch().0,
                 current_metadata_offset: self.metadata.offset().0,
-                want_fence: wish == Intent::Load,
-                want_shut_down: wish == Intent::ShutDown,
+                want_fence: intent == Intent::Load,
+                want_shut_down: intent == Intent::ShutDown,
                 offline_log_dirs: self.log_dirs.failed(),
                 cordoned_log_dirs: Some(self.log_dirs.cordoned()),
             };
             let sent = Instant::now();
             let outdated = async {
-                // An error would be the end of this broker.
-                let _ = wishes.wait_for(|newest| *newest != wish).await;
-                tokio::time::sleep(LAST_ANSWER_TIMEOUT).await;
+                // This fails only if the sender is dropped, which happens when the broker exits.
+                let _ = intents.wait_for(|newest| *newest != intent).await;
+                tokio::time::sleep(LAST_RESPONSE_TIMEOUT).await;
             };
             tokio::select! {
                 biased;
@@ -323,7 +328,7 @@ impl BrokerLifecycle {
                 () = tokio::time::sleep(self.heartbeat_timeout) => {}
                 () = outdated => {}
             }
-            tracing::debug!("no answer to a heartbeat");
+            tracing::debug!("heartbeat timed out: resending");
             self.controller.drop_idle_connections();
         }
     }

@@ -1,4 +1,4 @@
-//! The broker role's life: register, load, follow the metadata, serve; and the way back.
+//! The broker role's startup (register, load the logs, follow the metadata, serve) and shutdown.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::{MetadataHandle, Publisher};
 use ottla_runtime::loops::{self, Loop};
 
-/// How long leaders may take to move away when the node stops.
+/// How long the node waits for leadership to move to other brokers when it stops.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a broker does not start.
+/// Why a broker failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
@@ -35,7 +35,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether it is only that the quorum's thread has ended.
+    /// Returns whether the only cause is that the quorum thread has exited.
     pub fn is_stopping(&self) -> bool {
         matches!(
             self,
@@ -45,7 +45,7 @@ impl StartError {
     }
 }
 
-/// A broker that is part of its cluster.
+/// A broker that is registered with its cluster.
 pub struct BrokerRole {
     broker: Arc<Broker>,
     registration: Registration,
@@ -68,8 +68,8 @@ impl Publisher for BrokerPublisher {
 }
 
 impl BrokerRole {
-    /// Registers, and loads the logs by what the metadata says of them. Waits for a controller as long as the settings
-    /// allow.
+    /// Registers the broker and loads its logs according to the metadata. Waits for a controller for up to
+    /// `initial.broker.registration.timeout.ms`.
     pub async fn start(
         broker: &Arc<Broker>,
         mut registration: Registration,
@@ -84,7 +84,7 @@ impl BrokerRole {
             Arc::clone(&broker.log_dirs),
             Arc::clone(&broker.session),
         );
-        // Before anything is loaded: from here on the image is not older than this process.
+        // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
         for (topic, what) in [
             (internal_topics::TRANSACTION_STATE, "transactions"),
@@ -92,7 +92,7 @@ impl BrokerRole {
         ] {
             if broker.image().topics.by_name(topic).is_some() {
                 warn!(
-                    "this cluster has had {what}: they fail where this version leads, as it does not know them yet"
+                    "this cluster has used {what}, which are not implemented: they fail on partitions that this node leads"
                 );
             }
         }
@@ -107,13 +107,14 @@ impl BrokerRole {
             if loaded.clean || loaded.logs == 0 {
                 String::new()
             } else {
-                format!(" after a crash, {} MiB looked through", loaded.bytes_scanned >> 20)
+                format!(" after a crash, {} MiB scanned", loaded.bytes_scanned >> 20)
             }
         );
         Ok(Self { broker: Arc::clone(broker), registration, lifecycle, heartbeats: None, background: None })
     }
 
-    /// Is unfenced: others are told of this broker, and come to it. Clients may be served when it returns.
+    /// Unfences the broker, which makes it visible to clients and other brokers. Clients may be served once this
+    /// returns.
     pub async fn join(&mut self) -> Result<(), StartError> {
         self.lifecycle.unfence().await?;
         let replacer: Arc<dyn LogReplacer> = self.broker.reconciler.clone();
@@ -124,23 +125,23 @@ impl BrokerRole {
         Ok(())
     }
 
-    /// Says why the broker cannot go on.
+    /// Returns a channel that reports why the broker cannot continue.
     pub fn fault(&self) -> watch::Receiver<Option<String>> {
         self.broker.log_dirs.fault()
     }
 
-    /// Lets leaders move elsewhere, while clients and followers are still served.
+    /// Performs a controlled shutdown: moves leadership to other brokers while clients and followers are still served.
     pub async fn leave(&self) {
-        // Members wait for each other in requests that may take minutes.
+        // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();
         let moved =
             tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, self.lifecycle.controlled_shutdown()).await;
         if !matches!(moved, Ok(Ok(()))) {
-            warn!("the controller did not let the broker go in time");
+            warn!("controlled shutdown did not complete in time");
         }
     }
 
-    /// Ends what runs beside the requests.
+    /// Stops the background tasks.
     pub async fn stop_background(&mut self) {
         if let Some((stop, running)) = self.background.take() {
             drop(stop);
@@ -148,9 +149,9 @@ impl BrokerRole {
         }
     }
 
-    /// Closes the logs, and says on disk that they are whole. No image may come any more.
+    /// Closes the logs and writes the clean shutdown markers. No further image may be published.
     pub async fn close(mut self) {
-        // The task holds the log directories, and with them the locks of those that have failed.
+        // The task holds a reference to the log directories, which keeps the failed ones locked.
         if let Some(heartbeats) = self.heartbeats.take() {
             heartbeats.abort();
             let _ = heartbeats.await;
@@ -164,9 +165,10 @@ impl BrokerRole {
     }
 }
 
-/// The epoch at which the broker stopped cleanly, if all directories of `log.dirs` are there and say the same.
+/// Returns the broker epoch of the last clean shutdown, if all directories of `log.dirs` are online and their markers
+/// agree.
 fn previous_epoch(broker: &Broker) -> BrokerEpoch {
-    // One that cannot be read says nothing; that it is offline is found when its logs are loaded.
+    // An unreadable marker counts as missing. The directory is detected as offline when its logs are loaded.
     let mut epochs = broker.log_dirs.opened().iter().map(|dir| dir.dir.clean_marker().ok().flatten());
     let first = epochs.next().flatten().filter(|_| !broker.log_dirs.any_offline());
     if epochs.all(|epoch| epoch == first) { first.unwrap_or(BrokerEpoch::NONE) } else { BrokerEpoch::NONE }
@@ -184,11 +186,11 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
         drop((stop_cleaner, stop_watch));
     });
     let cleaner = Cleaner::new(context.clone(), partitions.clone(), log_dirs.clone(), log_dir_moves.clone());
-    // Nobody waits for these: a cleaning that has not ended when its log is closed leaves nothing behind.
+    // These threads are not joined. A cleaning that is still running when its log is closed leaves nothing behind.
     loops::spawn("ottla-cleaner", cleaner.run(cleaner_stopped)).expect("start the cleaner's thread");
     let lag_ms_max = context.config.replication.lag_time_ms_max;
     let watch = log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), watch_stopped);
-    loops::spawn("ottla-watch", watch).expect("start a thread that watches");
+    loops::spawn("ottla-watch", watch).expect("start the disk and ISR check thread");
     (stop, running.expect("start the background thread"))
 }
 

@@ -67,10 +67,10 @@ impl DirAssignments {
             };
             match self.broker.controller.assign_replicas_to_dirs(request(&self.broker, &batch)).await {
                 Err(ControllerError::Stopping) => return,
-                // A partition that the controller refuses is gone, or moved again.
+                // Partition-level errors are ignored: such a partition has been deleted or has moved again.
                 Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => debug!(code = response.error_code, "replicas' directories were refused"),
-                Err(error) => debug!(%error, "replicas' directories could not be told"),
+                Ok(response) => debug!(code = response.error_code, "the controller rejected AssignReplicasToDirs"),
+                Err(error) => debug!(%error, "AssignReplicasToDirs request failed"),
             }
             tokio::time::sleep(RETRY_AFTER).await;
             let mut assignments = self.assignments.lock();

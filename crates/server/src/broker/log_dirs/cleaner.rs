@@ -1,8 +1,8 @@
-//! The log cleaner: compacts one log after the other, the dirtiest first, on `log.cleaner.threads` threads.
+//! The log cleaner. It compacts logs, dirtiest first, on `log.cleaner.threads` threads.
 //!
-//! What to do is asked of a log inside its shard, the work is done here, the outcome is taken over inside the shard
-//! again. A log that is damaged is left alone until the node restarts; after another error (the disk may be full) it is
-//! tried again in the next turn. The settings are looked at before every log.
+//! A cleaning job is planned inside the log's shard, runs on a cleaner thread, and is applied inside the shard. A
+//! corrupt log is skipped until the node restarts. After any other error, such as a full disk, the log is retried in
+//! the next pass. The configs are re-read before each log.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use crate::broker::partition::Partitions;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
-/// Between two looks at all logs, however short `log.cleaner.backoff.ms` is.
+/// The minimum interval between two scans of all logs, regardless of `log.cleaner.backoff.ms`.
 const BACKOFF_MS_MIN: i64 = 10;
-/// A cleaner that is this far ahead of `log.cleaner.io.max.bytes.per.second` waits.
+/// The cleaner pauses once it is this far ahead of `log.cleaner.io.max.bytes.per.second`.
 const AHEAD_MAX: Duration = Duration::from_millis(50);
-/// How often one that waits looks whether the node stops.
+/// How often a throttled cleaner checks whether the node is stopping.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One of the threads.
+/// One cleaner thread.
 #[derive(Clone)]
 pub struct Cleaner {
     broker: Arc<BrokerContext>,
@@ -41,18 +41,18 @@ pub struct Cleaner {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// What the threads have to agree on.
+/// The state that all cleaner threads share.
 #[derive(Default)]
 struct Shared {
-    /// Logs that a thread has in hand, or had, and that are not to be tried now.
+    /// Logs to skip, because a thread is cleaning them or has failed to clean them.
     busy: HashSet<LogKey>,
     throttle: Throttle,
 }
 
-/// Topic id and partition: a topic created anew under the same name has another chance.
+/// A topic id and a partition index. The id ensures that a topic recreated under the same name is not skipped.
 type LogKey = (Uuid, i32);
 
-/// The settings, as they are now.
+/// A snapshot of the cleaner's configs.
 struct Settings {
     threads: usize,
     backoff: Duration,
@@ -60,7 +60,7 @@ struct Settings {
     bytes_per_second: f64,
 }
 
-/// A log that is worth cleaning.
+/// A log that is due for cleaning.
 struct Candidate {
     handle: Arc<PartitionHandle>,
     dir: LogDir,
@@ -77,7 +77,8 @@ impl Cleaner {
         Self { broker, partitions, log_dirs, moves, shared: Arc::default() }
     }
 
-    /// Cleans until `stop` is signalled or dropped, and keeps the other threads, which end with it. Blocks its thread.
+    /// Cleans until `stop` is signalled or dropped. Also manages the other cleaner threads, which exit with it. Blocks
+    /// its thread.
     pub async fn run(self, mut stop: UnboundedReceiver<()>) {
         let mut others: Vec<UnboundedSender<()>> = Vec::new();
         loop {
@@ -89,7 +90,7 @@ impl Cleaner {
                 let name = format!("ottla-cleaner-{}", others.len() + 1);
                 let spawned = loops::spawn(&name, async move { while other.turn(&mut stopped).await {} });
                 if let Err(error) = spawned {
-                    error!(%error, "cannot start another thread of the log cleaner");
+                    error!(%error, "cannot start an additional log cleaner thread");
                     break;
                 }
                 others.push(stop_other);
@@ -100,7 +101,7 @@ impl Cleaner {
         }
     }
 
-    /// Waits, then cleans what is dirty. Whether to go on.
+    /// Waits for the backoff, then cleans all dirty logs. Returns whether the thread should continue.
     async fn turn(&self, stop: &mut UnboundedReceiver<()>) -> bool {
         if loops::receive(stop, self.settings().backoff).await != Err(RecvTimeoutError::Timeout) {
             return false;
@@ -130,7 +131,8 @@ impl Cleaner {
         }
     }
 
-    /// Whether there was something to clean. What could not be cleaned stays busy; `failed` is to be tried again.
+    /// Cleans the dirtiest log and returns whether there was one. A log that fails stays marked as busy, and is added
+    /// to `failed` if it should be retried.
     fn clean_dirtiest(&self, stop: &UnboundedReceiver<()>, failed: &mut Vec<LogKey>) -> bool {
         let settings = self.settings();
         if settings.threads == 0 {
@@ -140,7 +142,7 @@ impl Cleaner {
         let mut pace = |bytes| {
             let ahead = self.shared.lock().throttle.used(bytes, settings.bytes_per_second);
             if ahead > AHEAD_MAX {
-                // When the node stops the rest is done at full speed.
+                // If the node is stopping, the remaining work runs unthrottled.
                 let until = Instant::now() + ahead;
                 while Instant::now() < until && !is_stopped(stop) {
                     std::thread::park_timeout(ahead.min(STOP_CHECK_INTERVAL));
@@ -150,7 +152,7 @@ impl Cleaner {
         let cleaned = clean(&candidate, settings.limits, &mut pace);
         let key = key(&candidate.handle);
         if let Err(error) = cleaned {
-            warn!(partition = %candidate.handle.name, %error, "cannot clean");
+            warn!(partition = %candidate.handle.name, %error, "cannot compact the log");
             if error.is_failed_disk() {
                 self.log_dirs.fail(candidate.handle.dir_id, &error);
             }
@@ -163,10 +165,10 @@ impl Cleaner {
         true
     }
 
-    /// The dirtiest log that no other thread has in hand.
+    /// Claims the dirtiest log that no other thread is cleaning.
     fn claim_dirtiest(&self) -> Option<Candidate> {
         let table = self.partitions.table();
-        // The copy that a move makes may have a record whose deletion it has not come to yet.
+        // Skip logs that are being moved: the future log may contain a record whose tombstone has not been copied yet.
         let moving = self.moves.running();
         let is_moving =
             |handle: &PartitionHandle| moving.iter().any(|moving| moving.partition == handle.name);
@@ -211,20 +213,20 @@ fn clean(
     let mut cleaning = job.start(pace)?;
     let handle = &candidate.handle;
     while let Some(group) = cleaning.next_group(pace)? {
-        let goes_on = handle.run_blocking(|partition| partition.log.put_cleaned(group, clock::now()));
-        if !goes_on.unwrap_or(Ok(false))? {
+        let continues = handle.run_blocking(|partition| partition.log.put_cleaned(group, clock::now()));
+        if !continues.unwrap_or(Ok(false))? {
             return Ok(());
         }
     }
     let dir = candidate.dir.clone();
     let completed = handle.run_blocking(move |partition| {
         let (clean_to, stats) = partition.log.complete_clean(cleaning)?;
-        // Inside the shard, so that it never comes behind the directory's last checkpoint.
+        // Runs inside the shard, so that it cannot happen after the directory's final checkpoint.
         let noted = dir.set_cleaner_offset(&partition.handle.name, clean_to);
         Some(noted.map(|()| (clean_to, stats)))
     });
     if let Some((clean_to, stats)) = completed.flatten().transpose()? {
-        debug!(partition = %handle.name, %clean_to, ?stats, "cleaned");
+        debug!(partition = %handle.name, %clean_to, ?stats, "compacted the log");
     }
     Ok(())
 }
@@ -233,14 +235,14 @@ fn job(candidate: &Candidate, limits: CleanerLimits) -> Result<Option<CleanJob>,
     let checkpoint = candidate.dir.cleaner_offset(&candidate.handle.name);
     let job = candidate.handle.run_blocking(move |partition| {
         let (log, now) = (&partition.log, clock::now());
-        // Another thread may have cleaned it since it was looked at.
+        // Another thread may have cleaned the log since it was selected.
         let due = log.cleanable(checkpoint, now)?.filter(|cleanable| cleanable.is_due(log.config()));
         Ok(due.map(|cleanable| log.clean_job(cleanable, limits, now)))
     });
     job.unwrap_or(Ok(None))
 }
 
-/// Bytes of all threads since some time, held against a rate.
+/// A rate limiter for the combined I/O of all cleaner threads.
 struct Throttle {
     since: Instant,
     bytes: f64,
@@ -253,7 +255,7 @@ impl Default for Throttle {
 }
 
 impl Throttle {
-    /// Notes more bytes; how far the whole is ahead of the rate now. Time in which nothing was done is not made up for.
+    /// Records `bytes` and returns how far the total is ahead of the rate. Idle time does not accumulate as credit.
     fn used(&mut self, bytes: u64, per_second: f64) -> Duration {
         let elapsed = self.since.elapsed().as_secs_f64();
         if elapsed > 1.0 && self.bytes / per_second < elapsed - 1.0 {
@@ -270,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_held_against_the_rate() {
+    fn throttle_reports_time_ahead_of_the_rate() {
         let mut throttle = Throttle::default();
         let ahead = throttle.used(500, 1000.0) + throttle.used(1500, 1000.0);
         assert!(ahead > Duration::from_millis(1900) && ahead < Duration::from_millis(2501), "{ahead:?}");

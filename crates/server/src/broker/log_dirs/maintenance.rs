@@ -1,7 +1,7 @@
-//! What happens to logs from time to time: retention, deletion of files, checkpoints, syncs of what lies dirty.
+//! Periodic log maintenance: retention, file deletion, checkpoints and syncs of dirty data.
 //!
-//! One thread per broker takes turns, and another looks after what must not wait for disks; nothing here is on a
-//! request's way. A fault is logged and left to the log, which is offline then.
+//! One thread per broker runs these tasks in sequence. A second thread runs the checks that must not block on a disk.
+//! Neither is on a request path. An error is logged and left to the log, which takes itself offline.
 
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
@@ -21,30 +21,30 @@ use ottla_runtime::clock;
 use ottla_runtime::loops;
 
 const TICK: Duration = Duration::from_secs(1);
-/// What was written this long ago the kernel has mostly written back, so that a sync costs little.
+/// The kernel has written back most data of this age, so syncing it is cheap.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
-/// More than this is not left dirty in all logs together: a second's work for a restart.
+/// The maximum amount of dirty data in all logs together. Recovering it takes about a second on restart.
 const DIRTY_BYTES_MAX: u64 = 1 << 30;
 
-/// Runs the turns until the broker stops. Blocks its thread.
+/// Runs the periodic tasks until the broker stops. Blocks its thread.
 pub struct Background {
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
     replica_sessions: Arc<ReplicaSessions>,
-    retention: Turn,
-    recovery_points: Turn,
-    log_starts: Turn,
-    high_watermarks: Turn,
-    dirty: Turn,
+    retention: Schedule,
+    recovery_points: Schedule,
+    log_starts: Schedule,
+    high_watermarks: Schedule,
+    dirty: Schedule,
 }
 
-/// Something that is due every so often.
-struct Turn {
+/// The schedule of a periodic task.
+struct Schedule {
     interval: Duration,
     last: Instant,
 }
 
-impl Turn {
+impl Schedule {
     fn every_ms(interval_ms: i64) -> Self {
         Self { interval: Duration::from_millis(interval_ms.max(1) as u64), last: Instant::now() }
     }
@@ -69,15 +69,15 @@ impl Background {
             partitions,
             log_dirs,
             replica_sessions,
-            retention: Turn::every_ms(config.log_manager.retention_check_interval_ms),
-            recovery_points: Turn::every_ms(config.log_manager.recovery_point_checkpoint_interval_ms.into()),
-            log_starts: Turn::every_ms(config.log_manager.start_offset_checkpoint_interval_ms.into()),
-            high_watermarks: Turn::every_ms(config.replication.high_watermark_checkpoint_interval_ms),
-            dirty: Turn::every_ms(SYNC_AFTER.as_millis() as i64),
+            retention: Schedule::every_ms(config.log_manager.retention_check_interval_ms),
+            recovery_points: Schedule::every_ms(config.log_manager.recovery_point_checkpoint_interval_ms.into()),
+            log_starts: Schedule::every_ms(config.log_manager.start_offset_checkpoint_interval_ms.into()),
+            high_watermarks: Schedule::every_ms(config.replication.high_watermark_checkpoint_interval_ms),
+            dirty: Schedule::every_ms(SYNC_AFTER.as_millis() as i64),
         }
     }
 
-    /// Takes turns until `stop` is signalled or dropped.
+    /// Runs the periodic tasks until `stop` is signalled or dropped.
     pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>) {
         while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
             self.tick(Instant::now());
@@ -87,7 +87,7 @@ impl Background {
     fn tick(&mut self, now: Instant) {
         let retention = self.retention.is_due(now);
         self.replica_sessions.forget_idle(clock::steady());
-        // What lies dirty is what a restart after a crash has to look at.
+        // Dirty data is the data that recovery must scan after a crash.
         let dirty_bytes: u64 =
             self.partitions.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();
         let dirty = self.dirty.is_due(now) || dirty_bytes > DIRTY_BYTES_MAX;
@@ -113,7 +113,7 @@ impl Background {
             ];
             for error in written.into_iter().flatten().filter_map(Result::err) {
                 match error.is_disk_fault() {
-                    // Nobody knows what is on the disk now.
+                    // The state of the disk is now unknown.
                     true => self.log_dirs.fail(dir.id, &error),
                     false => warn!(dir = %dir.dir.path().display(), %error, "cannot write a checkpoint"),
                 }
@@ -122,16 +122,16 @@ impl Background {
     }
 }
 
-/// Looks for logs that a disk has failed and for followers that have fallen behind, until `stop` is signalled or
-/// dropped. Blocks its thread, but asks no disk for anything of its own: one that hangs keeps nobody from leaving the
-/// others' in-sync sets, except where it holds up a shard.
+/// Checks for logs with disk failures and for lagging followers, until `stop` is signalled or dropped. Blocks its
+/// thread but does no disk I/O of its own, so a hung disk does not prevent ISR shrinks on other disks unless it blocks
+/// a shard.
 pub async fn watch(
     lag_ms_max: i64,
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
     mut stop: mpsc::UnboundedReceiver<()>,
 ) {
-    let mut in_sync = Turn::every_ms(lag_ms_max / 2);
+    let mut in_sync = Schedule::every_ms(lag_ms_max / 2);
     while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
         log_dirs.check();
         if !in_sync.is_due(Instant::now()) {
@@ -153,7 +153,7 @@ fn apply_retention(handle: &Arc<PartitionHandle>) {
     });
 }
 
-/// Makes what lies dirty durable, so that a restart after a crash has little to look at.
+/// Syncs dirty data, so that recovery after a crash has little to scan.
 fn sync(handle: &Arc<PartitionHandle>) {
     let view = handle.view();
     if view.recovery_point() == view.log_end_offset() {
@@ -169,12 +169,13 @@ fn run_sync(handle: &Arc<PartitionHandle>, job: SyncJob) {
     let outcome = job.run();
     handle.submit(move |partition| {
         if let Err(error) = partition.log.complete_sync(outcome) {
-            warn!(partition = %partition.handle.name, %error, "cannot sync");
+            warn!(partition = %partition.handle.name, %error, "cannot sync the log");
         }
     });
 }
 
-/// Lets a log forget what it need not keep, removes files whose time has come, and syncs when `flush.ms` says so.
+/// Expires state that the log no longer needs, deletes files whose delay has passed, and syncs if `flush.ms` requires
+/// it.
 fn maintain(handle: &Arc<PartitionHandle>) {
     let jobs = handle.run_blocking(|partition| {
         let now = clock::now();

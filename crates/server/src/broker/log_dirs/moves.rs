@@ -1,8 +1,8 @@
 //! Moves of partitions between this broker's log directories (AlterReplicaLogDirs).
 //!
-//! A future log is filled from the partition's log while that goes on being written; when it has caught up it takes the
-//! other's place. Owns which moves run, on `num.replica.alter.log.dirs.threads` threads; the change of places is the
-//! reconciler's, as it owns who serves a partition.
+//! A future log is copied from the current log, which continues to accept writes. Once the future log has caught up, it
+//! replaces the current log. This module owns the running moves, which use `num.replica.alter.log.dirs.threads`
+//! threads. The reconciler performs the replacement, because it owns the partition table.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -27,20 +27,20 @@ use crate::broker::replication::Meter;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
 
-/// What is copied at once.
+/// The maximum number of bytes copied in one step.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What is left to sync when the logs change places, while nobody can use the partition, is less.
+/// Bounds the data that remains to be synced during the replacement, while the partition is unavailable.
 const UNSYNCED_BYTES_MAX: usize = 16 << 20;
 
-/// The setting that limits all moves together, and what the names begin with of those for the time that it looks at.
+/// The config that limits the combined rate of all moves, and the prefix of the configs that define its window.
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const RATE_WINDOW: &str = "alter.log.dirs.replication.quota.window";
 
-/// How often a thread that the limit holds looks whether it still does.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often a throttled thread re-checks the rate limit.
+const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After a change of places that came too late.
+/// The delay after a replacement attempt that found the future log behind.
 const BEHIND_PAUSE: Duration = Duration::from_millis(1);
 
 /// Completes a move by making the future log the partition's log.
@@ -58,26 +58,27 @@ pub trait LogReplacer: Send + Sync {
     ) -> Result<Option<Log>, StorageError>;
 }
 
-/// The moves that are under way, and the threads that work on them.
+/// The moves in progress, and the threads that run them.
 pub struct LogDirMoves {
     broker: Arc<BrokerContext>,
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
     running: watch::Sender<Vec<Arc<Move>>>,
     queue: Mutex<Queue>,
-    /// A move is to end.
-    told: Condvar,
+    /// Notified when a move is cancelled or stopped.
+    end_requested: Condvar,
     copied: Meter,
 }
 
-/// What no thread has in hand. The first is worked on until it is done: the sooner the less is written to it meanwhile.
+/// The moves that no thread is currently running. The first one is run to completion, because a shorter move has fewer
+/// concurrent writes to copy.
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Task>,
     threads: usize,
 }
 
-/// A move under way.
+/// A move in progress.
 pub struct Move {
     pub partition: TopicPartition,
     pub to: Uuid,
@@ -86,26 +87,26 @@ pub struct Move {
     end_wanted: OnceLock<MoveEnd>,
 }
 
-/// A move as a thread works on it.
+/// A worker thread's state for one move.
 struct Task {
     moving: Arc<Move>,
     handle: Arc<PartitionHandle>,
-    /// Made first of all, so that a stop or a crash does not make the broker forget the move.
+    /// Created before any copying, so that the move survives a shutdown or a crash.
     future: Option<Log>,
     unsynced: usize,
 }
 
-/// How a move ends before it is done.
+/// Why a move ends before it completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MoveEnd {
-    /// Its target is removed.
+    /// The move was cancelled. The future log is deleted.
     Cancelled,
-    /// The broker stops: what is there is closed, and the next start goes on.
+    /// The broker is stopping. The future log is closed, and the next start resumes the move.
     Stopped,
 }
 
 impl Move {
-    /// How far the future log goes.
+    /// Returns the log end offset of the future log.
     pub fn log_end_offset(&self) -> Offset {
         Offset(self.end.load(Ordering::Relaxed))
     }
@@ -116,7 +117,7 @@ impl Move {
 }
 
 impl Task {
-    /// Whether there is something to do that copies nothing.
+    /// Returns whether the next step copies no data, and so is exempt from the rate limit.
     fn is_urgent(&self) -> bool {
         self.future.is_none() || self.moving.end_wanted.get().is_some()
     }
@@ -142,7 +143,7 @@ impl LogDirMoves {
             log_dirs,
             running: watch::Sender::default(),
             queue: Mutex::default(),
-            told: Condvar::new(),
+            end_requested: Condvar::new(),
             copied: Meter::default(),
         })
     }
@@ -151,13 +152,13 @@ impl LogDirMoves {
         self.running.borrow().clone()
     }
 
-    /// Ends all moves, so that the next start can go on with them.
+    /// Stops all moves so that the next start can resume them.
     pub async fn stop(&self) {
         self.end(&self.running(), MoveEnd::Stopped);
         let _ = self.running.subscribe().wait_for(Vec::is_empty).await;
     }
 
-    /// Gives a move of the partition up, if there is one.
+    /// Cancels the partition's move, if there is one.
     pub fn cancel(&self, partition: &TopicPartition) {
         let mut ours = Vec::new();
         self.running.send_modify(|running| {
@@ -168,14 +169,14 @@ impl LogDirMoves {
 
     fn end(&self, moves: &[Arc<Move>], how: MoveEnd) {
         for known in moves {
-            // The first word counts.
+            // The first reason wins.
             let _ = known.end_wanted.set(how);
         }
-        self.told.notify_all();
+        self.end_requested.notify_all();
     }
 
-    /// Moves a partition to the directory `to`, from where an earlier attempt had come if there was one. A move to
-    /// elsewhere is given up. Called inside a runtime.
+    /// Starts to move a partition to the directory `to`, resuming from the future log `begun` if there is one. Cancels
+    /// any move of the partition to another directory. Must be called inside a runtime.
     pub fn start(
         self: &Arc<Self>,
         handle: &Arc<PartitionHandle>,
@@ -204,16 +205,16 @@ impl LogDirMoves {
             queue.threads += 1;
             let moves = Arc::clone(self);
             let work = async move { moves.work(&*replacer) };
-            loops::spawn("ottla-move", work).expect("start a thread for moves");
+            loops::spawn("ottla-move", work).expect("start a log directory move thread");
         }
     }
 
-    /// Works on moves until there are none.
+    /// Runs moves until the queue is empty.
     fn work(&self, replacer: &dyn LogReplacer) {
         while let Some(mut task) = self.next() {
-            task.future = self.go_on(replacer, &mut task).unwrap_or_else(|error| {
+            task.future = self.step(replacer, &mut task).unwrap_or_else(|error| {
                 let (moving, handle) = (&task.moving, &task.handle);
-                warn!(partition = %handle.name, %error, "cannot move the partition");
+                warn!(partition = %handle.name, %error, "cannot move the partition to another log directory");
                 if let MoveError::Storage(error) | MoveError::Append(AppendError::Storage(error)) = error
                     && error.is_disk_fault()
                 {
@@ -229,23 +230,24 @@ impl LogDirMoves {
         }
     }
 
-    /// What to go on with as soon as the limit lets it; `None` if there is nothing, and the thread ends.
+    /// Returns the next task once the rate limit allows it. Returns `None` if the queue is empty; the thread must then
+    /// exit.
     fn next(&self) -> Option<Task> {
         let mut queue = self.queue.lock();
         loop {
             let urgent = queue.waiting.iter().position(Task::is_urgent);
-            let is_held = || self.copied.is_exceeded(&self.broker, RATE, RATE_WINDOW, clock::steady());
-            if urgent.is_some() || queue.waiting.is_empty() || !is_held() {
+            let is_throttled = || self.copied.is_exceeded(&self.broker, RATE, RATE_WINDOW, clock::steady());
+            if urgent.is_some() || queue.waiting.is_empty() || !is_throttled() {
                 let task = queue.waiting.remove(urgent.unwrap_or(0));
                 queue.threads -= usize::from(task.is_none());
                 return task;
             }
-            self.told.wait_for(&mut queue, LOOK_EVERY);
+            self.end_requested.wait_for(&mut queue, THROTTLE_CHECK_INTERVAL);
         }
     }
 
-    /// Makes a move's next step. Gives the future log back unless the move has ended.
-    fn go_on(&self, replacer: &dyn LogReplacer, task: &mut Task) -> Result<Option<Log>, MoveError> {
+    /// Runs the next step of a move. Returns the future log unless the move has ended.
+    fn step(&self, replacer: &dyn LogReplacer, task: &mut Task) -> Result<Option<Log>, MoveError> {
         let (moving, handle) = (&task.moving, &task.handle);
         let Some(index) = self.log_dirs.opened().iter().position(|dir| dir.id == moving.to) else {
             return Ok(None);
@@ -260,14 +262,14 @@ impl LogDirMoves {
         };
         let path = future.path().to_owned();
         self.fill(replacer, task, future, index).inspect_err(|_| {
-            // Apache Kafka does not start where several are left of one partition.
+            // Apache Kafka fails to start if a partition has several leftover future logs.
             if let Err(error) = dir.remove_dir(&path) {
-                warn!(path = %path.display(), %error, "cannot remove what was copied");
+                warn!(path = %path.display(), %error, "cannot delete the future replica directory");
             }
         })
     }
 
-    /// Copies what comes next. When that is nothing, `future` takes the partition's place.
+    /// Copies the next chunk. If nothing is left to copy, replaces the partition's log with `future`.
     fn fill(
         &self,
         replacer: &dyn LogReplacer,
@@ -278,14 +280,14 @@ impl LogDirMoves {
         let (moving, dir) = (&task.moving, &self.log_dirs.opened()[index].dir);
         let end = moving.end_wanted.get();
         if self.log_dirs.has_failed(moving.to) {
-            warn!(partition = %moving.partition, dir = %dir.path().display(), "not moved: the log directory has failed");
+            warn!(partition = %moving.partition, dir = %dir.path().display(), "aborting the move: the target log directory has failed");
             return Ok(None);
         }
         if end == Some(&MoveEnd::Stopped) {
             dir.close_logs(vec![future])?;
             return Ok(None);
         }
-        // A move that ended while this one was asked for has given the partition another log.
+        // An earlier move may have replaced the partition's log while this move was being requested.
         let current = self.partitions.table().by_id(task.handle.topic_id, moving.partition.partition).ok();
         let current = current.filter(|handle| handle.dir_id != moving.to && !handle.view().is_offline());
         let Some(handle) = current.filter(|_| end != Some(&MoveEnd::Cancelled)) else {
@@ -310,20 +312,21 @@ impl LogDirMoves {
         let is_wanted = || moving.end_wanted.get().is_none();
         let behind = replacer.replace_log(&handle, future, index, &is_wanted)?;
         match behind {
-            None => info!(partition = %handle.name, dir = %dir.path().display(), "moved"),
-            // Written to, or cut, in the meantime: there is nothing else to wait for (tidy: thread::sleep).
+            None => info!(partition = %handle.name, dir = %dir.path().display(), "moved the partition to another log directory"),
+            // The log was appended to or truncated in the meantime. There is no event to wait for (tidy:
+            // thread::sleep).
             Some(_) => std::thread::sleep(BEHIND_PAUSE),
         }
         Ok(behind)
     }
 }
 
-/// Makes everything durable; blocks.
+/// Syncs the whole log. Blocks.
 pub fn sync(log: &mut Log) -> Result<(), StorageError> {
     log.sync_job(SyncKind::Checkpoint).map_or(Ok(()), |job| log.complete_sync(job.run()))
 }
 
-/// Copies what comes next; how many bytes.
+/// Copies the next chunk to the future log. Returns the number of bytes copied.
 fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> {
     let (view, now) = (handle.view(), clock::now());
     let generation = || handle.run_blocking(|partition| partition.log.generation());
@@ -332,10 +335,10 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
         if future.log_end_offset() < view.log_start_offset() {
             future.truncate_fully_and_start_at(view.log_start_offset(), now)?;
         }
-        cut(view, future, now)?;
+        truncate_diverged(view, future, now)?;
         let from = future.log_end_offset();
         let read = read(view, from);
-        // What was read while the log was cut may be neither what was there nor what came instead.
+        // A read that overlaps a truncation may return a mix of old and new data.
         if generation() == known && from >= view.log_start_offset() {
             break (from, read?);
         }
@@ -359,15 +362,15 @@ fn read(view: &LogView, from: Offset) -> Result<Bytes, MoveError> {
     Ok(view.read_bytes(from, view.log_end_offset(), CHUNK_BYTES)?)
 }
 
-/// Cuts the future log, as a follower's is cut, to where it is the same as the partition's: that may have been cut
-/// itself, and written anew in another epoch.
-fn cut(view: &LogView, future: &mut Log, now: Millis) -> Result<(), StorageError> {
+/// Truncates the future log to where it diverges from the current log, as a follower would. The current log may have
+/// been truncated and rewritten in another epoch.
+fn truncate_diverged(view: &LogView, future: &mut Log, now: Millis) -> Result<(), StorageError> {
     let last_epoch = |view: &LogView| view.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
     let end_of =
         |view: &LogView, epoch| view.end_offset_for_epoch(epoch).map(|(epoch, end)| EpochEnd { epoch, end });
     loop {
         let (copied, log_end, end) = (future.view(), future.log_end_offset(), view.log_end_offset());
-        // The partition may have given its last epoch up altogether, and know of none so late.
+        // The current log may have lost its last epoch entirely, so its latest epoch can be the older one.
         let offset = match end_of(view, last_epoch(&copied).min(last_epoch(view))) {
             Some(known) => truncation_offset(known, end_of(&copied, known.epoch), log_end).min(end),
             None => end,
@@ -377,7 +380,7 @@ fn cut(view: &LogView, future: &mut Log, now: Millis) -> Result<(), StorageError
         }
         let start = view.log_start_offset();
         if offset <= start {
-            // It may lie within a batch, whose rest would be passed over.
+            // The log start offset may be inside a batch, whose remaining records would then be skipped.
             future.truncate_fully_and_start_at(start, now)?;
         } else {
             future.truncate_to(offset, now)?;
@@ -397,7 +400,7 @@ mod tests {
     use crate::broker::partition::tests::{durable_partition, log_dir, name, registration, stamped};
     use crate::broker::partition::{Correction, Partition, Replicated};
 
-    /// Has a follower take records from a leader in `epoch`.
+    /// Appends records to a follower as if fetched from a leader in `epoch`.
     fn replicate(partition: &mut Partition, epoch: i32, offsets: Range<i64>, high_watermark: i64) {
         let replicated = Replicated {
             epoch: LeaderEpoch(epoch),
@@ -413,10 +416,11 @@ mod tests {
         plan.to_bytes().unwrap()
     }
 
-    /// While a follower moves, a new leader has it cut off what was copied already, and what comes instead is committed
-    /// before the move goes on. The former records have the same offsets, and would take the place of the others.
+    /// During a follower's move, a new leader makes it truncate records that were already copied. Their replacements
+    /// are committed before the move continues. The stale records have the same offsets and must not survive in the
+    /// future log.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_a_partition_gives_up_while_it_moves_does_not_move() {
+    async fn records_truncated_during_a_move_are_removed_from_the_future_log() {
         let (shard, slot) = durable_partition(&SimDisk::new()).await;
         let mut future = log_dir(&SimDisk::new())
             .create_future_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1))

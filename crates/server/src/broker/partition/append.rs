@@ -1,4 +1,4 @@
-//! Appends on their way into a partition: what their producers wait for, and who is told.
+//! Pending appends to a partition: their acknowledgement requirements, and how their outcome is reported.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,19 +11,19 @@ use ottla_record::validate::{InvalidBatch, ValidBatch};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// What a producer waits for.
+/// The `acks` config of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// No answer at all.
+    /// The producer expects no response.
     None,
-    /// The leader's log.
+    /// Acknowledge once the batch is in the leader's log.
     Leader,
-    /// Every in-sync replica.
+    /// Acknowledge once every in-sync replica has the batch.
     All,
 }
 
 impl Acks {
-    /// `None` for a number that is not one of Kafka's.
+    /// Converts the wire value. Returns `None` for a value that Kafka does not define.
     pub fn from_wire(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Acks::None),
@@ -34,37 +34,37 @@ impl Acks {
     }
 }
 
-/// What has to be durable before an append is acknowledged (`acks.durability`).
+/// Where an append must be stored before it is acknowledged (`acks.durability`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Kafka's own meaning: the page cache of the in-sync replicas.
+    /// In the page cache of the in-sync replicas, as in Apache Kafka.
     PageCache,
-    /// The disk.
+    /// On disk.
     Fsync,
 }
 
-/// A validated batch on its way into a log, and who is told of its outcome.
+/// A validated batch that is waiting to be appended, and the recipient of its outcome.
 pub struct StagedAppend {
     pub batch: ValidBatch,
     pub acks: Acks,
-    /// When to give up waiting for the replicas; [`Millis::MAX`]: never.
+    /// When to stop waiting for the replicas. [`Millis::MAX`] means no timeout.
     pub deadline: Millis,
     pub completion: Completion,
 }
 
-/// Who is told of an append's outcome.
+/// The recipient of an append's outcome.
 pub enum Completion {
-    /// A part of a produce request.
+    /// One partition of a produce request.
     Produce { ticket: Arc<ProduceTicket>, index: u32 },
-    /// A coordinator. If there is an `epoch`, it appends only while the partition is led in that.
+    /// A coordinator. If `epoch` is set, the append succeeds only in that leader epoch.
     Coordinator { epoch: Option<LeaderEpoch>, origin: AppendOrigin, on_complete: AppendCallback },
 }
 
-/// Called inside the shard; must not block.
+/// A callback that receives an append's outcome. It runs inside the shard and must not block.
 pub type AppendCallback = Box<dyn FnOnce(AppendOutcome) + Send>;
 
 impl Completion {
-    /// Whether the append is meant for a leader in `epoch`.
+    /// Returns whether a leader in `epoch` may accept the append.
     pub fn is_for(&self, epoch: LeaderEpoch) -> bool {
         !matches!(self, Completion::Coordinator { epoch: Some(held), .. } if *held != epoch)
     }
@@ -83,7 +83,7 @@ impl StagedAppend {
     }
 }
 
-/// What became of one partition's batch.
+/// The result of appending one partition's batch.
 #[derive(Clone, Debug)]
 pub struct AppendOutcome {
     pub error: ErrorCode,
@@ -139,7 +139,7 @@ impl ProduceTicket {
         Arc::new(Self { remaining: AtomicU32::new(count as u32 + 1), outcomes, completed })
     }
 
-    /// Marks that every partition of the request was pushed or has failed.
+    /// Records that every partition of the request has been queued or has failed.
     pub fn seal(&self) {
         self.count_down();
     }
@@ -153,10 +153,10 @@ impl ProduceTicket {
         std::mem::take(&mut *self.outcomes.lock()).into_iter().flatten()
     }
 
-    /// Notes what became of the `index`th partition of the request.
+    /// Records the outcome for the `index`th partition of the request.
     pub fn complete(&self, index: u32, outcome: AppendOutcome) {
         let slot = &mut self.outcomes.lock()[index as usize];
-        debug_assert!(slot.is_none(), "a partition of a request completes once");
+        debug_assert!(slot.is_none(), "each partition of a request completes only once");
         *slot = Some(outcome);
         self.count_down();
     }

@@ -9,41 +9,42 @@ use tracing::{info, warn};
 use super::append::Durability;
 use super::replica::Partition;
 
-/// How far a follower's log goes.
+/// The end position of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerLog {
     pub end: Offset,
-    /// The epoch of its last record; -1 if none is known.
+    /// The leader epoch of the last record, or -1 if it is unknown.
     pub last_epoch: LeaderEpoch,
-    /// The leader may hear of all of it.
+    /// Whether `end` may be reported to the leader. If not, the log must be synced first.
     pub counts: bool,
 }
 
-/// What a leader's answer brings for a follower.
+/// The data of one partition from the leader's fetch response.
 pub struct Replicated {
-    /// In which the fetch was made.
+    /// The leader epoch in which the fetch was sent.
     pub epoch: LeaderEpoch,
-    /// Their checksums are verified.
+    /// Batches whose checksums have been verified.
     pub batches: Vec<Batch>,
     pub high_watermark: Offset,
     pub log_start: Offset,
 }
 
-/// Where a follower's log differs from its leader's.
+/// How a follower's log differs from the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Correction {
-    /// The leader has this end of the last epoch that the follower knows, or of the one before, and begins there.
+    /// The logs diverge. Holds the leader's end offset for the follower's last epoch (or an earlier epoch), and the
+    /// leader's log start offset.
     Diverged(EpochEnd, Offset),
-    /// The leader's log ends there, before the follower's.
+    /// The leader's log ends at this offset, before the follower's log end offset.
     EndsAt(Offset),
-    /// The leader's log begins there, behind the follower's end.
+    /// The leader's log starts at this offset, past the follower's log end offset.
     BeginsAt(Offset),
 }
 
-/// Why a follower did not take what its fetcher brought.
+/// Why a follower could not apply a fetch response.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
-    #[error("the partition has another leader epoch by now")]
+    #[error("the partition's leader epoch has changed")]
     Fenced,
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -52,7 +53,7 @@ pub enum FollowError {
 }
 
 impl Partition {
-    /// Whether a fetcher that works in `epoch` may write. Errors: FENCED_LEADER_EPOCH.
+    /// Checks that a fetcher in `epoch` may write to the log. Errors: [`FollowError::Fenced`].
     fn check_follows(&self, epoch: LeaderEpoch) -> Result<(), FollowError> {
         if self.follows_in(epoch) { Ok(()) } else { Err(FollowError::Fenced) }
     }
@@ -68,7 +69,7 @@ impl Partition {
         }
     }
 
-    /// Writes what the leader sent, as it is, and takes over how far it is committed and where it begins.
+    /// Appends the leader's batches unchanged, and adopts the leader's high watermark and log start offset.
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         if !replicated.batches.is_empty() {
@@ -83,13 +84,13 @@ impl Partition {
         Ok(self.follower_log())
     }
 
-    /// How far the log goes.
+    /// Returns the end position of the log.
     pub fn follower_position(&self, epoch: LeaderEpoch) -> Result<FollowerLog, FollowError> {
         self.check_follows(epoch)?;
         Ok(self.follower_log())
     }
 
-    /// Gives up what the leader does not have.
+    /// Truncates the records that the leader does not have.
     pub fn correct(
         &mut self,
         epoch: LeaderEpoch,
@@ -103,28 +104,28 @@ impl Partition {
                 let local = local.map(|(epoch, end)| EpochEnd { epoch, end });
                 let offset = truncation_offset(leader, local, self.log.log_end_offset());
                 if offset <= log_start && log_start > Offset::ZERO {
-                    // It may lie within a batch, which could not be appended to what is left.
+                    // The log start offset may be inside a batch, which could not be appended to the remaining log.
                     self.log.truncate_fully_and_start_at(log_start, now)?;
                 } else {
-                    self.cut(offset, now)?;
+                    self.truncate(offset, now)?;
                 }
             }
-            Correction::EndsAt(offset) => self.cut(offset, now)?,
+            Correction::EndsAt(offset) => self.truncate(offset, now)?,
             Correction::BeginsAt(offset) => {
                 let partition = &self.handle.name;
-                info!(%partition, %offset, "the leader's log begins behind the end of this one: starting anew");
+                info!(%partition, %offset, "log ends before the leader's log start offset: truncating fully");
                 self.log.truncate_fully_and_start_at(offset, now)?;
             }
         }
         Ok(self.follower_log())
     }
 
-    fn cut(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
+    fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         let (log_end, high_watermark) = (self.log.log_end_offset(), self.log.high_watermark());
         if offset < high_watermark {
-            warn!(partition = %self.handle.name, %offset, %high_watermark, "cutting the log below its high watermark");
+            warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating the log below its high watermark");
         } else if offset < log_end {
-            info!(partition = %self.handle.name, %offset, %log_end, "cutting what the leader does not have");
+            info!(partition = %self.handle.name, %offset, %log_end, "truncating the log to match the leader");
         }
         self.log.truncate_to(offset, now)
     }

@@ -10,7 +10,7 @@ use super::replica::{PartitionHandle, Shard, ShardState};
 use super::table::PartitionTable;
 use crate::broker::context::SharedImage;
 
-/// Enough shards that two busy partitions seldom share one, and few enough that appends are written together.
+/// High enough that two busy partitions rarely share a shard, and low enough that appends are batched.
 const SHARDS_PER_CORE: usize = 4;
 
 /// All partitions of this broker.
@@ -21,7 +21,7 @@ pub struct Partitions {
 }
 
 impl Partitions {
-    /// Returns a registry without partitions. Must be called inside a runtime.
+    /// Returns an empty registry. Must be called inside a runtime.
     pub fn new(image: SharedImage) -> Arc<Self> {
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
         let shards = (0..cores * SHARDS_PER_CORE).map(|_| Shard::new()).collect();

@@ -1,7 +1,7 @@
-//! A partition of this broker: its writer inside the shard, and the handle that everybody else uses.
+//! A partition replica on this broker: the writer inside the shard, and the handle that all other code uses.
 //!
-//! Owns the log, the role in which the metadata has put this replica, and the acknowledgements that wait. What the
-//! rules of replication are `ottla-replication` says; this does what follows from them.
+//! Owns the log, the role that the metadata assigns to this replica, and the pending acknowledgements.
+//! `ottla-replication` implements the replication rules; this module carries out the resulting actions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,31 +37,31 @@ pub type Work = shard::Work<Partition>;
 /// Syncs the partitions of one log directory.
 pub type Syncer = syncer::Syncer<PartitionHandle>;
 
-/// What the rest of the node knows of a partition.
+/// The shared state of a partition, which is accessible outside its shard.
 pub struct PartitionHandle {
     pub name: TopicPartition,
     pub topic_id: Uuid,
-    /// The log directory that the partition lies in.
+    /// The log directory that stores the partition.
     pub dir_id: Uuid,
-    /// Only the node's own admin clients may produce to it.
+    /// Whether only the node's own admin clients may produce to the partition.
     pub is_internal: bool,
     pub shard: Arc<Shard>,
     pub slot: Slot,
-    /// How produced batches are validated; follows the topic's configs.
+    /// The validation rules for produced batches, derived from the topic's configs.
     pub rules: ArcSwap<ProduceRules>,
     pub waiters: Waiters,
-    /// The followers that replicate from here, with their fetch sessions.
+    /// The fetch sessions of the followers that replicate from this replica.
     pub followers: Followers,
-    /// Where consumers may read instead; kept only if they are sent to followers at all.
+    /// The followers that consumers may read from. Maintained only if fetching from followers is enabled.
     pub readable: Mutex<Vec<FollowerProgress>>,
-    /// Everybody who has a copy, and who of them is in sync, as the leader or the metadata log has it.
+    /// The replicas and the ISR, according to the leader state or the metadata log.
     pub replicas: ArcSwap<ReplicaSets>,
-    /// What is not synced does not count (`acks.durability=fsync`).
+    /// Whether records must be synced before they are committed (`acks.durability=fsync`).
     durable: AtomicBool,
-    /// Whether copying from here, and to here, is held back while the copy is not in sync.
+    /// Whether replication to out-of-sync replicas is throttled, indexed by [`Side`].
     throttled: [AtomicBool; 2],
     leadership: AtomicI64,
-    /// Where the epoch begins that this broker leads in.
+    /// The start offset of the epoch in which this broker is the leader.
     epoch_start: AtomicI64,
     view: LogView,
 }
@@ -73,15 +73,15 @@ pub struct ReplicaSets {
     pub in_sync: Vec<NodeId>,
 }
 
-/// In which role, and in which leader epoch, a broker holds a partition.
+/// A broker's role and leader epoch for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipState {
-    /// -1: nobody is known to lead.
+    /// -1 if no leader is known.
     pub epoch: LeaderEpoch,
     pub leads: bool,
 }
 
-/// Who may answer a request.
+/// The replicas that may serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Served {
     ByLeader,
@@ -105,12 +105,12 @@ impl PartitionHandle {
         &self.view
     }
 
-    /// Whether what is not synced does not count (`acks.durability=fsync`).
+    /// Returns whether records must be synced before they are committed (`acks.durability=fsync`).
     pub fn is_durable(&self) -> bool {
         self.durable.load(Ordering::Relaxed)
     }
 
-    /// Whether copies on this side are held back while they are not in sync.
+    /// Returns whether replication to out-of-sync replicas is throttled on `side`.
     pub fn is_throttled(&self, side: Side) -> bool {
         self.throttled[side as usize].load(Ordering::Relaxed)
     }
@@ -123,25 +123,26 @@ impl PartitionHandle {
         LeadershipState::unpack(self.leadership.load(Ordering::Acquire))
     }
 
-    /// -1 while this broker does not lead the partition.
+    /// Returns the leader epoch, or -1 if this broker is not the leader.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         let leadership = self.leadership();
         if leadership.leads { leadership.epoch } else { LeaderEpoch::NONE }
     }
 
-    /// Where the epoch begins in which this broker leads.
+    /// Returns the start offset of the epoch in which this broker is the leader.
     pub fn epoch_start(&self) -> Offset {
         Offset(self.epoch_start.load(Ordering::Acquire))
     }
 
-    /// Whether a client that knows `epoch` (-1: knows none) may be served by this leader.
+    /// Checks that this broker may serve a client as the leader. `epoch` is the client's leader epoch, or -1 if it has
+    /// none.
     ///
     /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER.
     pub fn check_leader_epoch(&self, epoch: LeaderEpoch) -> Result<LeaderEpoch, ErrorCode> {
         self.check_epoch(epoch, Served::ByLeader)
     }
 
-    /// Whether a client that knows `epoch` (-1: knows none) may be served by this replica.
+    /// Checks that this replica may serve a client. `epoch` is the client's leader epoch, or -1 if it has none.
     ///
     /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn check_epoch(&self, epoch: LeaderEpoch, served: Served) -> Result<LeaderEpoch, ErrorCode> {
@@ -162,7 +163,7 @@ impl PartitionHandle {
         Ok(known)
     }
 
-    /// Runs `task` inside the shard, in turn, and does not wait for it; nothing happens if the partition is gone.
+    /// Queues `task` in the shard without waiting for it. The task is dropped if the partition has been removed.
     pub fn submit(&self, task: impl FnOnce(&mut Partition) + Send + 'static) {
         let slot = self.slot;
         self.shard.submit(move |state| {
@@ -172,8 +173,8 @@ impl PartitionHandle {
         });
     }
 
-    /// Runs `task` inside the shard, in turn, and returns what it returned. Errors: NOT_LEADER_OR_FOLLOWER if the
-    /// partition is gone, and the task's.
+    /// Queues `task` in the shard and returns its result. Errors: NOT_LEADER_OR_FOLLOWER if the partition has been
+    /// removed, or the task's error.
     pub async fn run<T: Send + 'static>(
         &self,
         task: impl FnOnce(&mut Partition) -> Result<T, ErrorCode> + Send + 'static,
@@ -182,7 +183,7 @@ impl PartitionHandle {
         self.shard.run(move |state| task(state.partition(slot).ok_or(ErrorCode::NotLeaderOrFollower)?)).await
     }
 
-    /// As [`Self::run`], for threads outside the runtime; `None` if the partition is gone.
+    /// Like [`Self::run`], for threads outside the runtime. Returns `None` if the partition has been removed.
     pub fn run_blocking<T: Send + 'static>(
         &self,
         task: impl FnOnce(&mut Partition) -> T + Send + 'static,
@@ -204,20 +205,21 @@ pub trait IsrChangeSink: Send + Sync {
     fn submit(&self, partition: &Arc<PartitionHandle>, change: AlterIsr);
 }
 
-/// What partitions need of their broker.
+/// The broker state that partitions depend on.
 pub struct ReplicaContext {
     pub node_id: NodeId,
     /// `replica.lag.time.max.ms`
     pub lag_ms_max: i64,
-    /// Whether consumers may read from followers, which are then told at once how far records are committed.
+    /// Whether consumers may fetch from followers. If so, followers receive each new high watermark immediately.
     pub followers_are_read: bool,
     pub isr_changes: Box<dyn IsrChangeSink>,
-    /// Shown before partitions hear of it.
+    /// The current metadata image. It is published before it is applied to the partitions.
     pub image: Arc<ArcSwap<MetadataImage>>,
 }
 
 impl ReplicaContext {
-    /// Whether a follower may be in sync: its broker is neither fenced nor shutting down, nor a later incarnation.
+    /// Returns whether a follower may be in the ISR: its broker is not fenced, is not shutting down, and has not
+    /// registered again with another broker epoch.
     fn is_eligible(&self, replica: NodeId, epoch: BrokerEpoch) -> bool {
         self.image.load().cluster.broker(replica).is_some_and(|known| {
             !known.fenced && !known.in_controlled_shutdown && (!epoch.is_some() || known.epoch == epoch)
@@ -225,7 +227,7 @@ impl ReplicaContext {
     }
 }
 
-/// An append that is in the log and waits to be acknowledged.
+/// An append that has been written to the log and is waiting to be acknowledged.
 pub struct Written {
     last_offset: Offset,
     acks: Acks,
@@ -240,13 +242,13 @@ impl Written {
     }
 }
 
-/// What a replica does.
+/// The role of a replica.
 enum Role {
     Leads(Leader),
     Follows,
 }
 
-/// A partition as its shard owns it.
+/// The state of a partition that its shard owns.
 pub struct Partition {
     pub handle: Arc<PartitionHandle>,
     pub log: Log,
@@ -254,19 +256,19 @@ pub struct Partition {
     role: Role,
     min_insync_replicas: usize,
     staged: Vec<(Staged, Acks, Millis, Completion)>,
-    /// Written, and acknowledged once everything below the offset is synced.
+    /// Written appends that are waiting for a sync before they are acknowledged.
     unsynced: VecDeque<Written>,
-    /// A fetcher that waits until everything below the offset is synced.
+    /// A fetcher's callback that runs once the log is synced up to the offset.
     sync_awaited: Option<(Offset, SyncCallback)>,
-    /// Written here, and acknowledged once every in-sync replica has it.
+    /// Written appends that are waiting for all in-sync replicas before they are acknowledged.
     replicating: Purgatory<Written>,
-    /// When a task looks for expired acknowledgements; in the past if none does.
+    /// When the next check for expired acknowledgements is scheduled. In the past if none is scheduled.
     expiry: Millis,
     syncer: Arc<Syncer>,
     context: Arc<ReplicaContext>,
 }
 
-/// Told up to where a log is synced. Called inside the shard; must not block.
+/// A callback that receives the offset up to which a log is synced. It runs inside the shard and must not block.
 pub type SyncCallback = Box<dyn FnOnce(Offset) + Send>;
 
 impl Partition {
@@ -313,7 +315,7 @@ impl Partition {
         }
     }
 
-    /// Takes over the topic's settings.
+    /// Applies the topic's configs.
     pub fn set_settings(&mut self, settings: TopicSettings, now: Millis) {
         self.log.set_config(settings.log);
         self.handle.rules.store(Arc::new(settings.rules));
@@ -336,11 +338,12 @@ impl Partition {
     fn set_durability(&mut self, durability: Durability) {
         self.durability = durability;
         self.handle.durable.store(durability == Durability::Fsync, Ordering::Relaxed);
-        self.sync_what_counts();
+        self.sync_if_durable();
     }
 
-    /// Nobody need wait for it: the high watermark does.
-    fn sync_what_counts(&self) {
+    /// Requests a sync of unsynced records in fsync mode. The high watermark depends on it even if no acknowledgement
+    /// is pending.
+    fn sync_if_durable(&self) {
         if self.durability == Durability::Fsync && self.log.synced_offset() < self.log.log_end_offset() {
             self.syncer.request(&self.handle);
         }
@@ -354,7 +357,7 @@ impl Partition {
         }
     }
 
-    /// Leads, follows or waits for a leader, as the metadata log says.
+    /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
     pub fn apply(&mut self, registration: &Registration, now: Millis) {
         let moved = match &mut self.role {
             Role::Leads(leader) if leader.leader_epoch() == registration.leader_epoch => {
@@ -368,7 +371,7 @@ impl Partition {
                 Moved::default()
             }
         };
-        // A leader may have heard from the controller what a later image will say.
+        // The leader may already have a newer ISR from the controller than this image contains.
         let in_sync = match &self.role {
             Role::Leads(leader) => leader.isr().to_vec(),
             Role::Follows => registration.isr.clone(),
@@ -377,7 +380,8 @@ impl Partition {
         self.follow_up(moved);
     }
 
-    /// Shows who has a copy; each follower's next fetch looks at the partition again, as he may be in sync no more.
+    /// Publishes the replicas and the ISR. Each follower's next fetch re-reads the partition, because the follower may
+    /// have left the ISR.
     fn publish_replicas(&self, all: &[NodeId], in_sync: &[NodeId]) {
         let sets = ReplicaSets { all: all.to_vec(), in_sync: in_sync.to_vec() };
         self.handle.replicas.store(Arc::new(sets));
@@ -385,7 +389,7 @@ impl Partition {
     }
 
     fn become_leader(&mut self, registration: &Registration, now: Millis) -> Moved {
-        // Whoever waits since an earlier epoch of this leader waits on: his records stay in its log.
+        // Acknowledgements from an earlier epoch of this leader stay pending, because their records stay in the log.
         let epoch = registration.leader_epoch;
         self.log.become_leader(epoch);
         let log = LogOffsets {
@@ -398,7 +402,7 @@ impl Partition {
         self.handle.epoch_start.store(log.end.0, Ordering::Release);
         self.role = Role::Leads(leader);
         self.handle.set_leadership(LeadershipState { epoch, leads: true });
-        self.sync_what_counts();
+        self.sync_if_durable();
         moved
     }
 
@@ -408,14 +412,15 @@ impl Partition {
         self.handle.set_leadership(LeadershipState { epoch: registration.leader_epoch, leads: false });
     }
 
-    /// Serves no more: waiting acknowledgements and fetches are told.
+    /// Stops serving the partition. Fails the pending acknowledgements and wakes the pending fetches.
     pub fn resign(&mut self) {
         self.role = Role::Follows;
         self.reject_waiting(ErrorCode::NotLeaderOrFollower);
         self.handle.set_leadership(LeadershipState::NONE);
     }
 
-    /// Whether metadata of `epoch` has all that this replica, as the leader, may have agreed on with the controller.
+    /// Returns whether metadata with partition epoch `epoch` includes every ISR change that this replica may have made
+    /// as the leader.
     pub fn is_settled(&self, epoch: PartitionEpoch) -> bool {
         match &self.role {
             Role::Leads(leader) => !leader.is_change_pending() && leader.partition_epoch() <= epoch,
@@ -423,21 +428,21 @@ impl Partition {
         }
     }
 
-    /// Serves no more, as another log takes this one's place: who waits to be acknowledged waits on there. Refused, he
-    /// would send again what is in both.
+    /// Stops serving and returns the pending acknowledgements for the replacement log to complete. Failing them would
+    /// make producers resend records that both logs already contain.
     pub fn hand_over(&mut self) -> Vec<Written> {
         let waiting = self.replicating.take_all().chain(self.unsynced.drain(..)).collect();
         self.resign();
         waiting
     }
 
-    /// Takes over who waits for what is in this log. It must be put into its role next.
+    /// Adopts the pending acknowledgements for records in this log. The caller must apply the partition's role next.
     pub fn take_over(&mut self, waiting: Vec<Written>, now: Millis) {
         self.unsynced.extend(waiting);
         self.synced(Ok(()), now);
     }
 
-    /// The log directory has failed: nothing here can be served any more.
+    /// Stops serving the partition because its log directory has failed.
     pub fn lose_storage(&mut self) {
         self.log.retire();
         self.role = Role::Follows;
@@ -452,7 +457,8 @@ impl Partition {
         }
     }
 
-    /// Accepts a batch; [`Partition::write_staged`] must follow. Whether it is the first since the last write.
+    /// Stages a batch. [`Partition::write_staged`] must follow. Returns whether the batch is the first since the last
+    /// write.
     pub fn stage(&mut self, append: StagedAppend, now: Millis) -> bool {
         let StagedAppend { batch, acks, deadline, completion } = append;
         let leader = match &self.role {
@@ -490,7 +496,8 @@ impl Partition {
         }
     }
 
-    /// Writes what was staged, shows it to readers and acknowledges it, or leaves that to the syncer or the followers.
+    /// Writes the staged batches and makes them visible to readers. Each is acknowledged now, or after the sync or the
+    /// replication that it requires.
     pub fn write_staged(&mut self, now: Millis) {
         let written = self.log.write_staged();
         if let Ok(info) = &written {
@@ -501,7 +508,7 @@ impl Partition {
                 self.follow_up(Moved { high_watermark, ..Moved::default() });
             }
         }
-        // `flush.messages` is a promise about what was acknowledged: 1 syncs every append.
+        // `flush.messages` is a guarantee about acknowledged records: a value of 1 syncs every append.
         let unsynced = self.log.log_end_offset() - self.log.synced_offset();
         let flush = unsynced >= self.log.config().flush_messages;
         let log_start_offset = self.log.log_start_offset();
@@ -518,7 +525,7 @@ impl Partition {
             };
             let last_offset = staged.last_offset;
             let append = Written { last_offset, acks, deadline, outcome, completion };
-            // A coordinator is told in the order in which it wrote.
+            // A coordinator's appends must complete in the order in which it wrote them.
             let is_behind =
                 !self.unsynced.is_empty() && matches!(append.completion, Completion::Coordinator { .. });
             let waits = (self.durability == Durability::Fsync || flush || is_behind)
@@ -537,17 +544,17 @@ impl Partition {
         if !self.unsynced.is_empty() || flush && written.is_ok() {
             self.syncer.request(&self.handle);
         }
-        self.sync_what_counts();
+        self.sync_if_durable();
     }
 
-    /// Acknowledges what is in the log, as soon as enough replicas have it.
+    /// Acknowledges a written append as soon as enough replicas have it.
     fn acknowledge(&mut self, written: Written) {
         if written.acks == Acks::All {
             if written.last_offset >= self.log.high_watermark() {
                 self.wait_for_replicas(written);
                 return;
             }
-            // For a coordinator what is committed has happened, however few the replicas are by now.
+            // A coordinator's committed append has taken effect, even if the ISR has shrunk since.
             if let (Role::Leads(leader), Completion::Produce { .. }) = (&self.role, &written.completion)
                 && !leader.has_enough_replicas()
             {
@@ -568,7 +575,7 @@ impl Partition {
         }
     }
 
-    /// Refuses acknowledgements whose time is over, and has the rest looked at when the next one's is.
+    /// Fails the acknowledgements that have timed out, and schedules a check for the next deadline.
     pub fn expire(&mut self, now: Millis) {
         if self.expiry > now || self.expiry == Millis::NONE {
             return;
@@ -583,15 +590,16 @@ impl Partition {
         }
     }
 
-    /// Has a fetcher told when everything that is written by now is synced.
-    pub fn on_synced(&mut self, told: SyncCallback) {
-        self.sync_awaited = Some((self.log.log_end_offset(), told));
+    /// Registers a fetcher's callback, which runs once all records written so far are synced.
+    pub fn on_synced(&mut self, callback: SyncCallback) {
+        self.sync_awaited = Some((self.log.log_end_offset(), callback));
         self.syncer.request(&self.handle);
     }
 
-    /// Acknowledges what a finished sync covers, or refuses everything if it failed: such data may be gone.
+    /// Acknowledges the appends that a completed sync covers. If the sync failed, fails all unsynced appends because
+    /// their data may be lost.
     pub fn synced(&mut self, result: Result<(), StorageError>, now: Millis) {
-        // An offline log syncs no more: whoever waits is refused, or would wait for ever.
+        // An offline log is never synced again, so the pending appends would wait forever unless they fail now.
         let failed = match result {
             Err(error) => Some(error.error_code()),
             Ok(()) if self.log.is_offline() => Some(ErrorCode::KafkaStorageError),
@@ -603,10 +611,10 @@ impl Partition {
                 let moved = leader.synced(synced, now);
                 self.follow_up(moved);
             }
-            // What has been cut off since is not waited for.
+            // Do not wait for records that have been truncated in the meantime.
             let log_end = self.log.log_end_offset();
-            if let Some((_, told)) = self.sync_awaited.take_if(|(end, _)| log_end.min(*end) <= synced) {
-                told(synced);
+            if let Some((_, callback)) = self.sync_awaited.take_if(|(end, _)| log_end.min(*end) <= synced) {
+                callback(synced);
             }
         }
         while let Some(first) = self.unsynced.front() {
@@ -623,11 +631,11 @@ impl Partition {
             self.syncer.request(&self.handle);
         }
         if failed.is_none() {
-            self.sync_what_counts();
+            self.sync_if_durable();
         }
     }
 
-    /// Does what follows from a change of the leader's state.
+    /// Carries out the actions that result from a change of the leader state.
     fn follow_up(&mut self, moved: Moved) {
         if let Some(alter) = moved.alter {
             self.context.isr_changes.submit(&self.handle, alter);
@@ -646,7 +654,7 @@ impl Partition {
         }
     }
 
-    /// A follower has everything before the offset that it asks for.
+    /// Records that a follower has all records below its fetch offset.
     pub fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
         if let Role::Leads(leader) = &mut self.role
             && let Ok(moved) =
@@ -659,7 +667,7 @@ impl Partition {
         }
     }
 
-    /// Brokers of followers were fenced, or registered anew.
+    /// Re-evaluates the ISR eligibility of the followers after their brokers were fenced or registered again.
     pub fn brokers_changed(&mut self, now: Millis) {
         if let Role::Leads(leader) = &mut self.role {
             let moved = leader.judge(|replica, epoch| self.context.is_eligible(replica, epoch), now);
@@ -667,27 +675,27 @@ impl Partition {
         }
     }
 
-    /// Looks for followers that lag behind for too long.
+    /// Proposes to remove followers from the ISR that have lagged for too long.
     pub fn check_followers(&mut self, now: Millis) {
         if let Role::Leads(leader) = &mut self.role
             && let Some(alter) = leader.shrink(now)
         {
             let wanted: Vec<i32> = alter.isr.iter().map(|(id, _)| id.0).collect();
-            info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "followers lag behind");
+            info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "shrinking the ISR because followers are lagging");
             self.context.isr_changes.submit(&self.handle, alter);
         }
     }
 
-    /// The controller has answered what was `asked`.
-    pub fn isr_change_completed(&mut self, asked: &AlterIsr, answer: AlterAnswer, now: Millis) {
+    /// Applies the controller's response to the ISR change `request`.
+    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterAnswer, now: Millis) {
         let Role::Leads(leader) = &mut self.role else { return };
-        let moved = leader.answered(asked, answer, now);
+        let moved = leader.answered(request, response, now);
         let isr = leader.isr().to_vec();
         self.publish_replicas(&self.handle.replicas.load().all, &isr);
         self.follow_up(moved);
     }
 
-    /// Deletes everything below `offset`; the followers are told. Errors as the log's.
+    /// Deletes all records below `offset` and notifies the followers. Returns the log's error on failure.
     pub fn delete_records(&mut self, offset: Offset) -> Result<(), ErrorCode> {
         self.log.delete_records(offset).map_err(|error| error.error_code())?;
         if let Role::Leads(leader) = &mut self.role {
@@ -697,7 +705,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The lowest log start of all replicas whose broker `is_alive`. Errors: NOT_LEADER_OR_FOLLOWER.
+    /// Returns the lowest log start offset of all replicas whose broker `is_alive`. Errors: NOT_LEADER_OR_FOLLOWER.
     pub fn low_watermark(&self, is_alive: impl Fn(NodeId) -> bool) -> Result<Offset, ErrorCode> {
         match &self.role {
             Role::Leads(leader) => Ok(leader.low_watermark(is_alive)),

@@ -1,5 +1,5 @@
-//! A topic's settings, resolved: its own, else the broker's, else the default; as the log and the validation of
-//! produced batches take them.
+//! Resolves a topic's configs for the log and for produce validation. A topic override takes precedence over the
+//! broker's config, which takes precedence over the default.
 
 use ottla_commit_log::LogConfig;
 use ottla_metadata::configs::{ConfigMap, ConfigValue, Layers};
@@ -9,7 +9,7 @@ use ottla_record::{Codec, Compression, TimestampType};
 
 use super::append::Durability;
 
-/// What a partition is told of its topic's settings.
+/// The resolved topic configs that a partition uses.
 #[derive(Clone, Debug)]
 pub struct TopicSettings {
     pub log: LogConfig,
@@ -45,7 +45,7 @@ impl ThrottledReplicas {
 }
 
 impl TopicSettings {
-    /// Resolves `overrides`, the topic's own settings, against the broker's.
+    /// Resolves the topic's `overrides` against the broker's configs.
     pub fn resolve(layers: &Layers, overrides: &ConfigMap) -> Self {
         let value = |name: &str| layers.topic(overrides, name);
         let long = |name: &str| value(name).and_then(|value| value.as_i64()).unwrap_or_default();
@@ -62,7 +62,7 @@ impl TopicSettings {
         let broker_long = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
         let default = LogConfig::default();
         let log = LogConfig {
-            // For tests, Kafka has a setting without a lower bound.
+            // `internal.segment.bytes` is Kafka's config for tests. It has no lower bound.
             segment_bytes: match long("internal.segment.bytes") {
                 0 => long("segment.bytes") as u32,
                 bytes => bytes as u32,
@@ -108,7 +108,7 @@ impl TopicSettings {
         };
         let durability = match text("acks.durability").as_str() {
             "fsync" => Durability::Fsync,
-            // As in Kafka, where each append ends with the sync: nothing is committed that the leader might lose.
+            // Kafka ends each append with the sync in this case, so the leader cannot lose a committed record.
             _ if log.flush_messages == 1 => Durability::Fsync,
             _ => Durability::PageCache,
         };
@@ -123,7 +123,7 @@ impl TopicSettings {
     }
 }
 
-/// `None`: batches are stored as their producers compressed them.
+/// Returns the topic's compression, or `None` if batches keep the producer's compression.
 fn compression(name: &str, level: impl Fn(&str) -> i32) -> Option<Compression> {
     Some(match name {
         "uncompressed" => Compression::NONE,

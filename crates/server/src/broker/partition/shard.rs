@@ -1,11 +1,11 @@
-//! A shard: one writer at a time for many partitions, entered by whoever brings work.
+//! A shard serializes the writes to many partitions. It has no thread of its own: the calling threads do the work.
 //!
-//! Work is pushed onto the shard's queue; whoever finds the shard free enters it and drains the queue, what
-//! others push meanwhile included. Nobody is woken for a request, order is the queue's, and under load many
-//! appends become one write.
+//! A caller pushes work onto the shard's queue. If the shard is free, the caller locks it and drains the queue,
+//! including work that other threads push in the meantime. A request therefore needs no thread wake-up, and under load
+//! many appends are combined into one write.
 //!
-//! Invariants: a partition's log is only written inside its shard. Work of one queue runs in the order in
-//! which it was pushed. After every drain what was staged has been written and its waiters were told.
+//! Invariants: a partition's log is written only inside its shard. Work runs in the order in which it was queued. After
+//! every drain, all staged batches have been written and their waiters notified.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
@@ -21,7 +21,8 @@ use tokio::sync::oneshot;
 use super::append::StagedAppend;
 use ottla_runtime::clock;
 
-/// Work that one caller does for others before a helper takes over, so that its own answers are not held up.
+/// The number of work items that a caller processes before a spawned task takes over. This bounds the delay of the
+/// caller's own responses.
 const DRAIN_ITEMS_MAX: usize = 1024;
 
 /// The operations on a partition that a shard calls without boxing a task, because every batch needs them.
@@ -36,29 +37,29 @@ pub trait ShardedPartition: Send + 'static {
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
 }
 
-/// Where in its shard a partition lives.
+/// The index of a partition in its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Slot(pub u32);
 
-/// What a shard is asked to do.
+/// An entry of a shard's queue.
 pub enum Work<P> {
-    /// Append a validated batch and complete its part of a produce request.
+    /// Appends a validated batch and completes its part of a produce request.
     Append { slot: Slot, append: StagedAppend },
-    /// Note what a follower has.
+    /// Records a follower's fetch position.
     Fetched { slot: Slot, fetch: FollowerFetch },
-    /// Anything else that needs a partition's owner.
+    /// Any other operation that needs exclusive access to a partition.
     Task(Task<P>),
 }
 
 type Task<P> = Box<dyn FnOnce(&mut ShardState<P>) + Send>;
 
-/// The queue of a shard and, behind a lock that is only ever tried, its partitions.
+/// A work queue and the partitions that it serves. The partitions' lock is only ever acquired with `try_lock`.
 pub struct Shard<P> {
     queue: Mutex<VecDeque<Work<P>>>,
     state: Mutex<ShardState<P>>,
-    /// Of the disks that partitions are on.
+    /// Tracks stalls of the disks that store the partitions.
     stalls: Stalls,
-    /// Where a helper runs.
+    /// Runs the task that takes over a long drain.
     runtime: Handle,
 }
 
@@ -71,7 +72,7 @@ pub struct ShardState<P> {
 }
 
 impl<P: ShardedPartition> Shard<P> {
-    /// A shard without partitions. Must be called inside a runtime.
+    /// Returns an empty shard. Must be called inside a runtime.
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             queue: Mutex::default(),
@@ -85,14 +86,14 @@ impl<P: ShardedPartition> Shard<P> {
         })
     }
 
-    /// Puts work into the queue without doing it; [`Shard::enter`] must follow.
+    /// Queues work without running it. [`Shard::enter`] must follow.
     pub fn push(&self, work: Work<P>) {
         self.queue.lock().push_back(work);
     }
 
-    /// Does what is in the queue, unless somebody else is doing so already.
+    /// Locks the shard and drains its queue, unless another thread is already doing so.
     pub fn enter(self: &Arc<Self>) {
-        // Whoever holds the state looks at the queue again after letting go, so a failed attempt is no loss.
+        // The lock holder re-checks the queue after unlocking, so no work is lost if `try_lock` fails.
         while let Some(mut state) = self.state.try_lock() {
             let mut done = 0;
             while self.drain(&mut state) {
@@ -111,20 +112,20 @@ impl<P: ShardedPartition> Shard<P> {
         }
     }
 
-    /// Runs `task` inside the shard, in turn, and returns what it returned.
+    /// Queues `task` in the shard and returns its result.
     pub async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         task: impl FnOnce(&mut ShardState<P>) -> T + Send + 'static,
     ) -> T {
         let (done, result) = oneshot::channel();
         self.submit(move |state| {
-            // A caller that went away does not need the result.
+            // The caller may have been cancelled, in which case the result is not needed.
             let _ = done.send(task(state));
         });
         result.await.expect("a shard runs every task that was pushed")
     }
 
-    /// As [`Shard::run`], for threads outside the runtime.
+    /// Like [`Shard::run`], for threads outside the runtime.
     pub fn run_blocking<T: Send + 'static>(
         self: &Arc<Self>,
         task: impl FnOnce(&mut ShardState<P>) -> T + Send + 'static,
@@ -136,7 +137,7 @@ impl<P: ShardedPartition> Shard<P> {
         result.recv().expect("a shard runs every task that was pushed")
     }
 
-    /// Runs `task` inside the shard, in turn, and does not wait for it.
+    /// Queues `task` in the shard without waiting for it.
     pub fn submit(self: &Arc<Self>, task: impl FnOnce(&mut ShardState<P>) + Send + 'static) {
         self.push(Work::Task(Box::new(task)));
         self.enter();
@@ -156,7 +157,7 @@ impl<P: ShardedPartition> Shard<P> {
         });
     }
 
-    /// Moves the queue into the state's batch; whether there is anything to do.
+    /// Moves the queued work into the state's batch. Returns whether there is any.
     fn drain(&self, state: &mut MutexGuard<'_, ShardState<P>>) -> bool {
         std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
         !state.batch.is_empty()
@@ -177,7 +178,7 @@ impl<P: ShardedPartition> ShardState<P> {
                     }
                 }
                 Work::Task(task) => {
-                    // A task sees everything that was pushed before it as written.
+                    // A task must see all appends that were queued before it as written.
                     self.write_staged(steady);
                     task(self);
                 }
@@ -207,25 +208,25 @@ impl<P: ShardedPartition> ShardState<P> {
         }
     }
 
-    /// The partition in `slot`, unless it was removed.
+    /// Returns the partition in `slot`, unless it was removed.
     pub fn partition(&mut self, slot: Slot) -> Option<&mut P> {
         self.partitions.get_mut(slot.0 as usize)?.as_deref_mut()
     }
 
-    /// Takes a partition in; its slot is never given to another, so that late work finds nobody.
+    /// Adds a partition. Slots are never reused, so late work for a removed partition cannot reach another one.
     pub fn add(&mut self, partition: impl FnOnce(Slot) -> P) -> Slot {
         let slot = Slot(self.partitions.len() as u32);
         self.partitions.push(Some(Box::new(partition(slot))));
         slot
     }
 
-    /// Lets all partitions go as they are.
+    /// Drops all partitions without closing them.
     pub fn forget(&mut self) {
         self.staged.clear();
         self.partitions.clear();
     }
 
-    /// Takes a partition out.
+    /// Removes and returns the partition in `slot`.
     pub fn take(&mut self, slot: Slot) -> Option<P> {
         self.partitions.get_mut(slot.0 as usize)?.take().map(|partition| *partition)
     }
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_many_push_runs_once_and_each_ones_work_in_order() {
+    async fn concurrent_tasks_run_once_and_in_order_per_caller() {
         const CALLERS: usize = 8;
         const TASKS: usize = 5_000;
         let shard = Shard::<NoPartition>::new();
@@ -259,9 +260,9 @@ mod tests {
                 tokio::spawn(async move {
                     for task in 0..TASKS {
                         let seen = Arc::clone(&seen);
-                        // Two tasks inside at once would find the lock taken.
+                        // `try_lock` would fail if two tasks ran concurrently.
                         shard.submit(move |_| {
-                            seen.try_lock().expect("one at a time inside a shard")[caller].push(task);
+                            seen.try_lock().expect("a shard runs one task at a time")[caller].push(task);
                         });
                     }
                 })
@@ -270,7 +271,7 @@ mod tests {
         for caller in callers {
             caller.await.unwrap();
         }
-        // Work that a helper took over ends before this, as it was pushed earlier.
+        // Work that a spawned task took over was queued earlier, so it completes before this task.
         shard.run(|_| ()).await;
         for tasks in seen.lock().iter() {
             assert_eq!(*tasks, (0..TASKS).collect::<Vec<_>>());
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_for_a_partition_that_is_gone_finds_nobody() {
+    async fn unknown_slot_has_no_partition() {
         let shard = Shard::<NoPartition>::new();
         assert!(shard.run(|state| state.partition(Slot(3)).is_none() && state.take(Slot(3)).is_none()).await);
     }

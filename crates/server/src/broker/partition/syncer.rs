@@ -1,9 +1,11 @@
-//! Group commit: a sync of a partition's log serves every acknowledgement that waits when it begins.
+//! Group commit: one sync of a partition's log completes all acknowledgements that are pending when it starts.
 //!
-//! Owns a few threads per directory, started when there is work for them. Partitions are synced at the same time: the
-//! file system puts syncs that meet into one commit of its journal (eight files one after the other took 20 ms, all at
-//! once 1 ms). Invariants: a request made before a sync of its partition begins is served by that sync, one made during
-//! it by the next; a partition is never synced by two threads at once.
+//! Each log directory has a few threads, which start on demand. Partitions are synced concurrently because the file
+//! system combines concurrent syncs into one journal commit (eight files took 20 ms sequentially and 1 ms
+//! concurrently).
+//!
+//! Invariants: a request made before a sync of its partition starts is served by that sync, and a request made during
+//! the sync is served by the next one. A partition is never synced by two threads at once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use tokio::runtime::Handle;
 
 use ottla_runtime::loops;
 
-/// Threads per directory.
+/// The maximum number of threads per log directory.
 const WORKERS_MAX: usize = 16;
 
 /// A partition whose log a [`Syncer`] can sync.
@@ -22,7 +24,7 @@ pub trait Syncable: Send + Sync + 'static {
     fn sync(&self);
 }
 
-/// The partitions of one log directory that wait for a sync.
+/// The queue of partitions in one log directory that are waiting for a sync.
 pub struct Syncer<P> {
     state: Mutex<State<P>>,
     requested: Condvar,
@@ -36,7 +38,7 @@ struct State<P> {
 }
 
 impl<P> State<P> {
-    /// Takes the first waiting partition that nobody syncs at the moment.
+    /// Removes and returns the first waiting partition that no thread is currently syncing.
     fn take(&mut self) -> Option<Arc<P>> {
         let is_free = |partition: &Arc<P>| !contains(self.running.iter(), partition);
         let at = self.waiting.iter().position(is_free)?;
@@ -56,7 +58,7 @@ impl<P: Syncable> Syncer<P> {
         Arc::new(Self { state: Mutex::new(state), requested: Condvar::new() })
     }
 
-    /// Asks for what `partition` has written to be synced; its shard is told when it is.
+    /// Requests a sync of the data that `partition` has written. The outcome is reported to its shard.
     pub fn request(self: &Arc<Self>, partition: &Arc<P>) {
         let mut state = self.state.lock();
         if contains(state.waiting.iter(), partition) {
@@ -67,7 +69,7 @@ impl<P: Syncable> Syncer<P> {
             let syncer = Arc::clone(self);
             runtime.spawn(async move {
                 loops::await_sync_time().await;
-                syncer.work_off();
+                syncer.sync_waiting();
             });
             return;
         }
@@ -84,8 +86,8 @@ impl<P: Syncable> Syncer<P> {
             .expect("start a sync thread");
     }
 
-    /// Syncs whatever waits.
-    fn work_off(&self) {
+    /// Syncs all waiting partitions on the calling thread.
+    fn sync_waiting(&self) {
         let waiting = std::mem::take(&mut self.state.lock().waiting);
         waiting.iter().for_each(|partition| partition.sync());
     }

@@ -1,5 +1,5 @@
-//! The table that finds a partition by its topic's id or name: replaced as a whole when metadata changes, read
-//! without a lock.
+//! The table that looks up a partition by topic id or name. It is replaced as a whole when the metadata changes, and is
+//! read without a lock.
 
 use std::sync::Arc;
 
@@ -9,15 +9,16 @@ use ottla_model::{ErrorCode, Uuid};
 
 use super::replica::PartitionHandle;
 
-/// Every topic of the cluster, with the partitions that live on this broker.
+/// All topics of the cluster, with the partitions that this broker hosts.
 #[derive(Clone, Default)]
 pub struct PartitionTable {
-    /// In the same order in every run, as all work on all partitions is. Nobody chooses ids to make them collide.
+    /// A fixed hasher keeps the iteration order over all partitions deterministic. This is safe because clients cannot
+    /// choose topic ids to cause collisions.
     by_id: HashMap<Uuid, Arc<TopicPartitions>, FixedState>,
     by_name: HashMap<Arc<str>, Arc<TopicPartitions>, RandomState>,
 }
 
-/// A topic and, at each partition's index, its handle if it lives here.
+/// A topic and the handles of the partitions that this broker hosts, indexed by partition.
 #[derive(Clone)]
 pub struct TopicPartitions {
     pub name: Arc<str>,
@@ -40,7 +41,7 @@ impl PartitionTable {
         self.by_id.get(&id)
     }
 
-    /// Puts a topic in, or in the place of its former self.
+    /// Inserts a topic, or replaces its previous entry.
     pub fn insert(&mut self, topic: TopicPartitions) {
         let topic = Arc::new(topic);
         self.by_name.insert(Arc::clone(&topic.name), Arc::clone(&topic));
@@ -56,7 +57,7 @@ impl PartitionTable {
         Some(topic)
     }
 
-    /// All partitions that live here.
+    /// Returns all partitions that this broker hosts.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<PartitionHandle>> {
         self.by_id.values().flat_map(|topic| topic.partitions.iter().flatten())
     }

@@ -1,7 +1,7 @@
-//! Who waits for a partition to grow: consumers' long polls, and the fetch sessions of its followers.
+//! Waiters for changes to a partition: consumers' long polls and followers' fetch sessions.
 //!
-//! Who waits says so first and looks at the partition then; who changes it does so first and looks then who waits. A
-//! fence between the two on both sides makes sure that at least one sees the other.
+//! A waiter registers and then re-reads the partition. A writer updates the partition and then checks for waiters. A
+//! fence between the two steps on both sides guarantees that at least one side sees the other.
 
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, Weak};
@@ -17,7 +17,7 @@ pub struct Waiters {
 }
 
 impl Waiters {
-    /// Tells `grown` when the partition changes next. Look at the partition again after this.
+    /// Notifies `grown` on the next change of the partition. The caller must re-read the partition afterwards.
     pub fn register(&self, grown: &Arc<Notify>) {
         let mut waiting = self.waiting.lock();
         waiting.retain(|known| known.strong_count() > 0);
@@ -28,7 +28,7 @@ impl Waiters {
         fence(Ordering::SeqCst);
     }
 
-    /// The partition has changed.
+    /// Wakes all waiters after the partition has changed.
     pub fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.any.load(Ordering::Relaxed) && self.any.swap(false, Ordering::Relaxed) {
@@ -41,55 +41,56 @@ impl Waiters {
     }
 }
 
-/// What followers are to learn, and when.
+/// How soon followers must receive a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// With whatever they fetch next.
+    /// In the response to their next fetch.
     WithNextFetch,
-    /// So many bytes of records: soon, and together with others where there are many.
+    /// Soon, but batched with other records under load. Holds the size of the new records in bytes.
     Records(u64),
     AtOnce,
 }
 
-/// The followers' sessions that a partition belongs to. A partition that changes puts itself on each session's list;
-/// only a follower that waits for that is woken.
+/// The follower fetch sessions that include a partition. A partition that changes adds itself to each session's ready
+/// list. A follower is woken only if it is waiting for the change.
 #[derive(Default)]
 pub struct Followers {
     any: AtomicBool,
     subscriptions: Mutex<Vec<Arc<Subscription>>>,
 }
 
-/// A partition's place in one session.
+/// A partition's membership in one fetch session.
 pub struct Subscription {
     ready: Arc<ReadyList>,
-    /// Which of the session's partitions it is.
+    /// The index of the partition in the session.
     index: u32,
-    /// On the list already.
+    /// Whether the partition is already on the ready list.
     listed: AtomicBool,
 }
 
-/// What a session has to look at.
+/// The changed partitions that a fetch session must read.
 #[derive(Default)]
 pub struct ReadyList {
     state: Mutex<ReadyState>,
-    /// Told when as much has come on the list as is awaited.
+    /// Notified when the list has accumulated the awaited number of bytes.
     pub changed: Notify,
 }
 
 #[derive(Default)]
 struct ReadyState {
     indexes: Vec<u32>,
-    /// Of the records that have come on it; other news count as one.
+    /// The size of the records added since the list was last taken. An urgent change without records counts as one
+    /// byte.
     bytes: u64,
-    /// The follower is to be told at once, if only of a high watermark.
+    /// Whether the follower needs a response immediately, even if it carries only a high watermark.
     urgent: bool,
-    /// A fetch waits until there is so much.
+    /// The number of bytes that a pending fetch is waiting for.
     awaited: Option<u64>,
 }
 
 impl Followers {
-    /// Puts the partition on `ready` as `index` whenever it changes, until [`Self::unsubscribe`]. Look at the partition
-    /// after this.
+    /// Adds `index` to `ready` whenever the partition changes, until [`Self::unsubscribe`]. The caller must re-read the
+    /// partition afterwards.
     pub fn subscribe(&self, ready: &Arc<ReadyList>, index: u32) -> Arc<Subscription> {
         let subscription =
             Arc::new(Subscription { ready: Arc::clone(ready), index, listed: AtomicBool::new(false) });
@@ -105,21 +106,21 @@ impl Followers {
         self.any.store(!subscriptions.is_empty(), Ordering::Relaxed);
     }
 
-    /// There is something for the followers.
-    pub fn notify(&self, news: Urgency) {
+    /// Notifies all subscribed sessions of a change.
+    pub fn notify(&self, urgency: Urgency) {
         fence(Ordering::SeqCst);
         if self.any.load(Ordering::Relaxed) {
             for subscription in &*self.subscriptions.lock() {
-                subscription.list(news);
+                subscription.list(urgency);
             }
         }
     }
 }
 
 impl Subscription {
-    fn list(&self, news: Urgency) {
+    fn list(&self, urgency: Urgency) {
         let known = self.listed.swap(true, Ordering::Relaxed);
-        let bytes = match news {
+        let bytes = match urgency {
             Urgency::WithNextFetch if known => return,
             Urgency::WithNextFetch => 0,
             Urgency::Records(bytes) => bytes,
@@ -130,7 +131,7 @@ impl Subscription {
             state.indexes.push(self.index);
         }
         state.bytes += bytes;
-        state.urgent |= news == Urgency::AtOnce;
+        state.urgent |= urgency == Urgency::AtOnce;
         if state.awaited.is_some_and(|awaited| state.bytes >= awaited) {
             state.awaited = None;
             drop(state);
@@ -138,20 +139,20 @@ impl Subscription {
         }
     }
 
-    /// Taken off the list. Look at the partition after this.
+    /// Marks the partition as removed from the ready list. The caller must re-read the partition afterwards.
     pub fn unlist(&self) {
         self.listed.store(false, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
-    /// Left for the next fetch.
+    /// Keeps the partition on the ready list for the next fetch.
     pub fn keep(&self) {
         self.list(Urgency::WithNextFetch);
     }
 }
 
 impl ReadyList {
-    /// Takes what is on the list, in the order in which it came; whether the follower is to be told at once.
+    /// Moves the listed indexes to `into`, in arrival order. Returns whether the follower needs a response immediately.
     pub fn take(&self, into: &mut Vec<u32>) -> bool {
         let mut state = self.state.lock();
         into.append(&mut state.indexes);
@@ -159,7 +160,8 @@ impl ReadyList {
         std::mem::take(&mut state.urgent)
     }
 
-    /// Whether to wait for [`Self::changed`]: since the list was last taken, fewer bytes have come than are awaited.
+    /// Returns whether the caller must wait for [`Self::changed`], because fewer than `awaited_bytes` have arrived
+    /// since the list was last taken.
     pub fn begin_wait(&self, awaited_bytes: u64) -> bool {
         let mut state = self.state.lock();
         state.awaited = (state.bytes < awaited_bytes).then_some(awaited_bytes);

@@ -1,9 +1,9 @@
-//! One fetcher: a connection to a leader, and rounds of fetch, check, write.
+//! A replica fetcher: one connection to a leader, and a loop that fetches, verifies and writes.
 //!
-//! A round is one request with all partitions that changed, and one pass over the answer: checksums are verified here,
-//! the bytes go to the partitions' shards as they are, each partition's with one write, and the next request tells the
-//! leader what is written. Nothing that a leader sends is believed before its checksum is, and nothing stops more than
-//! the partition that it concerns.
+//! Each round sends one request with all changed partitions and makes one pass over the response. The fetcher verifies
+//! the checksums and passes the bytes unchanged to the partitions' shards, with one write per partition. The next
+//! request reports the written offsets to the leader. No batch is trusted before its checksum is verified, and a
+//! partition's error affects only that partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,10 +33,10 @@ use ottla_runtime::clock;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// How long a partition waits when its quota is used up, before it is looked at again.
+/// How long a throttled partition waits before the quota is checked again.
 const THROTTLED_MS: i64 = 100;
 
-/// The first wait after a failure; each further one is twice as long, up to `replica.fetch.backoff.ms`.
+/// The initial backoff after a failure. It doubles with each further failure, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MS_MIN: i64 = 5;
 
 fn backoff_ms(failures: u32, backoff_ms_max: i64) -> i64 {
@@ -53,28 +53,28 @@ pub struct Fetcher {
     session: FetchSession,
     client: Option<NodeClient>,
     inbox: Arc<Inbox>,
-    /// Rounds in a row that came to nothing; the first is worth a line.
+    /// The number of consecutive failed rounds. Only the first is logged as a warning.
     failures: u32,
-    /// Records of a throttled partition have come: from then on the quota is looked at.
+    /// Whether a response has included a throttled partition. The quota is checked only from then on.
     any_throttled: bool,
     written: (mpsc::UnboundedSender<Written>, mpsc::UnboundedReceiver<Written>),
 }
 
-/// Why a round came to nothing.
+/// Why a round failed.
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
-    #[error("the metadata has no address for it")]
+    #[error("the metadata has no address for the leader")]
     Unknown,
     #[error(transparent)]
     Rpc(#[from] RpcError),
-    #[error("it answered {0}")]
-    Refused(ErrorCode),
+    #[error("the leader returned {0}")]
+    Rejected(ErrorCode),
 }
 
-/// What a round came to.
+/// The outcome of a successful round.
 enum Round {
     Fetched,
-    /// There is nothing to ask for.
+    /// There is no partition to fetch.
     Idle,
 }
 
@@ -106,7 +106,7 @@ impl Fetcher {
                 Ok(Round::Idle) => self.rest().await,
                 Ok(Round::Fetched) => {
                     if std::mem::take(&mut self.failures) > 0 {
-                        info!(leader = self.leader.0, "replicating again");
+                        info!(leader = self.leader.0, "replication resumed");
                     }
                 }
                 Err(error) => {
@@ -137,13 +137,13 @@ impl Fetcher {
         }
     }
 
-    /// Leaves a partition alone until what it has is synced.
+    /// Pauses fetching of a partition until its log is synced.
     fn sync_first(&mut self, key: PartitionKey) {
         let Some(followed) = self.session.get(&key) else { return };
         followed.state.await_sync();
         let (inbox, epoch) = (Arc::clone(&self.inbox), followed.state.leader_epoch());
         followed.handle.submit(move |partition| {
-            // In a newer epoch another fetcher may wait already.
+            // In a newer epoch, another fetcher may already have registered its callback.
             if partition.follower_position(epoch).is_ok() {
                 partition.on_synced(Box::new(move |end| inbox.send(Command::Synced(key, end))));
             }
@@ -160,7 +160,7 @@ impl Fetcher {
         }
     }
 
-    /// Waits for a command, or for a delayed partition's time.
+    /// Waits for a command, or until a delayed partition is due.
     async fn rest(&mut self) {
         if self.session.is_empty() {
             self.client = None;
@@ -177,50 +177,51 @@ impl Fetcher {
         self.broker.config.replication.fetch_backoff_ms.into()
     }
 
-    /// After how long to try again.
+    /// Drops the connection and the session after a failed round. Returns the backoff before the next attempt.
     fn failed(&mut self, error: &RoundError) -> Duration {
         self.client = None;
         self.session.reset();
         match self.failures {
-            0 => warn!(leader = self.leader.0, %error, "cannot replicate from this broker"),
-            _ => debug!(leader = self.leader.0, %error, "cannot replicate"),
+            0 => warn!(leader = self.leader.0, %error, "cannot fetch from the leader"),
+            _ => debug!(leader = self.leader.0, %error, "still cannot fetch from the leader"),
         }
         self.failures = self.failures.saturating_add(1);
         Duration::from_millis(backoff_ms(self.failures, self.backoff_ms()) as u64)
     }
 
-    /// One request, unless one is under way, and the answer to the oldest. What is told meanwhile is asked for at once.
+    /// Sends a request unless one is in flight, and processes the response to the oldest request. Commands that arrive
+    /// during the wait trigger another request immediately.
     async fn round(&mut self, network: &RpcNetwork) -> Result<Round, RoundError> {
         self.take();
         let is_waiting = self.client.as_ref().is_some_and(|client| client.in_flight() > 0);
         if !is_waiting {
             let Some(request) = self.next_request() else { return Ok(Round::Idle) };
             self.send(network, &request).await?;
-        } else if let Some(request) = self.news() {
+        } else if let Some(request) = self.pipelined_request() {
             self.send(network, &request).await?;
         }
         let response = loop {
             let due = self.session.next_due();
             let Some(client) = &mut self.client else { return Err(RoundError::Unknown) };
-            let may_ask = self.session.is_open() && client.in_flight() == 1;
+            let may_send = self.session.is_open() && client.in_flight() == 1;
             tokio::select! {
                 biased;
                 response = client.receive::<FetchRequest>() => break response?,
-                () = self.inbox.changed.notified(), if may_ask => {}
-                () = sleep_until(due), if may_ask && due.is_some() => {}
+                () = self.inbox.changed.notified(), if may_send => {}
+                () = sleep_until(due), if may_send && due.is_some() => {}
             }
             self.take();
-            if let Some(request) = self.news() {
+            if let Some(request) = self.pipelined_request() {
                 self.send(network, &request).await?;
             }
         };
-        self.session.answered(response.error_code, response.session_id).map_err(RoundError::Refused)?;
-        self.take_answer(response).await?;
+        self.session.answered(response.error_code, response.session_id).map_err(RoundError::Rejected)?;
+        self.apply_response(response).await?;
         Ok(Round::Fetched)
     }
 
-    /// A request behind one that is under way, if there is something to say that it does not say.
-    fn news(&mut self) -> Option<FetchRequest> {
+    /// Returns a request to pipeline after the one in flight, if the session has changed since that one was sent.
+    fn pipelined_request(&mut self) -> Option<FetchRequest> {
         let has_news = self.session.is_open() && self.session.has_news(clock::steady());
         if has_news { self.next_request() } else { None }
     }
@@ -247,8 +248,8 @@ impl Fetcher {
         Ok(client.flush().await?)
     }
 
-    /// Hands what came to the shards, and waits until it is written.
-    async fn take_answer(&mut self, response: FetchResponse) -> Result<(), RoundError> {
+    /// Passes the fetched data to the shards and waits until it is written.
+    async fn apply_response(&mut self, response: FetchResponse) -> Result<(), RoundError> {
         let now = clock::steady();
         let mut shards: Vec<Arc<Shard>> = Vec::new();
         let mut outstanding = 0;
@@ -267,32 +268,32 @@ impl Fetcher {
         }
         shards.iter().for_each(Shard::enter);
         while outstanding > 0 {
-            // The fetcher holds a sender, so the channel does not end.
+            // The fetcher holds a sender, so the channel never closes.
             let Some((key, result)) = self.written.1.recv().await else { break };
             self.written(key, result);
             outstanding -= 1;
         }
-        let mut asked = Ok(());
+        let mut result = Ok(());
         for key in out_of_range {
-            if asked.is_ok() {
-                asked = self.find_range(key).await;
+            if result.is_ok() {
+                result = self.find_range(key).await;
             }
-            if asked.is_err() {
-                self.hold_back(&key);
+            if result.is_err() {
+                self.back_off(&key);
             }
         }
-        asked
+        result
     }
 
-    /// Fetches a partition again after a while.
-    fn hold_back(&mut self, key: &PartitionKey) {
+    /// Delays the next fetch of a partition by the backoff.
+    fn back_off(&mut self, key: &PartitionKey) {
         let backoff_ms = self.backoff_ms();
         if let Some(followed) = self.session.get(key) {
             followed.state.fail(clock::steady(), backoff_ms);
         }
     }
 
-    /// What a partition's answer asks its shard to do.
+    /// Returns the shard task that applies one partition's response data, if any is needed.
     fn task_of(
         &mut self,
         key: PartitionKey,
@@ -312,7 +313,7 @@ impl Fetcher {
             let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
             self.quotas.record(Side::Follower, bytes, now);
         }
-        let answer = match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        let outcome = match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None if data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0 => {
                 Answer::Diverging(EpochEnd {
                     epoch: LeaderEpoch(data.diverging_epoch.epoch),
@@ -322,7 +323,7 @@ impl Fetcher {
             ErrorCode::None => Answer::Records,
             error => Answer::Failed(error),
         };
-        match followed.state.answered((epoch, offset), answer, now, backoff_ms)? {
+        match followed.state.answered((epoch, offset), outcome, now, backoff_ms)? {
             Step::Append => match batches(data.records, epoch) {
                 Ok(batches) => Some(Task::Append(Replicated {
                     epoch,
@@ -331,7 +332,7 @@ impl Fetcher {
                     log_start: Offset(data.log_start_offset),
                 })),
                 Err(error) => {
-                    warn!(partition = %name, leader, %offset, %error, "the leader sent a corrupt batch: refused");
+                    warn!(partition = %name, leader, %offset, %error, "rejecting a corrupt batch from the leader");
                     followed.state.fail(now, backoff_ms);
                     self.session.touch(key);
                     None
@@ -345,19 +346,19 @@ impl Fetcher {
                 None
             }
             Step::Retry(error) => {
-                debug!(partition = %name, leader, %error, "not replicated for now");
+                debug!(partition = %name, leader, %error, "fetch failed for the partition: retrying");
                 self.session.touch(key);
                 None
             }
             Step::Stop => {
-                info!(partition = %name, leader, epoch = epoch.0, "the leader has a newer epoch: waiting for it");
+                info!(partition = %name, leader, epoch = epoch.0, "the leader has a newer epoch: waiting for metadata");
                 self.session.touch(key);
                 None
             }
         }
     }
 
-    /// Takes over what a shard did.
+    /// Updates a partition's fetch state with the result of its shard task.
     fn written(&mut self, key: PartitionKey, result: Result<FollowerLog, FollowError>) {
         let (leader, backoff_ms) = (self.leader.0, self.backoff_ms());
         let Some(followed) = self.session.get(&key) else { return };
@@ -376,21 +377,22 @@ impl Fetcher {
                 }
                 return;
             }
-            // The metadata has moved on; what to do comes as a command.
+            // The metadata has changed. A command will follow with the new assignment.
             Err(FollowError::Fenced) => followed.state.stop(),
             Err(error) if followed.handle.view().is_offline() => {
-                warn!(partition = %followed.handle.name, leader, %error, "replicated no more");
+                warn!(partition = %followed.handle.name, leader, %error, "stopping replication because the log is offline");
                 followed.state.stop();
             }
             Err(error) => {
-                warn!(partition = %followed.handle.name, leader, %error, "cannot take what the leader sent");
+                warn!(partition = %followed.handle.name, leader, %error, "cannot apply the leader's fetch response");
                 followed.state.fail(clock::steady(), backoff_ms);
             }
         }
         self.session.touch(key);
     }
 
-    /// A partition's offset is not in its leader's log: cuts the log to what the leader has, or starts anew.
+    /// Handles a fetch offset that is out of range: truncates the log to the leader's log end offset, or restarts it at
+    /// the leader's log start offset.
     async fn find_range(&mut self, key: PartitionKey) -> Result<(), RoundError> {
         let Some(followed) = self.session.get(&key) else { return Ok(()) };
         let (handle, epoch) = (Arc::clone(&followed.handle), followed.state.leader_epoch());
@@ -403,7 +405,7 @@ impl Fetcher {
                 if leader_start > log_end {
                     Task::Correct(epoch, Correction::BeginsAt(leader_start))
                 } else {
-                    Task::Look(epoch)
+                    Task::Position(epoch)
                 }
             }),
             Err(error) => Err(error),
@@ -417,8 +419,8 @@ impl Fetcher {
                 }
             }
             Err(error) => {
-                debug!(partition = %handle.name, %error, "the leader does not tell the range of its log");
-                self.hold_back(&key);
+                debug!(partition = %handle.name, %error, "cannot list the leader's offsets");
+                self.back_off(&key);
             }
         }
         self.session.touch(key);
@@ -445,13 +447,13 @@ impl Fetcher {
             ..Default::default()
         };
         let Some(client) = &mut self.client else { return Err(RoundError::Unknown) };
-        // A fetch that is under way is answered before; its answer is passed over, and what it brought comes again.
+        // The response to an in-flight fetch arrives first and is discarded. Resetting the session refetches its data.
         if client.in_flight() > 0 {
             self.session.reset();
         }
         let response = client.call(&request).await?;
-        let answer = response.topics.iter().flat_map(|topic| &topic.partitions).next();
-        Ok(match answer.map(|answer| (answer.offset, answer.error_code)) {
+        let outcome = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        Ok(match outcome.map(|outcome| (outcome.offset, outcome.error_code)) {
             Some((offset, 0)) => Ok(Offset(offset)),
             Some((_, code)) => Err(ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)),
             None => Err(ErrorCode::UnknownServerError),
@@ -464,12 +466,12 @@ async fn sleep_until(due: Option<Millis>) {
     tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
 }
 
-/// What a shard is to do with a follower's partition.
+/// An operation that a shard performs on a follower partition.
 enum Task {
     Append(Replicated),
     Correct(LeaderEpoch, Correction),
-    /// Only say how far the log goes.
-    Look(LeaderEpoch),
+    /// Only reports the end position of the log.
+    Position(LeaderEpoch),
 }
 
 impl Task {
@@ -477,12 +479,12 @@ impl Task {
         match self {
             Task::Append(replicated) => partition.replicate(replicated, now),
             Task::Correct(epoch, correction) => partition.correct(epoch, correction, now),
-            Task::Look(epoch) => partition.follower_position(epoch),
+            Task::Position(epoch) => partition.follower_position(epoch),
         }
     }
 }
 
-/// Puts a task into the shard's queue; its result goes to `written`.
+/// Queues a task in the partition's shard. The result is sent to `written`.
 fn push(
     handle: &Arc<PartitionHandle>,
     key: PartitionKey,
@@ -495,26 +497,26 @@ fn push(
             Some(partition) => task.run(partition, clock::now()),
             None => Err(FollowError::Fenced),
         };
-        // A fetcher that ended does not need it.
+        // The fetcher may have stopped, in which case the result is not needed.
         let _ = written.send((key, result));
     })));
 }
 
-/// The whole batches of an answer that are of `epoch` or an earlier one, checksums verified. What a leader wrote in an
-/// epoch that this follower has not heard of comes again when it has.
+/// Returns the complete batches of a response up to leader epoch `epoch`, with their checksums verified. Batches from a
+/// later epoch are fetched again once this follower has learned of that epoch.
 fn batches(records: Option<Records>, epoch: LeaderEpoch) -> Result<Vec<Batch>, BatchError> {
     let mut rest = match records {
         Some(Records::Bytes(bytes)) => bytes,
         _ => Bytes::new(),
     };
     let mut batches = Vec::new();
-    while let Some((batch, behind)) = Batch::split_first(&rest)? {
+    while let Some((batch, after)) = Batch::split_first(&rest)? {
         if batch.header.leader_epoch > epoch {
             break;
         }
         batch.verify_crc()?;
         batches.push(batch);
-        rest = behind;
+        rest = after;
     }
     Ok(batches)
 }

@@ -1,6 +1,6 @@
-//! What a fetcher replicates, and its fetch session with the leader: the next request, made of what changed.
+//! A fetcher's partitions and its fetch session with the leader. Builds each incremental request from the changes.
 //!
-//! Pure bookkeeping: knows neither connection nor shard.
+//! This module only keeps state. It does not access connections or shards.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,46 +14,46 @@ use super::fetcher_inbox::PartitionKey;
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Side;
 
-/// A partition that is replicated.
+/// A partition that the fetcher replicates.
 pub struct Followed {
     pub handle: Arc<PartitionHandle>,
     pub state: FollowerState,
     in_session: bool,
-    /// Where the leader was last asked to read, in which epoch.
+    /// The leader epoch and fetch offset that were last sent to the leader.
     pub asked: (LeaderEpoch, Offset),
-    /// The number of the request that did.
-    asked_in: u64,
-    /// Its log start as the leader knows it.
+    /// The sequence number of the request that sent them.
+    requested_in: u64,
+    /// The log start offset that was last sent to the leader.
     sent_log_start: i64,
 }
 
 /// The partitions of one fetcher.
 #[derive(Default)]
 pub struct FetchSession {
-    /// Of the last session; the leader closes it when the next is opened.
+    /// The id of the most recent session. The leader closes that session when the next one is opened.
     id: i32,
-    /// 0: the next request opens a session.
+    /// The session epoch. If it is 0, the next request opens a session.
     epoch: i32,
-    /// A request that opens a session is under way.
+    /// Whether a request that opens a session is in flight.
     opening: bool,
-    /// Requests that were made, and answers that were taken, since there is this fetcher.
+    /// The numbers of requests sent and responses processed since the fetcher started.
     requests: u64,
-    answers: u64,
+    responses: u64,
     partitions: HashMap<PartitionKey, Followed>,
-    /// To be named in the next request, or to be left out of the session.
+    /// Partitions to include in the next request, or to remove from the session.
     changed: Vec<PartitionKey>,
-    /// Waiting for their time.
+    /// Partitions that are waiting for a backoff or a throttle to expire.
     delayed: Vec<PartitionKey>,
-    /// Gone, but known to the leader's session.
+    /// Partitions that were removed here but are still in the leader's session.
     forgotten: Vec<PartitionKey>,
     in_session: usize,
 }
 
-/// How much to ask for.
+/// The limits for a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchLimits {
     pub partition_bytes_max: i32,
-    /// Throttled partitions that this broker is not in sync with are left out until then.
+    /// Throttled partitions whose ISR does not include this broker are omitted until this time.
     pub throttled_until: Option<Millis>,
     pub node_id: NodeId,
 }
@@ -72,7 +72,7 @@ impl FetchSession {
             None => {
                 let asked = (LeaderEpoch::NONE, Offset::NONE);
                 let followed =
-                    Followed { handle, state, in_session: false, asked, asked_in: 0, sent_log_start: -1 };
+                    Followed { handle, state, in_session: false, asked, requested_in: 0, sent_log_start: -1 };
                 self.partitions.insert(key, followed);
             }
         }
@@ -96,18 +96,18 @@ impl FetchSession {
         self.partitions.get_mut(key)
     }
 
-    /// Whether the last answer is to the question that was last asked about a partition. If another is under way, with
-    /// another epoch perhaps, what the answer says of the partition, an error or records, is not about that.
+    /// Returns whether the last response belongs to the latest request for the partition. If a newer request is in
+    /// flight, possibly with another epoch, the response's error or records for the partition are stale.
     pub fn is_about(&self, key: &PartitionKey) -> bool {
-        self.partitions.get(key).is_some_and(|followed| followed.asked_in <= self.answers)
+        self.partitions.get(key).is_some_and(|followed| followed.requested_in <= self.responses)
     }
 
-    /// What is to be said of a partition has changed: its position, its log start, or its phase.
+    /// Marks a partition for the next request because its position, log start offset or phase has changed.
     pub fn touch(&mut self, key: PartitionKey) {
         self.changed.push(key);
     }
 
-    /// As [`Self::touch`], if its log start is another than the leader knows.
+    /// Like [`Self::touch`], but only if the log start offset differs from the one last sent to the leader.
     pub fn touch_if_log_start_moved(&mut self, key: PartitionKey) {
         if let Some(known) = self.partitions.get(&key)
             && known.sent_log_start != known.handle.log_start_offset().0
@@ -116,7 +116,7 @@ impl FetchSession {
         }
     }
 
-    /// What a partition has is synced below `offset`.
+    /// Records that a partition's log is synced up to `offset`.
     pub fn synced(&mut self, key: PartitionKey, offset: Offset) {
         if let Some(followed) = self.partitions.get_mut(&key) {
             followed.state.synced(offset);
@@ -124,23 +124,23 @@ impl FetchSession {
         }
     }
 
-    /// Whether the next request names anything.
+    /// Returns whether the next request would contain any change.
     pub fn has_news(&self, now: Millis) -> bool {
         !self.changed.is_empty()
             || !self.forgotten.is_empty()
             || self.next_due().is_some_and(|due| due <= now)
     }
 
-    /// When the first of the delayed partitions is due.
+    /// Returns when the earliest delayed partition is due.
     pub fn next_due(&self) -> Option<Millis> {
         self.delayed.iter().filter_map(|key| self.partitions.get(key)).map(|p| p.state.delayed_until()).min()
     }
 
-    /// The session is over: the next request opens another one, with everything.
+    /// Discards the session. The next request is a full fetch that opens a new one.
     pub fn reset(&mut self) {
         self.epoch = 0;
         self.opening = false;
-        self.answers = self.requests;
+        self.responses = self.requests;
         self.forgotten.clear();
         self.changed.clear();
         self.delayed.clear();
@@ -151,7 +151,7 @@ impl FetchSession {
         }
     }
 
-    /// The next request; `None` if there is nothing to ask for at present.
+    /// Returns the next request, or `None` if no partition is ready to be fetched.
     pub fn next_request(&mut self, now: Millis, limits: FetchLimits) -> Option<FetchRequest> {
         let due = |key: &mut PartitionKey| {
             self.partitions.get(key).is_none_or(|followed| followed.state.delayed_until() <= now)
@@ -164,7 +164,7 @@ impl FetchSession {
         for key in changed.drain(..) {
             let Some(followed) = self.partitions.get_mut(&key) else { continue };
             if let Some(until) = limits.throttled_until
-                && followed.is_held_back(limits.node_id)
+                && followed.is_throttled(limits.node_id)
             {
                 followed.state.hold(until);
             }
@@ -194,7 +194,7 @@ impl FetchSession {
         self.changed = changed;
         if self.in_session == 0 {
             let is_syncing = |followed: &Followed| followed.state.phase() == Phase::Syncing;
-            // Comes back in a moment.
+            // Keep the session, because a syncing partition rejoins it shortly.
             if self.partitions.values().any(is_syncing) {
                 return None;
             }
@@ -217,7 +217,7 @@ impl FetchSession {
     fn take_forgotten(&mut self) -> Vec<ForgottenTopic> {
         let mut topics: Vec<ForgottenTopic> = Vec::new();
         for (topic_id, partition) in self.forgotten.drain(..) {
-            // One that came back at once is named as such.
+            // A partition that has already rejoined the session is listed in the request's topics instead.
             if self.partitions.get(&(topic_id, partition)).is_some_and(|known| known.in_session) {
                 continue;
             }
@@ -233,14 +233,14 @@ impl FetchSession {
         topics
     }
 
-    /// Whether a request may follow another that is not answered yet: its session is known.
+    /// Returns whether the session is established, so that a request may be pipelined after one that is in flight.
     pub fn is_open(&self) -> bool {
         self.epoch > 0
     }
 
-    /// Takes the leader's word on the session. Errors: what ends it.
+    /// Applies the top-level error code and session id of a response. An error resets the session and is returned.
     pub fn answered(&mut self, error_code: i16, session_id: i32) -> Result<(), ErrorCode> {
-        self.answers += 1;
+        self.responses += 1;
         match ErrorCode::from_code(error_code) {
             Some(ErrorCode::None) => {}
             code => {
@@ -249,7 +249,7 @@ impl FetchSession {
             }
         }
         if session_id == 0 {
-            // The leader keeps no session: everything is named each time.
+            // The leader did not create a session, so every request must be a full fetch.
             self.reset();
         } else if std::mem::take(&mut self.opening) {
             (self.id, self.epoch) = (session_id, 1);
@@ -259,12 +259,12 @@ impl FetchSession {
 }
 
 impl Followed {
-    fn is_held_back(&self, node_id: NodeId) -> bool {
+    fn is_throttled(&self, node_id: NodeId) -> bool {
         self.handle.is_throttled(Side::Follower) && !self.handle.replicas.load().in_sync.contains(&node_id)
     }
 
     fn request(&mut self, limits: FetchLimits, number: u64) -> FetchPartition {
-        self.asked_in = number;
+        self.requested_in = number;
         self.asked = (self.state.leader_epoch(), self.state.offset());
         self.sent_log_start = self.handle.log_start_offset().0;
         FetchPartition {

@@ -1,7 +1,7 @@
-//! Fetchers: what this broker replicates from others, one connection for each leader broker and fetcher number.
+//! The replica fetchers of this broker, with one connection for each leader and fetcher number.
 //!
-//! Owns who fetches what. Driven by the metadata image through [`ReplicaFetchers::follow`] and
-//! [`ReplicaFetchers::forget`]; the work itself is in `fetcher`.
+//! Owns the assignment of partitions to fetchers. The metadata image drives it through [`ReplicaFetchers::follow`] and
+//! [`ReplicaFetchers::forget`]. The fetch loop is in `fetcher`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,14 +24,14 @@ pub struct ReplicaFetchers {
     broker: Arc<BrokerContext>,
     quotas: Arc<ReplicationQuotas>,
     network: Arc<RpcNetwork>,
-    /// Metadata is published by threads that are not the runtime's.
+    /// Needed because metadata is published by threads outside the runtime.
     runtime: Handle,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// In an order, as they are told to end.
+    /// Ordered, so that the fetchers are stopped in a deterministic order.
     fetchers: BTreeMap<FetcherKey, Arc<Inbox>>,
     assigned: HashMap<PartitionKey, (FetcherKey, LeaderEpoch)>,
 }
@@ -46,8 +46,8 @@ impl ReplicaFetchers {
         Arc::new(Self { broker, quotas, network, runtime: Handle::current(), state: Mutex::default() })
     }
 
-    /// Replicates a partition from `leader` from now on, in `epoch`; the partition follows already. To be called, too,
-    /// when `num.replica.fetchers` may have changed.
+    /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
+    /// called when `num.replica.fetchers` may have changed.
     pub fn follow(self: &Arc<Self>, partition: &Arc<PartitionHandle>, leader: NodeId, epoch: LeaderEpoch) {
         let key = (partition.topic_id, partition.name.partition);
         let fetcher = (leader, fetcher_number(&self.broker, partition));
@@ -69,13 +69,13 @@ impl ReplicaFetchers {
         self.begin(&mut state, fetcher, partition, epoch);
     }
 
-    /// The fetcher that had a partition in `epoch` has let it go.
+    /// Starts the new fetcher after the previous fetcher has released the partition in `epoch`.
     fn handed_over(&self, partition: &Arc<PartitionHandle>, epoch: LeaderEpoch) {
         let mut state = self.state.lock();
-        // In another epoch its fetcher did not wait for this; a partition that is gone has none.
+        // If the epoch has changed, the new fetcher has started without waiting. A removed partition has no fetcher.
         if let Some(&(fetcher, wanted)) = state.assigned.get(&(partition.topic_id, partition.name.partition))
             && wanted == epoch
-            // Another log may have taken this one's place: its fetcher is told of that one.
+            // Another log may have replaced this one. The fetcher then receives the new log's handle instead.
             && partition.leadership().epoch == epoch
         {
             self.begin(&mut state, fetcher, partition, epoch);
@@ -99,7 +99,7 @@ impl ReplicaFetchers {
         inbox.send(Command::Follow(Arc::clone(partition), epoch));
     }
 
-    /// Replicates a partition no more.
+    /// Stops replicating a partition.
     pub fn forget(&self, partition: &PartitionHandle) {
         let key = (partition.topic_id, partition.name.partition);
         let mut state = self.state.lock();
@@ -108,7 +108,7 @@ impl ReplicaFetchers {
         }
     }
 
-    /// Ends all fetchers: the broker stops.
+    /// Stops all fetchers when the broker shuts down.
     pub fn stop(&self) {
         let mut state = self.state.lock();
         state.assigned.clear();
@@ -126,7 +126,7 @@ impl State {
     }
 }
 
-/// Which of the `num.replica.fetchers` of its leader a partition goes to.
+/// Returns which of the leader's `num.replica.fetchers` fetchers handles a partition.
 fn fetcher_number(broker: &BrokerContext, partition: &PartitionHandle) -> u32 {
     let count = broker.layers().broker("num.replica.fetchers").and_then(|value| value.as_i64());
     let count = count.unwrap_or(1).max(1) as u32;

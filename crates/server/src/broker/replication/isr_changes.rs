@@ -1,7 +1,7 @@
-//! Changes of in-sync sets on their way to the controller: gathered while one request is under way, then sent together.
+//! Sends ISR changes to the controller. Changes that arrive while a request is in flight are batched into the next one.
 //!
-//! Owns what waits to be sent. What an answer means is the partition's to know. A request that is not answered is
-//! made again until it is: a leader whose change is undecided makes no other.
+//! This module owns the queue; the partition interprets the response. A request is retried until it gets a response,
+//! because a leader with a pending change cannot propose another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +22,14 @@ use crate::broker::partition::{IsrChangeSink, PartitionHandle};
 use crate::controller::ControllerError;
 use ottla_runtime::clock;
 
-/// How long to wait before a request that failed is made again.
+/// The delay before a failed request is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// A clean recovery is all that a leader ever reports: it has finished before it leads.
+/// The only leader recovery state that is ever reported, because recovery completes before a replica becomes the
+/// leader.
 const RECOVERED: i8 = 0;
 
-/// By topic and partition: a newer change replaces the one before, and a response has one answer for each.
+/// Keyed by topic id and partition. A newer change replaces the previous one, because a response has only one result
+/// per partition.
 type Changes = BTreeMap<(Uuid, i32), (Arc<PartitionHandle>, AlterIsr)>;
 
 /// Sends the ISR changes of all partitions that this broker leads, one AlterPartition request at a time.
@@ -78,32 +80,32 @@ impl IsrChanges {
                 }
                 std::mem::take(&mut state.waiting)
             };
-            let answer = self.broker.controller.alter_partition(request(&self.broker, &changes)).await;
-            match answer {
+            let result = self.broker.controller.alter_partition(request(&self.broker, &changes)).await;
+            match result {
                 Ok(response) if response.error_code == 0 => {
-                    if tell(changes, &response) == Outcome::SomeRefused {
-                        // Some of them ask again at once.
+                    if report_results(changes, &response) == Outcome::SomeRejected {
+                        // Some partitions resubmit a rejected change immediately.
                         tokio::time::sleep(RETRY_AFTER).await;
                     }
                 }
                 Ok(response) => {
                     let code = ErrorCode::from_code(response.error_code);
-                    warn!(?code, "the controller refused to change in-sync sets");
-                    self.again(changes).await;
+                    warn!(?code, "the controller rejected an AlterPartition request");
+                    self.requeue(changes).await;
                 }
                 Err(ControllerError::Stopping) => return self.state.lock().waiting.clear(),
                 Err(error) => {
-                    debug!(%error, "no answer to a change of in-sync sets");
-                    self.again(changes).await;
+                    debug!(%error, "AlterPartition request failed: retrying");
+                    self.requeue(changes).await;
                 }
             }
         }
     }
 
-    /// Puts changes back, unless there are newer ones.
-    async fn again(&self, mut changes: Changes) {
+    /// Requeues changes after a delay, except where a newer change is already queued.
+    async fn requeue(&self, mut changes: Changes) {
         tokio::time::sleep(RETRY_AFTER).await;
-        // What is settled by the metadata log meanwhile has another leader epoch, or is refused as outdated.
+        // A change that the metadata log has superseded either has another leader epoch or will be rejected as stale.
         changes.retain(|_, (partition, change)| partition.leader_epoch() == change.leader_epoch);
         let mut state = self.state.lock();
         changes.append(&mut state.waiting);
@@ -141,28 +143,28 @@ fn request(broker: &BrokerContext, changes: &Changes) -> AlterPartitionRequest {
 #[derive(PartialEq, Eq)]
 enum Outcome {
     AllAccepted,
-    SomeRefused,
+    SomeRejected,
 }
 
-fn tell(changes: Changes, response: &AlterPartitionResponse) -> Outcome {
+fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcome {
     let mut outcome = Outcome::AllAccepted;
     for (partition, change) in changes.into_values() {
-        let answer = match find(response, partition.topic_id, partition.name.partition) {
-            Some(data) => answer_of(data),
+        let result = match find(response, partition.topic_id, partition.name.partition) {
+            Some(data) => result_of(data),
             None => AlterAnswer::Refused(ErrorCode::UnknownServerError),
         };
-        match &answer {
+        match &result {
             AlterAnswer::Accepted { isr, .. } => {
                 let isr: Vec<i32> = isr.iter().map(|id| id.0).collect();
-                info!(partition = %partition.name, ?isr, "in-sync set changed");
+                info!(partition = %partition.name, ?isr, "ISR changed");
             }
             AlterAnswer::Refused(error) => {
-                outcome = Outcome::SomeRefused;
-                info!(partition = %partition.name, %error, "the controller refused to change the in-sync set");
+                outcome = Outcome::SomeRejected;
+                info!(partition = %partition.name, %error, "the controller rejected the ISR change");
             }
         }
         partition.submit(move |partition| {
-            partition.isr_change_completed(&change, answer, clock::steady());
+            partition.isr_change_completed(&change, result, clock::steady());
         });
     }
     outcome
@@ -177,7 +179,7 @@ fn find(
     topic.partitions.iter().find(|partition| partition.partition_index == index)
 }
 
-fn answer_of(data: &AlterPartitionResponsePartitionData) -> AlterAnswer {
+fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterAnswer {
     match ErrorCode::from_code(data.error_code) {
         Some(ErrorCode::None) => AlterAnswer::Accepted {
             leader_epoch: LeaderEpoch(data.leader_epoch),
@@ -195,9 +197,9 @@ mod tests {
     use super::*;
     use crate::broker::partition::tests::durable_partition;
 
-    /// Both in one request, the second would be given the first one's answer.
+    /// If both changes were in one request, the second would receive the result of the first.
     #[tokio::test]
-    async fn a_change_takes_the_place_of_the_one_before() {
+    async fn newer_change_replaces_the_queued_one() {
         let (shard, slot) = durable_partition(&SimDisk::new()).await;
         let partition = shard.run(move |state| Arc::clone(&state.partition(slot).unwrap().handle)).await;
         let mut state = State::default();

@@ -1,7 +1,7 @@
-//! How fast throttled replicas may be copied (KIP-73): a rate for what this broker sends as leader, and one for what it
-//! fetches as follower. Moves between log directories are measured alike.
+//! Replication quotas (KIP-73): one rate for the data that this broker sends as a leader, and one for the data that it
+//! fetches as a follower. Log directory moves are measured in the same way.
 //!
-//! Only replicas that are not in sync are held back: one that has caught up costs no more than what is produced.
+//! Only out-of-sync replicas are throttled, because a replica that has caught up fetches no more than is produced.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::Side;
 
-/// The bytes of throttled replicas, both ways.
+/// The byte rates of throttled replicas in both directions.
 #[derive(Default)]
 pub struct ReplicationQuotas {
     sent: Meter,
@@ -30,7 +30,7 @@ impl ReplicationQuotas {
         self.meter(side).record(bytes, now);
     }
 
-    /// Whether throttled replicas that are not in sync have to wait now.
+    /// Returns whether throttled, out-of-sync replicas must currently wait.
     pub fn is_exceeded(&self, broker: &BrokerContext, side: Side, now: Millis) -> bool {
         let name = match side {
             Side::Leader => "leader.replication.throttled.rate",
@@ -40,20 +40,22 @@ impl ReplicationQuotas {
     }
 }
 
-/// Bytes over the last few samples of time.
+/// A byte rate over a sliding window of samples.
 #[derive(Default)]
 pub struct Meter {
-    /// When a sample began, and its bytes.
+    /// The start time and byte count of each sample.
     samples: Mutex<VecDeque<(Millis, u64)>>,
 }
 
-/// Finer than any sample that is configured.
+/// The sample resolution, which is finer than any configurable sample size.
 const GRAIN_MS: i64 = 100;
-/// A quarter of an hour. Nobody asks for the rate while all replicas are in sync, and drops what is too old.
+/// About a quarter of an hour. The cap is needed because old samples are otherwise dropped only when the rate is
+/// queried, which does not happen while all replicas are in sync.
 const SAMPLES_MAX: usize = 10_000;
 
 impl Meter {
-    /// Whether more came than the setting `rate` allows, over the window that those beginning with `window` describe.
+    /// Returns whether the rate exceeds the config named `rate`. `window` is the prefix of the configs that define the
+    /// window.
     pub fn is_exceeded(&self, broker: &BrokerContext, rate: &str, window: &str, now: Millis) -> bool {
         let layers = broker.layers();
         let setting = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
@@ -73,7 +75,7 @@ impl Meter {
         }
     }
 
-    /// Bytes per second over the window, or over the time since its first byte, at least one sample long.
+    /// Returns bytes per second over the window, or since the window's first byte, but over at least one sample.
     fn rate(&self, count: i64, sample_ms: i64, now: Millis) -> f64 {
         let window_ms = count.saturating_mul(sample_ms);
         let mut samples = self.samples.lock();
@@ -90,21 +92,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_that_of_the_window_and_falls_when_nothing_comes() {
+    fn rate_covers_the_window_and_decays_when_idle() {
         let meter = Meter::default();
         assert_eq!(meter.rate(11, 1000, Millis(0)), 0.0);
         meter.record(500, Millis(0));
         meter.record(500, Millis(50));
-        assert_eq!(meter.rate(11, 1000, Millis(50)), 1000.0, "over one sample at least");
+        assert_eq!(meter.rate(11, 1000, Millis(50)), 1000.0, "the rate covers at least one sample");
         meter.record(3000, Millis(2000));
         assert_eq!(meter.rate(11, 1000, Millis(2000)), 2000.0);
         assert_eq!(meter.rate(11, 1000, Millis(10_000)), 400.0);
-        assert_eq!(meter.rate(11, 1000, Millis(12_000)), 300.0, "the first second is forgotten");
+        assert_eq!(meter.rate(11, 1000, Millis(12_000)), 300.0, "the first second has left the window");
         assert_eq!(meter.rate(11, 1000, Millis(20_000)), 0.0);
     }
 
     #[test]
-    fn what_nobody_asks_for_is_forgotten() {
+    fn samples_are_capped_when_the_rate_is_never_queried() {
         let meter = Meter::default();
         for sample in 0..2 * SAMPLES_MAX as i64 {
             meter.record(1, Millis(sample * GRAIN_MS));

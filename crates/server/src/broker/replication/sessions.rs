@@ -1,11 +1,11 @@
-//! Fetch sessions of followers, on their leader.
+//! The leader's side of follower fetch sessions.
 //!
-//! Owns what each session fetches and what it was told. A partition that changes puts itself on its sessions' lists
-//! ([`ReadyList`]), so a fetch looks at what changed and at what it names, however many partitions the session
-//! has. Knows nothing of logs; what a partition has is read by `api/replica_fetch`.
+//! Tracks the partitions of each session and the offsets last sent for them. A partition that changes adds itself to
+//! the [`ReadyList`] of each of its sessions. A fetch therefore reads only the changed partitions and those that it
+//! names, regardless of the session's size. This module does not access logs; `api/replica_fetch` reads them.
 //!
-//! A high watermark goes with the partition's next records. So that it also gets there without any, the session keeps
-//! the partitions whose follower may not know the last one, and they are looked at together from time to time.
+//! A new high watermark is sent with the partition's next records. To deliver it when no records follow, the session
+//! tracks the partitions whose follower may have a stale high watermark, and checks them together periodically.
 
 use std::mem;
 use std::sync::Arc;
@@ -22,15 +22,15 @@ use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Slot;
 use crate::broker::partition::{ReadyList, Subscription};
 
-/// A session of a follower that has gone is forgotten after this.
+/// The idle time after which a follower's session is removed.
 const IDLE_MAX_MS: i64 = 120_000;
 
-/// How often a busy follower is told high watermarks that no records have brought. An idle one hears of them when its
-/// fetch has waited to the end.
+/// How often a busy follower receives high watermarks that were not sent with records. An idle follower receives them
+/// when its fetch times out.
 const UNSETTLED_MS: i64 = 100;
 
-/// High watermark and log start of which nothing was said.
-const UNTOLD: (i64, i64) = (-1, -1);
+/// The high watermark and log start offset of a partition for which nothing has been sent yet.
+const NOT_SENT: (i64, i64) = (-1, -1);
 
 /// The sessions of this broker's followers: one for each of their fetchers.
 pub struct ReplicaSessions {
@@ -45,18 +45,19 @@ pub struct ReplicaSession {
     state: Mutex<SessionState>,
 }
 
-/// What a session fetches.
+/// The partitions and fetch state of a session.
 pub struct SessionState {
     next_epoch: i32,
     last_used: Millis,
     by_topic_id: bool,
     partitions: Vec<Option<SessionPartition>>,
     places: HashMap<(TopicKey, i32), u32, RandomState>,
-    /// Where reading begins, so that none starves.
+    /// The index at which reading starts. It rotates so that no partition starves.
     first: u32,
-    /// The last answer brought much, and all there was: the next one waits until there is as much again.
+    /// Whether the last response was large and contained all available data. If so, the next one waits until as much
+    /// has accumulated again.
     pub collects: bool,
-    /// Partitions whose high watermark may move, or have moved, beyond what the follower knows.
+    /// Partitions whose high watermark has advanced, or may advance, past the value that the follower knows.
     unsettled: Vec<u32>,
     unsettled_due: Millis,
 }
@@ -65,9 +66,9 @@ pub struct SessionState {
 pub struct SessionPartition {
     pub topic: TopicKey,
     pub request: FetchPartition,
-    told: (i64, i64),
+    sent: (i64, i64),
     is_unsettled: bool,
-    /// Which leader knows what the follower has, as the request says: the partition's slot, and its epoch.
+    /// The slot and leader epoch of the leader that has recorded the fetch position in `request`.
     pub noted_by: Option<(Slot, LeaderEpoch)>,
     subscription: Option<(Arc<PartitionHandle>, Arc<Subscription>)>,
 }
@@ -75,21 +76,22 @@ pub struct SessionPartition {
 /// One fetch of a session.
 pub struct ReplicaFetch {
     pub session: Arc<ReplicaSession>,
-    /// To be answered; 0: the session ends with the answer.
+    /// The session id for the response. If it is 0, the session ends with the response.
     session_id: i32,
-    /// Everything is told, not only changes.
+    /// Whether the response includes all partitions instead of only the changed ones.
     full: bool,
     /// The partitions that the request named.
     pub named: Vec<u32>,
 }
 
 impl ReplicaSessions {
-    /// Sessions whose ids start at a place given by `seed`, so that those of an earlier run are not honoured.
+    /// Returns an empty cache. Session ids start at a value derived from `seed`, so that ids from before a restart are
+    /// not accepted.
     pub fn new(seed: u64) -> Self {
         Self { sessions: Mutex::default(), next_id: AtomicU64::new(seed) }
     }
 
-    /// Takes a follower's request up.
+    /// Opens or continues the session for a follower's fetch request.
     ///
     /// Errors: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR.
     pub fn begin(
@@ -129,9 +131,9 @@ impl ReplicaSessions {
         Ok(ReplicaFetch { session, session_id: id, full: false, named })
     }
 
-    /// Forgets the sessions of followers that have gone. Called from time to time.
+    /// Removes the sessions of followers that have stopped fetching. Called periodically.
     pub fn forget_idle(&self, now: Millis) {
-        // One that is locked is in use.
+        // A locked session is in use.
         let is_used = |session: &ReplicaSession| {
             session.state.try_lock().is_none_or(|state| now - state.last_used <= IDLE_MAX_MS)
         };
@@ -176,7 +178,8 @@ impl Drop for ReplicaSession {
 }
 
 impl SessionState {
-    /// Takes over what a request adds, changes and takes away; the places of what it names.
+    /// Applies the partitions that a request adds, updates and removes. Returns the indexes of the partitions that it
+    /// names.
     fn change(&mut self, request: FetchRequest) -> Vec<u32> {
         for topic in &request.forgotten_topics_data {
             let key = TopicKey { id: topic.topic_id, name: topic.topic.clone() };
@@ -198,19 +201,19 @@ impl SessionState {
                         self.partitions.push(None);
                     }
                     let free = self.partitions.iter().rposition(Option::is_none);
-                    let place = free.expect("invariant: every partition has its place");
+                    let place = free.expect("invariant: the session has a free entry for a new partition");
                     self.places.insert(key.clone(), place as u32);
                     place as u32
                 }
             };
             match &mut self.partitions[place as usize] {
-                // Answers that come before it are not about this: the follower may pass them over.
-                Some(known) => (known.request, known.noted_by, known.told) = (target.request, None, UNTOLD),
+                // The follower may discard responses to earlier requests, so the offsets must be sent again.
+                Some(known) => (known.request, known.noted_by, known.sent) = (target.request, None, NOT_SENT),
                 empty => {
                     *empty = Some(SessionPartition {
                         topic: key.0,
                         request: target.request,
-                        told: UNTOLD,
+                        sent: NOT_SENT,
                         is_unsettled: false,
                         noted_by: None,
                         subscription: None,
@@ -226,19 +229,19 @@ impl SessionState {
         self.partitions.get_mut(place as usize)?.as_mut()
     }
 
-    /// Has a partition looked at with the next [`Self::take_unsettled`].
+    /// Marks a partition to be returned by the next [`Self::take_unsettled`].
     pub fn unsettle(&mut self, place: u32) {
         if self.partition(place).is_some_and(|partition| !mem::replace(&mut partition.is_unsettled, true)) {
             self.unsettled.push(place);
         }
     }
 
-    /// Whether it is time for [`Self::take_unsettled`].
+    /// Returns whether [`Self::take_unsettled`] is due.
     pub fn are_unsettled_due(&self, now: Millis) -> bool {
         now >= self.unsettled_due
     }
 
-    /// Adds to `places` the partitions whose follower may not know their high watermark.
+    /// Adds to `places` the partitions whose follower may have a stale high watermark.
     pub fn take_unsettled(&mut self, now: Millis, places: &mut Vec<u32>) {
         self.unsettled_due = now + UNSETTLED_MS;
         for place in self.unsettled.drain(..) {
@@ -249,7 +252,7 @@ impl SessionState {
         }
     }
 
-    /// Brings places into the order in which they are read, each once.
+    /// Sorts `places` into reading order and removes duplicates.
     pub fn order(&self, places: &mut Vec<u32>) {
         places.sort_unstable();
         places.dedup();
@@ -257,14 +260,14 @@ impl SessionState {
         places.rotate_left(first);
     }
 
-    /// Where reading begins next time.
+    /// Sets the index at which the next read starts.
     pub fn begin_at(&mut self, place: u32) {
         self.first = place;
     }
 }
 
 impl SessionPartition {
-    /// Looks at the partition from now on: it is on the list when it changes, and not before.
+    /// Subscribes to the partition. It stays off the ready list until its next change.
     pub fn watch(&mut self, handle: &Arc<PartitionHandle>, ready: &Arc<ReadyList>, place: u32) {
         match &self.subscription {
             Some((known, subscription)) if Arc::ptr_eq(known, handle) => subscription.unlist(),
@@ -276,12 +279,12 @@ impl SessionPartition {
         }
     }
 
-    /// Whether it is on the list when `handle` changes.
+    /// Returns whether this entry is subscribed to changes of `handle`.
     pub fn watches(&self, handle: &Arc<PartitionHandle>) -> bool {
         self.subscription.as_ref().is_some_and(|(known, _)| Arc::ptr_eq(known, handle))
     }
 
-    /// To be looked at again with the next fetch.
+    /// Keeps the partition on the ready list for the next fetch.
     pub fn keep(&self) {
         if let Some((_, subscription)) = &self.subscription {
             subscription.keep();
@@ -294,29 +297,29 @@ impl SessionPartition {
         }
     }
 
-    /// Notes what the follower is told; whether that is news.
+    /// Records the offsets that are sent to the follower. Returns whether `data` contains anything new.
     fn remember(&mut self, data: &PartitionData) -> bool {
         let failed = data.error_code != ErrorCode::None.code();
-        let told = (if failed { -1 } else { data.high_watermark }, data.log_start_offset);
-        let known = mem::replace(&mut self.told, told);
+        let sent = (if failed { -1 } else { data.high_watermark }, data.log_start_offset);
+        let known = mem::replace(&mut self.sent, sent);
         failed
-            || known != told
+            || known != sent
             || data.records.as_ref().is_some_and(|records| !records.is_empty())
             || data.diverging_epoch != Default::default()
     }
 }
 
 impl ReplicaFetch {
-    /// What is told of what was read.
+    /// Returns the session id and the topics for the response. An incremental response omits unchanged partitions.
     pub fn finish(self, read: Vec<(u32, PartitionData)>) -> (i32, Vec<FetchableTopicResponse>) {
         let mut state = self.session.state.lock();
         let full = self.full;
-        let told = read.into_iter().filter_map(|(place, data)| {
+        let sent = read.into_iter().filter_map(|(place, data)| {
             let partition = state.partition(place)?;
-            let news = partition.remember(&data);
-            (news || full).then(|| (partition.topic.clone(), data))
+            let changed = partition.remember(&data);
+            (changed || full).then(|| (partition.topic.clone(), data))
         });
-        (self.session_id, by_topic(told))
+        (self.session_id, by_topic(sent))
     }
 }
 
@@ -325,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_session_of_a_follower_that_has_gone_is_forgotten() {
+    fn idle_follower_session_is_removed() {
         let sessions = ReplicaSessions::new(1);
         let request = |session_id, session_epoch| FetchRequest {
             session_id,

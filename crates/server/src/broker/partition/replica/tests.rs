@@ -1,4 +1,4 @@
-//! A partition on a disk that fails, or loses what was not synced.
+//! Tests of a partition on a disk that fails or loses unsynced data.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ fn built() -> Bytes {
     builder.build()
 }
 
-/// A batch of one record as a leader sends it.
+/// Returns a batch with one record, as a leader would send it.
 pub fn stamped(offset: i64, epoch: i32) -> Batch {
     let batch = Batch::parse(&built()).unwrap();
     let stamped = StampedBatch::restamp(batch, Offset(offset), LeaderEpoch(epoch));
@@ -49,7 +49,7 @@ fn batch() -> ValidBatch {
     validate::produce_batch(batch, &ProduceRules::default(), &name(), Millis(1)).unwrap()
 }
 
-/// A partition of `t` on a disk of its own, synced before anything counts, and where it lives.
+/// Creates a partition of topic `t` on `disk` with `acks.durability=fsync`. Returns its shard and slot.
 pub async fn durable_partition(disk: &SimDisk) -> (Arc<Shard>, Slot) {
     let log = log_dir(disk).create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
     let shard = Shard::new();
@@ -77,7 +77,7 @@ pub fn log_dir(disk: &SimDisk) -> LogDir {
     LogDir::open(context, "/data").unwrap()
 }
 
-/// Where the log ends that is found after a power loss now.
+/// Returns the log end offset that recovery would find after a power loss at this point.
 fn end_after_power_loss(disk: &SimDisk) -> Offset {
     let choose = |_: &TopicPartition, _: Option<Uuid>| Disposition::Load(LogConfig::default());
     let after = disk.crash(CrashImage::LoseUnsynced);
@@ -95,41 +95,41 @@ pub fn registration(leader: NodeId) -> Registration {
     }
 }
 
-fn append(partition: &mut Partition, acks: Acks, told: impl FnOnce(AppendOutcome) + Send + 'static) {
+fn append(partition: &mut Partition, acks: Acks, callback: impl FnOnce(AppendOutcome) + Send + 'static) {
     let origin = AppendOrigin::Coordinator { verification: None };
     let completion =
-        Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, on_complete: Box::new(told) };
+        Completion::Coordinator { epoch: Some(LeaderEpoch(0)), origin, on_complete: Box::new(callback) };
     let append = StagedAppend { batch: batch(), acks, deadline: Millis::MAX, completion };
     partition.stage(append, Millis(1));
     partition.write_staged(Millis(1));
 }
 
-async fn in_time<T>(told: oneshot::Receiver<T>) -> T {
-    tokio::time::timeout(Duration::from_secs(10), told).await.expect("an answer").unwrap()
+async fn receive_with_timeout<T>(callback: oneshot::Receiver<T>) -> T {
+    tokio::time::timeout(Duration::from_secs(10), callback).await.expect("the callback runs within the timeout").unwrap()
 }
 
-/// A failed write takes the log offline. Appends that were written before and wait for their sync must be
-/// refused then: nothing will sync them, and a producer would wait for ever.
+/// A failed write takes the log offline. Earlier appends that are waiting for a sync must then fail: the log is never
+/// synced again, so their producers would wait forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn appends_that_wait_for_a_sync_are_refused_when_the_log_goes_offline() {
+async fn unsynced_appends_fail_when_the_log_goes_offline() {
     let disk = SimDisk::new();
     let (shard, slot) = durable_partition(&disk).await;
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
             partition.apply(&registration(NodeId(1)), Millis(1));
-            append(partition, Acks::All, |outcome| answer.send(outcome.error).unwrap());
+            append(partition, Acks::All, |outcome| sender.send(outcome.error).unwrap());
             disk.inject(SimFault::FailWrite(0));
             append(partition, Acks::All, |outcome| assert_eq!(outcome.error, ErrorCode::KafkaStorageError));
         })
         .await;
-    assert_eq!(in_time(answered).await, ErrorCode::KafkaStorageError);
+    assert_eq!(receive_with_timeout(receiver).await, ErrorCode::KafkaStorageError);
 }
 
-/// What a leader shows as committed, even if nobody waits for it, a power loss does not take.
+/// Records below the leader's high watermark survive a power loss, even if no producer waits for an acknowledgement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_committed_is_synced_on_the_leader() {
+async fn leader_syncs_records_before_committing_them() {
     let disk = SimDisk::new();
     let (shard, slot) = durable_partition(&disk).await;
     let committed = Arc::new(Notify::new());
@@ -140,7 +140,7 @@ async fn what_is_committed_is_synced_on_the_leader() {
             partition.apply(&registration(NodeId(1)), Millis(1));
             partition.handle.waiters.register(&wakes);
             append(partition, Acks::None, |_| ());
-            // The syncer needs the shard to go on.
+            // The syncer cannot make progress while this task holds the shard.
             assert_eq!(partition.log.high_watermark(), Offset::ZERO);
             Arc::clone(&partition.handle)
         })
@@ -150,12 +150,13 @@ async fn what_is_committed_is_synced_on_the_leader() {
     assert_eq!(end_after_power_loss(&disk), Offset(1));
 }
 
-/// A follower's fetch tells its leader what it has: it is told so only of what a power loss does not take.
+/// A follower's fetch offset reports its position to the leader, so it must cover only records that survive a power
+/// loss.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_follower_has_counts_when_it_is_synced() {
+async fn follower_position_is_reportable_only_after_sync() {
     let disk = SimDisk::new();
     let (shard, slot) = durable_partition(&disk).await;
-    let (told, synced) = oneshot::channel();
+    let (callback, synced) = oneshot::channel();
     let after = disk.clone();
     shard
         .run(move |state| {
@@ -170,10 +171,10 @@ async fn what_a_follower_has_counts_when_it_is_synced() {
             let log = partition.replicate(replicated, Millis(1)).unwrap();
             assert_eq!((log.end, log.counts), (Offset(1), false));
             assert_eq!(end_after_power_loss(&disk), Offset::ZERO);
-            partition.on_synced(Box::new(|end| told.send(end).unwrap()));
+            partition.on_synced(Box::new(|end| callback.send(end).unwrap()));
         })
         .await;
-    assert_eq!(in_time(synced).await, Offset(1));
+    assert_eq!(receive_with_timeout(synced).await, Offset(1));
     assert_eq!(end_after_power_loss(&after), Offset(1));
     let log = shard
         .run(move |state| state.partition(slot).unwrap().follower_position(LeaderEpoch(0)).unwrap())
@@ -181,12 +182,12 @@ async fn what_a_follower_has_counts_when_it_is_synced() {
     assert!(log.counts);
 }
 
-/// A new leader has a follower cut off what is being synced. Who waits for that must not wait for what will not come,
-/// nor have it synced again and again.
+/// A new leader makes the follower truncate records that are being synced. The sync callback must not wait for the
+/// truncated records or trigger syncs endlessly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_a_sync_does_not_wait_for_what_is_cut_off() {
+async fn sync_callback_does_not_wait_for_truncated_records() {
     let (shard, slot) = durable_partition(&SimDisk::new()).await;
-    let (told, synced) = oneshot::channel();
+    let (callback, synced) = oneshot::channel();
     shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
@@ -198,16 +199,16 @@ async fn who_waits_for_a_sync_does_not_wait_for_what_is_cut_off() {
                 log_start: Offset(0),
             };
             partition.replicate(replicated, Millis(1)).unwrap();
-            partition.on_synced(Box::new(|end| told.send(end).unwrap()));
+            partition.on_synced(Box::new(|end| callback.send(end).unwrap()));
             partition.correct(LeaderEpoch(0), Correction::EndsAt(Offset(1)), Millis(1)).unwrap();
         })
         .await;
-    assert_eq!(in_time(synced).await, Offset(1));
+    assert_eq!(receive_with_timeout(synced).await, Offset(1));
 }
 
-/// Records were deleted up to the middle of a batch: that follows nothing but an empty log.
+/// DeleteRecords moved the log start offset into the middle of a batch. Only an empty log can accept that batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_cut_within_a_batch_begins_with_it() {
+async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
     let (shard, slot) = durable_partition(&SimDisk::new()).await;
     let end = shard.run(move |state| {
         let partition = state.partition(slot).unwrap();
