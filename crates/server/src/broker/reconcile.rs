@@ -163,7 +163,7 @@ impl Reconciler {
         });
         let [(from, aside), kept] = copies;
         let aside = dirs[from].dir.stray_log(aside)?;
-        warn!(kept = %kept.1.path().display(), aside = %aside.display(), "found two logs for one partition: marked one as stray");
+        warn!(kept = %kept.1.path().display(), aside = %aside.display(), "duplicate log marked as stray");
         self.loaded.insert(name, kept);
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Reconciler {
             let is_assigned_here =
                 registration.and_then(|known| known.directory(self.broker.node_id)) == Some(dir.id);
             if is_assigned_here && !self.loaded.contains_key(&name) {
-                info!(partition = %name, dir = %dir.dir.path().display(), "promoting the future replica of an interrupted move");
+                info!(partition = %name, dir = %dir.dir.path().display(), "promoting abandoned future replica");
                 dir.dir.promote_future_log(&mut log)?;
                 self.loaded.insert(name, (index, log));
             } else {

@@ -167,7 +167,7 @@ impl BrokerLifecycle {
                 Some(ErrorCode::DuplicateBrokerRegistration) => {
                     if !std::mem::replace(&mut waits, true) {
                         tracing::warn!(
-                            "another process is registered with this broker id: waiting for its session to expire"
+                            "another process has this broker's id: waiting for its session to expire"
                         );
                     }
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;

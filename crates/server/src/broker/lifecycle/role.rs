@@ -92,7 +92,7 @@ impl BrokerRole {
         ] {
             if broker.image().topics.by_name(topic).is_some() {
                 warn!(
-                    "this cluster has used {what}, which are not implemented: they fail on partitions that this node leads"
+                    "this cluster has used {what}, which are not implemented and fail wherever this node is leader"
                 );
             }
         }

@@ -280,7 +280,7 @@ impl LogDirMoves {
         let (moving, dir) = (&task.moving, &self.log_dirs.opened()[index].dir);
         let end = moving.end_wanted.get();
         if self.log_dirs.has_failed(moving.to) {
-            warn!(partition = %moving.partition, dir = %dir.path().display(), "aborting the move: the target log directory has failed");
+            warn!(partition = %moving.partition, dir = %dir.path().display(), "move aborted: log directory failed");
             return Ok(None);
         }
         if end == Some(&MoveEnd::Stopped) {
@@ -312,7 +312,7 @@ impl LogDirMoves {
         let is_wanted = || moving.end_wanted.get().is_none();
         let behind = replacer.replace_log(&handle, future, index, &is_wanted)?;
         match behind {
-            None => info!(partition = %handle.name, dir = %dir.path().display(), "moved the partition to another log directory"),
+            None => info!(partition = %handle.name, dir = %dir.path().display(), "log directory move completed"),
             // The log was appended to or truncated in the meantime. There is no event to wait for (tidy:
             // thread::sleep).
             Some(_) => std::thread::sleep(BEHIND_PAUSE),

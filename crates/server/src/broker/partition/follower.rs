@@ -123,7 +123,7 @@ impl Partition {
     fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
         let (log_end, high_watermark) = (self.log.log_end_offset(), self.log.high_watermark());
         if offset < high_watermark {
-            warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating the log below its high watermark");
+            warn!(partition = %self.handle.name, %offset, %high_watermark, "truncating below the high watermark");
         } else if offset < log_end {
             info!(partition = %self.handle.name, %offset, %log_end, "truncating the log to match the leader");
         }

@@ -681,7 +681,7 @@ impl Partition {
             && let Some(alter) = leader.shrink(now)
         {
             let wanted: Vec<i32> = alter.isr.iter().map(|(id, _)| id.0).collect();
-            info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "shrinking the ISR because followers are lagging");
+            info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "shrinking ISR: followers lag");
             self.context.isr_changes.submit(&self.handle, alter);
         }
     }

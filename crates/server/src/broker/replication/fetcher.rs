@@ -380,7 +380,7 @@ impl Fetcher {
             // The metadata has changed. A command will follow with the new assignment.
             Err(FollowError::Fenced) => followed.state.stop(),
             Err(error) if followed.handle.view().is_offline() => {
-                warn!(partition = %followed.handle.name, leader, %error, "stopping replication because the log is offline");
+                warn!(partition = %followed.handle.name, leader, %error, "stopping replication: log is offline");
                 followed.state.stop();
             }
             Err(error) => {

@@ -105,7 +105,7 @@ fn append(partition: &mut Partition, acks: Acks, callback: impl FnOnce(AppendOut
 }
 
 async fn receive_with_timeout<T>(callback: oneshot::Receiver<T>) -> T {
-    tokio::time::timeout(Duration::from_secs(10), callback).await.expect("the callback runs within the timeout").unwrap()
+    tokio::time::timeout(Duration::from_secs(10), callback).await.expect("callback runs in time").unwrap()
 }
 
 /// A failed write takes the log offline. Earlier appends that are waiting for a sync must then fail: the log is never
