@@ -11,16 +11,16 @@ use ottla_model::{ErrorCode, Uuid};
 use crate::schema::{FieldSchema, StructSchema, Type};
 use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, ResponseHeader, Tree};
 
-/// APIs whose top-level error code is not about the named resources. The one of Fetch is about the session.
+/// APIs whose top-level error code does not apply to the named resources. For Fetch, it applies to the session.
 const PARTS_FIRST: &[ApiKey] = &[ApiKey::Fetch, ApiKey::Metadata];
 
-/// Fields that are -1 beside an error, although their default is zero.
+/// Fields that are -1 in an entry with an error, although their default is zero.
 const UNKNOWN: &[&str] = &["BaseOffset", "HighWatermark", "NodeId", "Port"];
 
 /// Returns whether any version of the response of `key` has a field for an error code.
 pub fn has_error_field(key: ApiKey) -> bool {
     let schema = key.response_schema();
-    schema.versions.iter().any(|version| bears_errors(schema.body, version))
+    schema.versions.iter().any(|version| has_error_code(schema.body, version))
 }
 
 /// A decoded request of any API.
@@ -82,7 +82,7 @@ struct ErrorBuilder {
 }
 
 impl ErrorBuilder {
-    /// The fields of a response that are not their defaults; `None` if there is no place for the error.
+    /// Returns the response fields that differ from their defaults, or `None` if no field can carry the error.
     fn of_request(&self, key: ApiKey, request: &Tree) -> Option<Tree> {
         let schema = key.response_schema().body;
         let whole = self.present(schema).any(is_error);
@@ -95,7 +95,7 @@ impl ErrorBuilder {
         }
     }
 
-    /// A struct with an error of its own, or else with those of its parts.
+    /// Builds a struct with its own error code or, if it has no such field, with an error in each nested entry.
     fn of_struct(&self, schema: &StructSchema, named: &Tree) -> Tree {
         if !self.present(schema).any(is_error) {
             return self.of_parts(schema, named);
@@ -123,7 +123,7 @@ impl ErrorBuilder {
     fn of_parts(&self, schema: &StructSchema, named: &Tree) -> Tree {
         let fields = self.present(schema).filter_map(|field| {
             let value = match field.ty {
-                Type::Array(Type::Struct(part)) if bears_errors(part, self.version) => {
+                Type::Array(Type::Struct(part)) if has_error_code(part, self.version) => {
                     let mut parts = self.named_as(part, named);
                     if parts.is_empty() {
                         // Entries without names follow the order of the request.
@@ -171,9 +171,9 @@ fn is_error(field: &FieldSchema) -> bool {
     ["ErrorCode", "PartitionErrorCode"].contains(&field.name)
 }
 
-fn bears_errors(schema: &StructSchema, version: i16) -> bool {
+fn has_error_code(schema: &StructSchema, version: i16) -> bool {
     schema.fields.iter().filter(|field| field.versions.contains(version)).any(|field| match field.ty {
-        Type::Array(Type::Struct(part)) => bears_errors(part, version),
+        Type::Array(Type::Struct(part)) => has_error_code(part, version),
         _ => is_error(field),
     })
 }
@@ -192,7 +192,7 @@ fn identity(name: &str) -> &str {
     }
 }
 
-/// The value by which the request names what this field of a response names.
+/// Returns the request's value for a name field of the response, such as a topic name or a partition index.
 fn identity_in<'a>(field: &FieldSchema, named: &'a Tree) -> Option<&'a Tree> {
     let wanted = identity(field.name);
     let names = match field.ty {
@@ -243,7 +243,7 @@ fn names(named: &Tree, topic: &str, partition: i32, name_of: &dyn Fn(Uuid) -> Op
     })
 }
 
-/// Header and body of a response, without the frame's length.
+/// Encodes the header and body of a response, without the frame length.
 fn encode(key: ApiKey, version: i16, correlation_id: i32, response: &Tree) -> Result<Bytes, EncodeError> {
     let schema = key.response_schema();
     let mut e = Encoder::new();
@@ -258,8 +258,8 @@ mod tests {
 
     const ID: Uuid = Uuid([7; 16]);
 
-    /// A request of each key in each version, with one element in each array, is failed with a response that can be
-    /// decoded, has the error, and names what the request named.
+    /// For each API key and version, the error response to a request with one element per array must decode completely
+    /// and contain the error code.
     #[test]
     fn every_request_has_an_error_response() {
         let code = ErrorCode::NotController;
@@ -270,9 +270,9 @@ mod tests {
                 let schema = key.request_schema();
                 tree_encoder::encode(&mut e, schema, &sample(schema.body, version), version).unwrap();
                 let request =
-                    RequestTree::decode(key, version, e.finish_bytes().unwrap()).expect("a request");
+                    RequestTree::decode(key, version, e.finish_bytes().unwrap()).expect("the sample decodes");
                 let response = (ErrorBuilder { version, code }).of_request(key, &request.body);
-                let response = response.unwrap_or_else(|| panic!("{key:?} {version} is not failed"));
+                let response = response.unwrap_or_else(|| panic!("{key:?} {version} has no error response"));
                 let mut d = Decoder::new(encode(key, version, 7, &response).unwrap());
                 let header = ResponseHeader::decode(&mut d, key.response_header_version(version)).unwrap();
                 assert_eq!(header.correlation_id, 7);
@@ -297,7 +297,7 @@ mod tests {
             let (request, response) = line.split_once(' ').expect("a line is `Key/version response`");
             let (name, version) = request.split_once('/').expect("a line begins with `Key/version`");
             let key = ApiKey::ALL.iter().copied().find(|key| key.name() == name);
-            (key.unwrap_or_else(|| panic!("{name} is no key")), version.parse().expect("a version"), response)
+            (key.unwrap_or_else(|| panic!("{name} is not an API key")), version.parse().expect("the version is a number"), response)
         });
         for (key, version, response) in responses {
             assert_eq!(failed(key, version), response, "{key:?} {version}");
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_named_by_topics_and_ids() {
+    fn request_names_a_partition_by_topic_name_or_id() {
         let name_of = |id: Uuid| (id == ID).then(|| "by id".to_owned());
         let request = |key: ApiKey, version| RequestTree {
             key,
@@ -327,7 +327,7 @@ mod tests {
         assert!(!request(ApiKey::Heartbeat, 4).names("Name", 5, &name_of));
     }
 
-    /// One element in each array; strings are the names of their fields, numbers are 5.
+    /// Builds a sample with one element per array. Each string is the name of its field, and each number is 5.
     fn sample(schema: &StructSchema, version: i16) -> Tree {
         fn value(name: &'static str, ty: Type, version: i16) -> Tree {
             match ty {

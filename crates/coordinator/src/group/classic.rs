@@ -20,7 +20,7 @@ use crate::group::request::Response;
 use crate::group::timers::Timers;
 use crate::machine::{Record, Ticket};
 
-/// What a group needs of the coordinator while it makes a step.
+/// The coordinator state that a group needs during one step.
 pub(crate) struct Step<'a> {
     pub now: Millis,
     pub config: &'a CoordinatorConfig,

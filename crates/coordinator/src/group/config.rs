@@ -1,10 +1,10 @@
-//! The settings that the coordinator follows; all may change while it runs.
+//! The group coordinator's configs. All of them can change at run time.
 
 use ottla_model::ErrorCode;
 
 use crate::group::request::Request;
 
-/// Values of the broker's `group.*` and `offsets.*` settings, times in milliseconds.
+/// The values of the broker's `group.*` and `offsets.*` configs. Times are in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CoordinatorConfig {
     /// `group.min.session.timeout.ms`
@@ -19,16 +19,16 @@ pub struct CoordinatorConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,
-    /// `offset.metadata.max.bytes`; as in Kafka counted in UTF-16 units.
+    /// `offset.metadata.max.bytes`, counted in UTF-16 code units as in Kafka.
     pub offset_metadata_max: usize,
-    /// `offsets.commit.timeout.ms`: how long an answer waits for its records to be committed.
+    /// `offsets.commit.timeout.ms`: how long a response waits for its records to be committed.
     pub write_timeout_ms: i64,
 }
 
 impl CoordinatorConfig {
-    /// What is wrong with a request whoever the group's coordinator is: found before one is looked for.
+    /// Runs the checks that do not depend on the group's state, and so come before the coordinator lookup.
     ///
-    /// Errors: INVALID_GROUP_ID, INVALID_SESSION_TIMEOUT.
+    /// Errors: `INVALID_GROUP_ID`, `INVALID_SESSION_TIMEOUT`.
     pub fn validate(&self, request: &Request) -> Option<ErrorCode> {
         let group_id = match request {
             Request::JoinGroup { request, .. } => {
@@ -46,11 +46,11 @@ impl CoordinatorConfig {
         group_id.is_empty().then_some(ErrorCode::InvalidGroupId)
     }
 
-    /// How long a member that has not completed its first join may take; fixed in Kafka.
+    /// The time that a new member has to complete its first join. Kafka has no config for it.
     pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
-    /// Member ids of one group that may be handed out and not taken up. Ottla's own bound: asking costs a client
-    /// nothing, and each id is kept for as long a session as the client likes.
+    /// The maximum number of pending member ids per group. This limit is specific to Ottla: requesting an id costs a
+    /// client nothing, and each id is kept for the session timeout that the client chooses.
     pub const PENDING_MEMBERS_MAX: usize = 10_000;
 }
 

@@ -1,4 +1,4 @@
-//! The coordinator of one partition of `__consumer_offsets`: dispatch, appends under way, timers.
+//! The coordinator of one partition of `__consumer_offsets`: request dispatch, pending appends and timers.
 
 mod admin;
 mod commit;
@@ -26,13 +26,13 @@ use crate::group::request::{Actions, Event, Request, Response};
 use crate::group::timers::{Timer, TimerKey, Timers};
 use crate::machine::{AppendId, ClientContext, Record, Ticket};
 
-/// What is known under one group id.
+/// The state stored under one group id.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
-    /// `None`: offsets of a group that does not exist (any more).
+    /// `None` if the group does not exist but offsets are still stored under its id.
     pub body: Option<Body>,
     pub offsets: Offsets,
-    /// Offset commits that are appended but not committed.
+    /// The number of offset commits that are appended but not yet committed.
     pub in_flight: u32,
 }
 
@@ -58,7 +58,7 @@ impl Group {
     }
 }
 
-/// How many groups there are in each state, for metrics.
+/// The number of groups in each state, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct GroupCounts {
     pub empty: usize,
@@ -66,7 +66,7 @@ pub struct GroupCounts {
     pub completing_rebalance: usize,
     pub stable: usize,
     pub dead: usize,
-    /// Groups of other types than classic.
+    /// Groups that are not classic groups.
     pub other: usize,
     pub offsets: usize,
 }
@@ -80,16 +80,17 @@ pub struct GroupCoordinator {
     pub(crate) transactions: Transactions,
     pub(crate) timers: Timers,
     pub(crate) expiry_timer: Timer,
-    /// When members of groups that are not served here have timed out: nothing here takes their heartbeats.
+    /// The session timeout for all members of unsupported group types, whose heartbeats this coordinator does not
+    /// handle.
     pub(crate) others_timer: Timer,
-    /// Topics that are gone, until a search finds nothing that was committed for them.
+    /// Deleted topics, kept until a scan finds no more offsets for them.
     pub(crate) deleted_topics: Vec<(Str, Uuid)>,
     pub(crate) outbox: Outbox,
     last_step: Millis,
 }
 
 impl GroupCoordinator {
-    /// `hash_seed` is a secret random number: clients choose the group ids.
+    /// Creates an empty coordinator. `hash_seed` must be random and secret, because clients choose the group ids.
     pub fn new(config: CoordinatorConfig, hash_seed: u64) -> Self {
         Self {
             config,
@@ -104,7 +105,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Follows changed settings from the next step on.
+    /// Replaces the configs, with effect from the next step.
     pub fn set_config(&mut self, config: CoordinatorConfig) {
         self.config = config;
     }
@@ -148,7 +149,7 @@ impl GroupCoordinator {
 
     /// Fires the timers that are due and returns everything that the step has produced.
     pub(super) fn finish_step(&mut self, now: Millis) -> Actions {
-        assert!(now >= self.last_step, "the time of a step went back from {:?} to {now:?}", self.last_step);
+        assert!(now >= self.last_step, "step time went backwards from {:?} to {now:?}", self.last_step);
         self.last_step = now;
         self.fire(now);
         std::mem::take(&mut self.outbox.actions)
@@ -183,7 +184,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Runs `act` on a classic group, if there is one of this id.
+    /// Runs `act` on the classic group with this id, if there is one.
     pub(crate) fn with_classic<T>(
         &mut self,
         now: Millis,
@@ -195,7 +196,7 @@ impl GroupCoordinator {
         Some(act(group, &mut step))
     }
 
-    /// Appends records of the coordinator's own making.
+    /// Appends records that the coordinator generated, with the configured write timeout.
     pub(crate) fn append(
         &mut self,
         now: Millis,
@@ -215,15 +216,15 @@ impl GroupCoordinator {
         member_uuid: [u8; 16],
     ) {
         let session_timeouts = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
-        let refusal = if request.group_id.is_empty() {
+        let rejection = if request.group_id.is_empty() {
             Some(ErrorCode::InvalidGroupId)
         } else if !session_timeouts.contains(&request.session_timeout_ms) {
             Some(ErrorCode::InvalidSessionTimeout)
         } else {
             None
         };
-        if let Some(error) = refusal {
-            return self.refuse_join(ticket, context, Str::from(&*request.member_id), error);
+        if let Some(error) = rejection {
+            return self.reject_join(ticket, context, Str::from(&*request.member_id), error);
         }
         let group = self.groups.get(&*request.group_id);
         let is_new = match group.and_then(|group| group.body.as_ref()) {
@@ -232,10 +233,10 @@ impl GroupCoordinator {
             Some(Body::Other(other)) => {
                 let error = match other.kind {
                     GroupType::Share => ErrorCode::InconsistentGroupProtocol,
-                    // Once its members have timed out.
+                    // The client retries, and can join once the existing members have timed out.
                     _ => ErrorCode::CoordinatorLoadInProgress,
                 };
-                return self.refuse_join(ticket, context, Str::default(), error);
+                return self.reject_join(ticket, context, Str::default(), error);
             }
             None => true,
         };
@@ -243,7 +244,7 @@ impl GroupCoordinator {
         if is_new {
             if !request.member_id.is_empty() {
                 let member_id = Str::from(&*request.member_id);
-                return self.refuse_join(ticket, context, member_id, ErrorCode::UnknownMemberId);
+                return self.reject_join(ticket, context, member_id, ErrorCode::UnknownMemberId);
             }
             let body = self.groups.get_mut(&*request.group_id).and_then(|group| group.body.take());
             if let Some(Body::Other(other)) = body {
@@ -254,7 +255,7 @@ impl GroupCoordinator {
         let join = Join::new(ticket, context, request, member_uuid);
         self.with_classic(now, &request.group_id, |group, step| {
             if is_new {
-                // The log knows of the group before it has members: generation 0.
+                // The group is first written without members, as generation 0.
                 let mut records = replaced.as_ref().map_or_else(Vec::new, OtherGroup::tombstones);
                 records.push(records::new_group(group));
                 let effect = Effect::GroupCreated { group: group.id.clone(), ticket, replaced };
@@ -264,7 +265,7 @@ impl GroupCoordinator {
         });
     }
 
-    fn refuse_join(&mut self, ticket: Ticket, context: &ClientContext, member_id: Str, error: ErrorCode) {
+    fn reject_join(&mut self, ticket: Ticket, context: &ClientContext, member_id: Str, error: ErrorCode) {
         let response = JoinGroupResponse { member_id, error_code: error.code(), ..Default::default() };
         self.outbox.reply(ticket, crate::group::classic::join_response(response, context.version));
     }
@@ -313,7 +314,7 @@ impl GroupCoordinator {
         });
         let reply = (ticket, Response::LeaveGroup(response));
         match self.outbox.pending.get_mut(appends_before) {
-            // The last member left: the answer waits for the record that says so.
+            // The last member left, so the response waits for the record of the empty group.
             Some(pending) => pending.reply = Some(reply),
             None => self.outbox.reply(reply.0, reply.1),
         }
@@ -363,7 +364,7 @@ impl GroupCoordinator {
                     }
                 }
             }
-            effect => self.give_up(now, effect, error),
+            effect => self.abandon_effect(now, effect, error),
         }
         if let Some((ticket, response)) = reply {
             self.outbox.reply(ticket, response.into_failure(error));
@@ -371,8 +372,8 @@ impl GroupCoordinator {
         self.answer_fetches();
     }
 
-    /// Undoes what waited for the append, or tells those who waited.
-    fn give_up(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
+    /// Reverts the changes that depended on a failed or timed-out append, and fails the requests waiting for it.
+    fn abandon_effect(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
         match effect {
             Effect::None | Effect::Commit { .. } | Effect::Remove(_) => {}
             Effect::GroupCreated { group: group_id, ticket, replaced } => {
@@ -383,7 +384,7 @@ impl GroupCoordinator {
                     }
                     group.members.is_empty()
                 });
-                // The records of the one before are still there.
+                // The records of the replaced group are still in the log.
                 if let Some(replaced) = replaced.filter(|_| is_empty == Some(true))
                     && let Some(group) = self.groups.get_mut(&group_id)
                 {
@@ -403,13 +404,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Lets everything happen whose time has come.
+    /// Fires the timers that are due, and times out overdue appends and stable reads.
     fn fire(&mut self, now: Millis) {
         while let Some(key) = self.timers.pop(now) {
             self.timer_popped(now, key);
         }
         while let Some(pending) = self.outbox.next_overdue(now) {
-            // Not committed in time. Offsets and deletions may still be, so they stay; answers do not wait.
+            // The append timed out, so its request fails now. Offset commits and deletions may still be committed
+            // later, so their effects stay pending.
             let error = append_error(ErrorCode::RequestTimedOut);
             let reply = pending.reply.take();
             let mut effect = match &mut pending.effect {
@@ -422,10 +424,10 @@ impl GroupCoordinator {
             if let Some((ticket, response)) = reply {
                 self.outbox.reply(ticket, response.into_failure(error));
             }
-            self.give_up(now, effect, error);
+            self.abandon_effect(now, effect, error);
         }
         while let Some(fetch) = self.outbox.next_overdue_fetch(now) {
-            // Kafka's choice: older consumers do not ask again after COORDINATOR_NOT_AVAILABLE.
+            // As in Kafka: older consumers do not retry after COORDINATOR_NOT_AVAILABLE.
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, ErrorCode::NotCoordinator));
         }
     }
@@ -474,7 +476,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Everyone who waits is sent to the new coordinator.
+    /// Fails all pending requests with `NOT_COORDINATOR`, so that clients find the new coordinator, and drops the
+    /// groups.
     fn unload(&mut self, now: Millis) {
         let error = ErrorCode::NotCoordinator;
         for pending in std::mem::take(&mut self.outbox.pending) {

@@ -1,4 +1,4 @@
-//! Loading: the state is what the partition's records give, in order.
+//! Loading: rebuilds the coordinator's state by replaying the partition's records in order.
 
 use std::collections::BTreeSet;
 
@@ -121,7 +121,7 @@ impl GroupCoordinator {
 }
 
 impl ClassicGroup {
-    /// The group as its record describes it: stable if it has members.
+    /// Builds a group from its metadata record. The group is `Stable` if it has members.
     pub(crate) fn from_record(id: Str, value: GroupMetadataValue) -> Self {
         let mut group = Self::new(id, Millis(value.current_state_timestamp));
         group.state_since =

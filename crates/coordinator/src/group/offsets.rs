@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_model::{Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::Str;
 
-/// One committed position.
+/// The committed offset of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OffsetAndMetadata {
     pub offset: i64,
@@ -17,12 +17,13 @@ pub(crate) struct OffsetAndMetadata {
     pub expire_timestamp: Option<Millis>,
     /// Zero if unknown.
     pub topic_id: Uuid,
-    /// Where its record is; decides between a transaction's offset and a later one.
+    /// The log offset of the commit record. It orders a transactional commit relative to other commits.
     pub record_offset: Offset,
 }
 
 impl OffsetAndMetadata {
-    /// Whether it was committed for this topic, and not for another of the same name. Zero: nobody knows.
+    /// Returns whether the offset belongs to this topic and not to another topic of the same name. A zero id is unknown
+    /// and matches any topic.
     pub fn is_of(&self, topic_id: Uuid) -> bool {
         self.topic_id == topic_id || self.topic_id.is_zero() || topic_id.is_zero()
     }
@@ -47,7 +48,7 @@ impl Offsets {
         self.topics.get(topic)?.get(&partition)
     }
 
-    /// The name as it is stored here, or else a copy of it: frames must not be kept alive.
+    /// Returns the stored topic name, or else a copy of `topic`, so that the request's frame is not kept alive.
     pub fn stored_name(&self, topic: &Str) -> Str {
         self.topics.get_key_value(topic).map_or_else(|| topic.detached(), |(name, _)| name.clone())
     }
@@ -83,7 +84,7 @@ pub(crate) type Slot = (Str, Str, i32);
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     by_producer: BTreeMap<ProducerId, BTreeMap<Slot, OffsetAndMetadata>>,
-    /// How many open transactions hold an offset of the slot.
+    /// The number of open transactions that have an offset for each slot.
     holders: BTreeMap<Slot, usize>,
 }
 
@@ -94,7 +95,7 @@ impl Transactions {
         }
     }
 
-    /// Ends the producer's transaction and gives what it wrote.
+    /// Ends the producer's transaction and returns the offsets that it wrote.
     pub fn end(&mut self, producer: ProducerId) -> BTreeMap<Slot, OffsetAndMetadata> {
         let written = self.by_producer.remove(&producer).unwrap_or_default();
         for slot in written.keys() {
@@ -103,7 +104,7 @@ impl Transactions {
         written
     }
 
-    /// Forgets the slot in every open transaction: its offset was deleted.
+    /// Removes a deleted offset from every open transaction.
     pub fn remove(&mut self, group: &Str, topic: &Str, partition: i32) {
         let slot = (group.clone(), topic.clone(), partition);
         if self.holders.remove(&slot).is_some() {
@@ -117,8 +118,8 @@ impl Transactions {
         !self.holders.is_empty() && self.holders.contains_key(&(group.clone(), topic.clone(), partition))
     }
 
-    /// Whether an open transaction has written to the slot behind `committed_at`. What it wrote before that will not
-    /// count, however it ends.
+    /// Returns whether an open transaction has written to the slot after the log offset `committed_at`. Earlier writes
+    /// are superseded, whether the transaction commits or aborts.
     pub fn may_replace(&self, group: &Str, topic: &Str, partition: i32, committed_at: Offset) -> bool {
         let slot = (group.clone(), topic.clone(), partition);
         self.holders.contains_key(&slot)
@@ -129,7 +130,7 @@ impl Transactions {
                 .any(|value| value.record_offset > committed_at)
     }
 
-    /// The slots of a group, or of all groups, that open transactions hold.
+    /// Returns the group's topic partitions for which open transactions have offsets.
     pub fn slots_of<'a>(&'a self, group: &'a Str) -> impl Iterator<Item = (&'a Str, i32)> {
         let first = (group.clone(), Str::EMPTY, i32::MIN);
         let of_group = self.holders.range(first..).take_while(move |((owner, ..), _)| owner == group);

@@ -1,5 +1,7 @@
-//! Groups of the types that are not served here (consumer, share, streams): their records are remembered by key, so
-//! that the group is listed, is not mistaken for a classic one, and can be deleted when it is empty.
+//! Groups of unsupported types: consumer, share and streams.
+//!
+//! Only the keys of their records are kept. That is enough to list such a group, to distinguish it from a classic
+//! group, and to delete it when it is empty.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +17,7 @@ pub(crate) enum GroupType {
 }
 
 impl GroupType {
-    /// The type whose groups have records of this type.
+    /// Returns the group type that a record type belongs to.
     pub fn of_record(record_type: i16) -> Option<Self> {
         match record_type {
             3..=8 | 16 => Some(Self::Consumer),
@@ -25,7 +27,7 @@ impl GroupType {
         }
     }
 
-    /// The name in answers; also the protocol type that `ListGroups` tells.
+    /// Returns the type's name in responses. `ListGroups` also reports it as the protocol type.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",
@@ -50,7 +52,8 @@ impl GroupType {
         }
     }
 
-    /// Of what a group's members are to have; behind it come the types of what each is to have, and has.
+    /// Returns the record type of the group's target assignment metadata. The next two record types are a member's
+    /// target assignment and its current assignment.
     fn target_record(self) -> i16 {
         match self {
             Self::Consumer => 6,
@@ -65,7 +68,7 @@ pub(crate) struct OtherGroup {
     pub kind: GroupType,
     /// Keys of the records that have a value, by record type.
     keys: BTreeSet<(i16, Bytes)>,
-    /// On record.
+    /// The number of members according to the records.
     members: usize,
     have_timed_out: bool,
 }
@@ -89,17 +92,17 @@ impl OtherGroup {
         self.members == 0 || self.have_timed_out
     }
 
-    /// Whether somebody may come back to it where such groups are served: with Apache Kafka as the coordinator.
+    /// Returns whether the records list members, which could resume if Apache Kafka becomes the coordinator.
     pub fn has_members_on_record(&self) -> bool {
         self.members > 0
     }
 
-    /// Its members are gone, whatever the records say.
+    /// Treats the group as empty from now on, even if the records list members.
     pub fn members_timed_out(&mut self) {
         self.have_timed_out = true;
     }
 
-    /// No record is left: the group does not exist any more.
+    /// Returns whether all records of the group have been deleted.
     pub fn is_gone(&self) -> bool {
         self.keys.is_empty()
     }
@@ -108,8 +111,10 @@ impl OtherGroup {
         if self.is_empty() { "Empty" } else { "Stable" }
     }
 
-    /// Tombstones for every record, members before the group itself: the order in which Kafka can replay them. It takes
-    /// no end of a member or a group without one of its assignment before, were there never any.
+    /// Returns tombstones for all records, in an order that Kafka can replay: members before the group itself.
+    ///
+    /// Kafka rejects the tombstone of a member or group unless tombstones for its assignments precede it, even if those
+    /// records never existed.
     pub fn tombstones(&self) -> Vec<Record> {
         let (metadata, member, target) =
             (self.kind.metadata_record(), self.kind.member_record(), self.kind.target_record());
@@ -120,7 +125,7 @@ impl OtherGroup {
                 kind if kind == metadata => target..=target,
                 _ => continue,
             };
-            // A key begins with its type; what follows is the same in all of a member's, and of a group's.
+            // A key starts with its record type. The rest is the same for all records of one member or one group.
             keys.extend(assignments.map(|kind| (kind, [&kind.to_be_bytes(), &key[2..]].concat().into())));
         }
         let (group, rest): (Vec<_>, Vec<_>) = keys.into_iter().rev().partition(|(kind, _)| *kind == metadata);

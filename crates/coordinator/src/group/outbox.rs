@@ -1,4 +1,4 @@
-//! What a step puts out, and the appends whose outcome is not known yet.
+//! The output of a step, and the appends whose outcome is not known yet.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::group::other::OtherGroup;
 use crate::group::request::{Actions, Response};
 use crate::machine::{Append, AppendId, Record, Ticket};
 
-/// What the commit of an append changes. Offsets and deletions become visible only then.
+/// The state change to apply when an append is committed. Offsets and deletions become visible only then.
 #[derive(Debug)]
 pub(crate) enum Effect {
     None,
@@ -23,11 +23,11 @@ pub(crate) enum Effect {
         offsets: Vec<(Str, i32, OffsetAndMetadata)>,
     },
     Remove(Vec<Removal>),
-    /// A group without members was written for the first time, on behalf of the join `ticket`.
+    /// The first record of a new group, written for the JoinGroup request `ticket`.
     GroupCreated {
         group: Str,
         ticket: Ticket,
-        /// The empty group of another type whose records go with this.
+        /// The empty group of another type whose records the same append deletes.
         replaced: Option<OtherGroup>,
     },
     /// The leader's assignment of one generation.
@@ -36,7 +36,7 @@ pub(crate) enum Effect {
         generation: i32,
         assignments: BTreeMap<Str, Bytes>,
     },
-    /// A static member was replaced without a rebalance; `old` is what to go back to.
+    /// A static member was replaced without a rebalance. `old` is the state to restore if the append fails.
     StaticReplaced(Box<StaticReplaced>),
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum Removal {
         topic: Str,
         partition: i32,
     },
-    /// Comes after the group's offsets. The group is dead while this is pending.
+    /// Follows the removals of the group's offsets. The group is `Dead` while this is pending.
     Group(Str),
 }
 
@@ -68,14 +68,14 @@ pub(crate) struct Pending {
     pub id: AppendId,
     pub deadline: Millis,
     pub effect: Effect,
-    /// The answer if all goes well.
+    /// The response to send if the append is committed.
     pub reply: Option<(Ticket, Response)>,
 }
 
-/// A stable read that must see the appends made before it.
+/// A stable read that must observe all earlier appends.
 #[derive(Debug)]
 pub(crate) struct WaitingFetch {
-    /// Appends below this id have to be decided first.
+    /// The read waits until every append below this id has been committed or has failed.
     appends_below: AppendId,
     deadline: Millis,
     pub ticket: Ticket,
@@ -87,9 +87,9 @@ pub(crate) struct Outbox {
     pub actions: Actions,
     pub pending: VecDeque<Pending>,
     next_append: u64,
-    /// Appends below this id are overdue: their answers have been given, but they may still be committed.
+    /// Appends below this id have timed out. Their requests have failed, but the records may still be committed.
     overdue_below: u64,
-    /// In the order in which they came.
+    /// Pending stable reads, in arrival order.
     pub fetches: VecDeque<WaitingFetch>,
     /// The last committed append and its base offset.
     last_committed: Option<(AppendId, Offset)>,
@@ -137,21 +137,22 @@ impl Outbox {
         Some(pending)
     }
 
-    /// Takes the append that has been decided; appends are decided in order, failures may overtake.
+    /// Removes and returns an append that was committed or has failed. Commits arrive in order, but a failure may
+    /// arrive before the outcome of an earlier append.
     pub fn decided(&mut self, id: AppendId) -> Option<Pending> {
         let at = self.pending.binary_search_by_key(&id, |pending| pending.id).ok()?;
         self.pending.remove(at)
     }
 
-    /// The next append whose answer is overdue at `now`; it is not given a second time.
+    /// Returns the next append that has timed out at `now`. Each append is returned only once.
     pub fn next_overdue(&mut self, now: Millis) -> Option<&mut Pending> {
-        let at = self.first_in_time();
+        let at = self.first_not_overdue();
         let pending = self.pending.get_mut(at).filter(|pending| pending.deadline <= now)?;
         self.overdue_below = pending.id.0 + 1;
         Some(pending)
     }
 
-    /// Whether something of a group is being removed.
+    /// Returns whether a pending append deletes the group or any of its offsets.
     pub fn removes_from(&self, group_id: &str) -> bool {
         let is_of_group = |removal: &Removal| match removal {
             Removal::Offset { group, .. } | Removal::Group(group) => &**group == group_id,
@@ -162,34 +163,34 @@ impl Outbox {
         })
     }
 
-    /// Has a stable read wait until all appends up to now are decided.
+    /// Queues a stable read until all currently pending appends have been committed or have failed.
     pub fn wait_to_fetch(&mut self, deadline: Millis, ticket: Ticket, request: OffsetFetchRequestGroup) {
         let appends_below = AppendId(self.next_append);
         self.fetches.push_back(WaitingFetch { appends_below, deadline, ticket, request });
     }
 
-    /// Takes the next stable read that sees all it must see.
+    /// Removes and returns the next stable read that has no pending append before it.
     pub fn next_ready_fetch(&mut self) -> Option<WaitingFetch> {
         let undecided = self.pending.front().map(|pending| pending.id);
         self.fetches.pop_front_if(|fetch| undecided.is_none_or(|id| fetch.appends_below <= id))
     }
 
-    /// Takes the next stable read that has waited too long at `now`.
+    /// Removes and returns the next stable read that has timed out at `now`.
     pub fn next_overdue_fetch(&mut self, now: Millis) -> Option<WaitingFetch> {
         self.fetches.pop_front_if(|fetch| fetch.deadline <= now)
     }
 
     pub fn next_deadline(&self) -> Option<Millis> {
-        let append = self.pending.get(self.first_in_time()).map(|pending| pending.deadline);
+        let append = self.pending.get(self.first_not_overdue()).map(|pending| pending.deadline);
         append.into_iter().chain(self.fetches.front().map(|fetch| fetch.deadline)).min()
     }
 
-    fn first_in_time(&self) -> usize {
+    fn first_not_overdue(&self) -> usize {
         self.pending.partition_point(|pending| pending.id.0 < self.overdue_below)
     }
 }
 
-/// How a failed append is told to clients.
+/// Maps the error of a failed append to the error that clients receive.
 pub(crate) fn append_error(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {

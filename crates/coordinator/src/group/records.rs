@@ -1,6 +1,8 @@
-//! Records of `__consumer_offsets` to and from bytes: a key is `i16 type, body`, a value `i16 version, body`.
-//! Layouts are those of [`ottla_protocol::records::group`]; the offset commit, of which there are
-//! most by far, is written by hand.
+//! Encodes and decodes the records of `__consumer_offsets`. A key is `i16 type, body` and a value is `i16 version,
+//! body`.
+//!
+//! The layouts are defined in [`ottla_protocol::records::group`]. Offset commits, by far the most frequent records, are
+//! encoded without the schema.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +22,12 @@ const LEGACY_OFFSET_COMMIT: i16 = 0;
 const OFFSET_COMMIT: i16 = 1;
 const GROUP_METADATA: i16 = 2;
 
-/// Written if an old client chose a retention time: the only version that can say so.
+/// The only version with an expiry timestamp. Used if an old client sets a retention time.
 const OFFSET_COMMIT_WITH_EXPIRY_VERSION: i16 = 1;
 const OFFSET_COMMIT_VERSION: i16 = 4;
 const GROUP_METADATA_VERSION: i16 = 3;
 
-/// Bytes that share nothing with the frame they came from.
+/// Copies `bytes`, so that the result does not keep the original frame alive.
 pub(crate) fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
@@ -74,7 +76,7 @@ fn put_offset_key(buffer: &mut BytesMut, group: &str, topic: &str, partition: i3
     buffer.put_i32(partition);
 }
 
-/// Strings come from requests and records, where they cannot be longer than an i16 says.
+/// Writes a string with an i16 length. Strings come from requests and records, which have the same length limit.
 fn put_string(buffer: &mut BytesMut, text: &str) {
     debug_assert!(text.len() <= i16::MAX as usize);
     buffer.put_i16(text.len() as i16);
@@ -89,12 +91,12 @@ fn put_uvarint(buffer: &mut BytesMut, mut value: u32) {
     buffer.put_u8(value as u8);
 }
 
-/// The group without members, as it is first written.
+/// Returns the first record of a new group, which has no members.
 pub(crate) fn new_group(group: &ClassicGroup) -> Record {
     group_metadata(group, None)
 }
 
-/// The group as it is; `assignments` instead of those the members hold.
+/// Returns the group's metadata record. If given, `assignments` replaces the members' current assignments.
 pub(crate) fn group_metadata(group: &ClassicGroup, assignments: Option<&BTreeMap<Str, Bytes>>) -> Record {
     let members = group.members.iter().map(|(member_id, member)| {
         let assignment = match assignments {
@@ -134,15 +136,16 @@ fn group_key(group: &Str) -> Bytes {
     framed(GROUP_METADATA, &GroupMetadataKey { group: group.clone() }, 0)
 }
 
-/// Every field here has been through a request or a record of the same limits, so it can be encoded.
+/// Encodes `message` after an i16 prefix. This cannot fail: every field comes from a request or record with the same
+/// limits.
 fn framed(prefix: i16, message: &impl Message, version: i16) -> Bytes {
     let mut encoder = Encoder::new();
     encoder.i16(prefix);
     let encoded = message.encode(&mut encoder, version).and_then(|()| encoder.finish_bytes());
-    encoded.expect("invariant: what was decoded can be encoded")
+    encoded.expect("invariant: decoded fields can be encoded again")
 }
 
-/// A record as far as it matters here; the strings are copies.
+/// The parts of a record that the coordinator uses. The strings are copies.
 pub(crate) enum Decoded {
     Offset {
         group: Str,
@@ -154,7 +157,7 @@ pub(crate) enum Decoded {
         group: Str,
         value: Option<GroupMetadataValue>,
     },
-    /// Of a group type that is not served here.
+    /// A record of an unsupported group type.
     Other {
         kind: GroupType,
         record_type: i16,
@@ -197,7 +200,7 @@ pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Decoded, Deco
         _ => match GroupType::of_record(record_type) {
             None => Ok(Decoded::Unknown { record_type }),
             Some(kind) => {
-                // Every key of these types begins with the group id, and so reads as the key of a group.
+                // Every key of these types starts with the group id, so it can be decoded as a `GroupMetadataKey`.
                 let mut decoder = Decoder::new(key.slice(2..));
                 let key = GroupMetadataKey::decode(&mut decoder, 0).map_err(body)?;
                 Ok(Decoded::Other {
@@ -211,7 +214,7 @@ pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Decoded, Deco
     }
 }
 
-/// Decodes what follows the leading i16; that is the version unless one is given.
+/// Decodes the message after the leading i16, which is used as the version unless `version` is given.
 fn decode_versioned<T: Message>(bytes: &Bytes, version: Option<i16>) -> Result<T, DecodeError> {
     let mut decoder = Decoder::new(bytes.clone());
     let prefix = decoder.i16()?;
@@ -239,7 +242,7 @@ mod tests {
         include_bytes!("../../../../testdata/golden/internal/__consumer_offsets-0/00000000000000000000.log");
 
     #[test]
-    fn records_are_written_as_apache_kafka_writes_them() {
+    fn encoded_records_match_those_written_by_apache_kafka() {
         let (mut offsets, mut groups) = (0, 0);
         for batch in Batches::new(Bytes::from_static(LOG)) {
             let batch = batch.unwrap();
@@ -263,7 +266,7 @@ mod tests {
                     }
                     Decoded::Group { group, value: None } => group_tombstone(&group),
                     Decoded::Other { .. } => continue,
-                    Decoded::Unknown { record_type } => panic!("type {record_type}"),
+                    Decoded::Unknown { record_type } => panic!("unknown record type {record_type}"),
                 };
                 assert_eq!(ours, written, "offset {}", record.offset);
             }
@@ -272,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_written_commits_are_those_of_the_schema() {
+    fn offset_commit_encoding_matches_the_schema() {
         let mut value = OffsetAndMetadata {
             offset: 1 << 40,
             leader_epoch: 7,
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_records_are_errors() {
+    fn decode_rejects_malformed_records() {
         assert!(matches!(decode(&Bytes::from_static(&[0]), None), Err(DecodeRecordError::ShortKey(1))));
         let key = group_tombstone(&"g".into()).key;
         for value in [

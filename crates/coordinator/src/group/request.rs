@@ -23,7 +23,7 @@ pub type Actions = machine::Actions<Response>;
 /// A request for groups of this coordinator's partition. Requests of several groups are split by the caller.
 #[derive(Debug)]
 pub enum Request {
-    /// `member_uuid`: 16 random bytes, used if a member id has to be made.
+    /// `member_uuid` is 16 random bytes, used if a member id has to be generated.
     JoinGroup {
         request: JoinGroupRequest,
         member_uuid: [u8; 16],
@@ -35,7 +35,7 @@ pub enum Request {
     DescribeGroups(Vec<Str>),
     ListGroups(ListGroupsRequest),
     DeleteGroups(Vec<Str>),
-    /// Only with topics that exist, with name and topic id filled in.
+    /// The caller passes only topics that exist, and fills in both the name and the topic id.
     OffsetCommit(OffsetCommitRequest),
     OffsetFetch {
         group: OffsetFetchRequestGroup,
@@ -44,7 +44,7 @@ pub enum Request {
     OffsetDelete(OffsetDeleteRequest),
 }
 
-/// The answer to the [`Request`] of the same name.
+/// The response to the [`Request`] variant of the same name.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
     JoinGroup(JoinGroupResponse),
@@ -60,7 +60,7 @@ pub enum Response {
 }
 
 impl Response {
-    /// Turns an answer that could not be made durable into one that says so.
+    /// Converts a response into an error response after its records could not be committed.
     pub(crate) fn into_failure(mut self, error: ErrorCode) -> Self {
         let code = error.code();
         match &mut self {

@@ -1,26 +1,26 @@
-//! Deadlines, ordered. Moving one into the future, which every heartbeat does, touches only the [`Timer`].
+//! Deadlines in time order. Postponing a deadline, which every heartbeat does, updates only the [`Timer`].
 
 use std::collections::BTreeSet;
 
 use ottla_model::Millis;
 use ottla_protocol::Str;
 
-/// What a deadline belongs to.
+/// The owner of a deadline.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum TimerKey {
-    /// A member's session, or the time it has to take up a handed-out member id.
+    /// A member's session, or the time that a client has to join with a pending member id.
     Session { group: Str, member: Str },
     /// The join phase of a rebalance.
     Join { group: Str },
-    /// The time members have to ask for their assignment.
+    /// The time that members have to send SyncGroup.
     Sync { group: Str },
-    /// The periodic search for expired offsets.
+    /// The periodic scan for expired offsets.
     Expiry,
-    /// The sessions of all members of groups that are not served here.
+    /// The sessions of all members of unsupported group types.
     Others,
 }
 
-/// One deadline, kept by its owner. `armed` is where it stands in [`Timers`]: never later than `due`.
+/// One deadline, stored by its owner. `armed` is the time of its entry in [`Timers`], and is never later than `due`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timer {
     due: Millis,
@@ -58,17 +58,17 @@ impl Timers {
         *timer = Timer::default();
     }
 
-    /// The earliest time at which [`pop`](Self::pop) may give something.
+    /// Returns the earliest time at which [`pop`](Self::pop) can return an entry.
     pub fn next(&self) -> Option<Millis> {
         self.armed.first().map(|(at, _)| *at)
     }
 
-    /// Takes the next entry that has been reached. Its owner then asks [`fired`](Self::fired).
+    /// Removes the next entry whose time has been reached. The caller must pass it to [`fired`](Self::fired).
     pub fn pop(&mut self, now: Millis) -> Option<TimerKey> {
         if self.next()? > now { None } else { self.armed.pop_first().map(|(_, key)| key) }
     }
 
-    /// For an entry just popped: whether the timer is due, or else was moved and stands armed again.
+    /// Returns whether the timer of a popped entry is due. Re-arms the timer if it was postponed.
     pub fn fired(&mut self, timer: &mut Timer, now: Millis, key: TimerKey) -> bool {
         timer.armed = Millis::MAX;
         if timer.due <= now {
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_timer_fires_once_at_its_last_deadline() {
+    fn rescheduled_timer_fires_once_at_the_deadline_set_last() {
         let (mut timers, mut timer) = (Timers::default(), Timer::default());
         timers.set(&mut timer, Millis(10), key);
         timers.set(&mut timer, Millis(30), key);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cleared_timer_leaves_nothing() {
+    fn cleared_timer_leaves_no_entry() {
         let (mut timers, mut timer) = (Timers::default(), Timer::default());
         timers.set(&mut timer, Millis(10), key);
         timers.clear(&mut timer, key);

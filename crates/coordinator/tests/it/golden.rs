@@ -38,7 +38,7 @@ fn replayed(batches: usize) -> GroupCoordinator {
     coordinator
 }
 
-fn ask(coordinator: &mut GroupCoordinator, request: Request) -> Response {
+fn send(coordinator: &mut GroupCoordinator, request: Request) -> Response {
     let context = ClientContext { version: 6, ..Default::default() };
     let event = Event::Request { ticket: Ticket(1), context, request };
     let mut actions = coordinator.step(Millis(1_795_364_800_000), event);
@@ -46,9 +46,9 @@ fn ask(coordinator: &mut GroupCoordinator, request: Request) -> Response {
 }
 
 fn list(coordinator: &mut GroupCoordinator) -> Vec<String> {
-    let Response::ListGroups(groups) = ask(coordinator, Request::ListGroups(ListGroupsRequest::default()))
+    let Response::ListGroups(groups) = send(coordinator, Request::ListGroups(ListGroupsRequest::default()))
     else {
-        panic!("not an answer to ListGroups");
+        panic!("expected a ListGroups response");
     };
     let mut groups: Vec<String> = groups
         .iter()
@@ -60,9 +60,9 @@ fn list(coordinator: &mut GroupCoordinator) -> Vec<String> {
 
 fn offsets(coordinator: &mut GroupCoordinator, group: &str) -> Vec<(String, i64)> {
     let group = OffsetFetchRequestGroup { group_id: group.into(), ..Default::default() };
-    let Response::OffsetFetch(group) = ask(coordinator, Request::OffsetFetch { group, require_stable: true })
+    let Response::OffsetFetch(group) = send(coordinator, Request::OffsetFetch { group, require_stable: true })
     else {
-        panic!("not an answer to OffsetFetch");
+        panic!("expected an OffsetFetch response");
     };
     let of_topic = |topic: ottla_protocol::api::offset_fetch::OffsetFetchResponseTopics| {
         topic
@@ -74,7 +74,7 @@ fn offsets(coordinator: &mut GroupCoordinator, group: &str) -> Vec<(String, i64)
 }
 
 #[test]
-fn the_whole_partition_gives_the_groups_that_kafka_had() {
+fn full_replay_restores_the_groups_that_kafka_had() {
     let mut coordinator = replayed(usize::MAX);
     assert_eq!(
         list(&mut coordinator),
@@ -94,26 +94,26 @@ fn the_whole_partition_gives_the_groups_that_kafka_had() {
     let committed = |n| vec![("codec-gzip-0".to_owned(), n), ("codec-none-0".to_owned(), n)];
     assert_eq!(offsets(&mut coordinator, "g-classic"), committed(15));
     assert_eq!(offsets(&mut coordinator, "g-classic-static"), committed(15));
-    // Committed in the second of two transactions; the offset of sweep-g ended as a tombstone.
+    // g-tx committed its offset in the second of two transactions. The last record of sweep-g's offset is a tombstone.
     assert_eq!(offsets(&mut coordinator, "g-tx").len(), 1);
     assert_eq!(offsets(&mut coordinator, "sweep-g"), []);
 }
 
 #[test]
-fn members_of_other_group_types_keep_the_group_from_being_empty() {
+fn consumer_group_with_members_is_stable_and_cannot_be_deleted() {
     // Up to the batch in which the second consumer joined.
     let mut coordinator = replayed(13);
     assert!(list(&mut coordinator).contains(&"g-new consumer Stable".to_owned()));
-    let Response::DeleteGroups(results) = ask(&mut coordinator, Request::DeleteGroups(vec!["g-new".into()]))
+    let Response::DeleteGroups(results) = send(&mut coordinator, Request::DeleteGroups(vec!["g-new".into()]))
     else {
-        panic!("not an answer to DeleteGroups");
+        panic!("expected a DeleteGroups response");
     };
     assert_eq!(results[0].error_code, 68);
 }
 
-/// Here nobody takes their heartbeats: with Apache Kafka as the coordinator they go on where they were.
+/// This coordinator does not handle their heartbeats. They must be able to resume once Apache Kafka is the coordinator.
 #[test]
-fn what_members_of_other_group_types_have_committed_does_not_expire() {
+fn offsets_of_unsupported_group_type_do_not_expire_while_it_has_members() {
     let mut coordinator = replayed(13);
     let days = |count: i64| Millis(1_795_364_800_000 + count * 86_400_000);
     let mut expired = Vec::new();

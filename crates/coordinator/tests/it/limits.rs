@@ -1,4 +1,4 @@
-//! Bounds on what a client can make the coordinator keep.
+//! Limits on the state that a client can make the coordinator keep.
 
 use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{ClientContext, StateMachine, Ticket};
@@ -19,13 +19,13 @@ fn join(coordinator: &mut GroupCoordinator, now: i64, n: u64) -> i16 {
     let request = Request::JoinGroup { request, member_uuid };
     let actions = coordinator.step(Millis(now), Event::Request { ticket: Ticket(n), context, request });
     let [(_, Response::JoinGroup(response))] = &actions.replies[..] else {
-        panic!("one answer to a JoinGroup")
+        panic!("expected exactly one JoinGroup response")
     };
     response.error_code
 }
 
 #[test]
-fn member_ids_that_nobody_takes_up_are_bounded_and_run_out() {
+fn pending_member_ids_are_bounded_and_expire() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
     coordinator.on_loaded(Millis(0), &Default::default());
     for n in 0..CoordinatorConfig::PENDING_MEMBERS_MAX as u64 {
@@ -37,7 +37,7 @@ fn member_ids_that_nobody_takes_up_are_bounded_and_run_out() {
 }
 
 #[test]
-fn a_join_with_very_many_protocols_is_no_work_to_speak_of() {
+fn join_completes_with_a_very_large_protocol_list() {
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 1);
     coordinator.on_loaded(Millis(0), &Default::default());
     let protocols = (0..200_000)
@@ -54,7 +54,7 @@ fn a_join_with_very_many_protocols_is_no_work_to_speak_of() {
     coordinator.step(Millis(0), Event::Request { ticket: Ticket(1), context, request });
     let actions = coordinator.step(Millis(3_000), Event::Tick);
     let [(_, Response::JoinGroup(response))] = &actions.replies[..] else {
-        panic!("one answer to a JoinGroup")
+        panic!("expected exactly one JoinGroup response")
     };
     assert_eq!(response.protocol_name.as_deref(), Some("p0"));
 }

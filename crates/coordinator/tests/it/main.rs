@@ -1,4 +1,4 @@
-//! Scenarios as text, and records against those that Apache Kafka 4.4.0 wrote.
+//! Integration tests: text scenarios, limits, and a replay of records that Apache Kafka 4.4.0 wrote.
 
 mod golden;
 mod limits;

@@ -1,4 +1,4 @@
-//! What the coordinator of groups answers, as text: `testdata/*.txt`; the commands are those of `World::run`.
+//! Runs the group coordinator's scenarios in `testdata/*.txt`. `World::run` defines the commands.
 
 use crate::world::World;
 

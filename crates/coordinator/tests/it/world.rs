@@ -1,6 +1,6 @@
-//! A coordinator with a log that keeps everything, driven by commands; prints what comes out.
+//! The scenario harness: runs text commands against a coordinator with an uncompacted log, and prints the output.
 //!
-//! Member ids are printed with `#n` for the UUID drawn by the n-th JoinGroup.
+//! In member ids, `#n` stands for the UUID of the n-th JoinGroup request.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -33,10 +33,10 @@ pub struct World {
     now: i64,
     tickets: u64,
     joins: u8,
-    /// Appends are committed at once.
+    /// Whether appends are committed immediately.
     commits: bool,
     undecided: VecDeque<(AppendId, Vec<Record>)>,
-    /// What is committed: producer of a transactional record, record.
+    /// The committed records, each with its producer id if it is transactional.
     log: Vec<(Option<ProducerId>, Record)>,
 }
 
@@ -58,7 +58,7 @@ impl Default for World {
     }
 }
 
-/// The version 4 UUID that 16 bytes of `n` become.
+/// Returns the version 4 UUID that the coordinator derives from 16 bytes of `n`.
 fn uuid(n: u8) -> String {
     let byte = |i| match i {
         6 => n & 0x0f | 0x40,
@@ -77,13 +77,13 @@ fn option(words: &Words<'_>, key: &str) -> Option<Str> {
     words.get(key).map(Str::from)
 }
 
-/// `topic:partition`
+/// Parses `topic:partition`.
 fn topic_partition(word: &str) -> (Str, i32) {
     let (topic, partition) = word.split_once(':').unwrap();
     (topic.into(), partition.parse().unwrap())
 }
 
-/// `topic-id=7`, zero if it is not said.
+/// Parses an argument such as `topic-id=7`. The default is zero.
 fn topic_id(words: &Words<'_>) -> Uuid {
     Uuid::from_u128(words.number("topic-id", 0) as u128)
 }
@@ -126,7 +126,7 @@ impl World {
                 self.coordinator.set_config(*config);
             }
             "now" => {
-                // Every deadline on the way is taken by itself, as a shard would.
+                // Each intermediate deadline gets its own tick, as in a running coordinator.
                 let target = words.plain().next().unwrap().parse().unwrap();
                 while let Some(due) = self.coordinator.next_deadline().filter(|due| due.0 <= target) {
                     self.now = self.now.max(due.0);
@@ -321,12 +321,12 @@ impl World {
                 });
                 Request::OffsetDelete(OffsetDeleteRequest { group_id, topics: topics.collect() })
             }
-            other => panic!("no command {other}"),
+            other => panic!("unknown command {other}"),
         };
         self.step(Event::Request { ticket: Ticket(self.tickets), context, request }, output);
     }
 
-    /// A transactional offset in the log: `transaction g t:0 offset=5 producer=1`.
+    /// Writes a transactional offset to the log: `transaction g t:0 offset=5 producer=1`.
     fn transaction(&mut self, words: &Words<'_>) {
         let mut plain = words.plain();
         let (group, (topic, partition)) = (plain.next().unwrap(), topic_partition(plain.next().unwrap()));
@@ -344,7 +344,7 @@ impl World {
         self.put(Some(ProducerId(words.number("producer", 0))), key.encode().unwrap(), Some(value));
     }
 
-    /// Records of a consumer group in the log: `consumer-group g members=1`, or its member's end with `members=0`.
+    /// Writes a consumer group's records to the log: `consumer-group g members=1`. `members=0` deletes its member.
     fn consumer_group(&mut self, words: &Words<'_>) {
         use ottla_protocol::records::group::{
             ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey,

@@ -1,4 +1,4 @@
-//! The log cleaner of a running node.
+//! Tests the log cleaner of a running node.
 
 use std::fs;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::log_dirs::create_topic;
 use crate::node::TestNode;
 use crate::replication::{error_of, produce};
 
-const SETTINGS: &str = "log.cleanup.policy=compact\nlog.cleaner.min.cleanable.ratio=0\nlog.cleaner.backoff.ms=10\n\
+const CONFIG: &str = "log.cleanup.policy=compact\nlog.cleaner.min.cleanable.ratio=0\nlog.cleaner.backoff.ms=10\n\
                         log.roll.ms=1\n";
 
-/// What keeps the cleaner from one log may pass, and keeps it from no other.
+/// A failure to clean one log may be temporary, and must not block the cleaning of other logs.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_could_not_be_cleaned_is_tried_again() {
-    let node = TestNode::start(SETTINGS).await;
+async fn cleaner_retries_a_log_after_a_failure() {
+    let node = TestNode::start(CONFIG).await;
     create_topic(&node, "t", 2).await;
-    let in_the_way = node.data_dir().join("t-0/00000000000000000000.log.cleaned");
-    fs::create_dir(&in_the_way).unwrap();
+    let obstacle = node.data_dir().join("t-0/00000000000000000000.log.cleaned");
+    fs::create_dir(&obstacle).unwrap();
     let topic_id = node.running.node.image().topics.by_name("t").unwrap().id;
     let mut client = node.client().await;
     for (index, timestamp) in [(0, 1), (0, 1000), (1, 1), (1, 1000)] {
@@ -34,17 +34,17 @@ async fn a_log_that_could_not_be_cleaned_is_tried_again() {
     }
     let dir = &node.running.node.broker().log_dirs.opened()[0].dir;
     let is_clean = |partition| dir.cleaner_offset(&TopicPartition::new("t", partition)).is_some();
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let cleaned = async {
         while !is_clean(1) {
-            again.tick().await;
+            poll.tick().await;
         }
         assert!(!is_clean(0));
-        fs::remove_dir(&in_the_way).unwrap();
+        fs::remove_dir(&obstacle).unwrap();
         while !is_clean(0) {
-            again.tick().await;
+            poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), cleaned).await.expect("both are cleaned");
+    tokio::time::timeout(Duration::from_secs(30), cleaned).await.expect("both logs are cleaned");
     node.running.stop().await;
 }

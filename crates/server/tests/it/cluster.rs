@@ -1,5 +1,5 @@
-//! Several nodes in this process that are one cluster: they elect, fail over, hand over, refuse what does not belong,
-//! and bring a wiped node up by a snapshot.
+//! Tests a cluster of in-process nodes: elections, failover, leadership handover, rejection of invalid requests, and
+//! recovery of a wiped node from a snapshot.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,20 +27,20 @@ use tokio::task::JoinSet;
 
 use crate::quorum::{create, id};
 
-/// Generous: only a hang waits this long.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Short enough that a test that loses a leader goes on soon.
-const QUICK: &str = "controller.quorum.fetch.timeout.ms=600\ncontroller.quorum.election.timeout.ms=300\n\
+/// A generous timeout that only a hang reaches.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeouts short enough that a test continues soon after losing a leader.
+const SHORT_TIMEOUTS: &str = "controller.quorum.fetch.timeout.ms=600\ncontroller.quorum.election.timeout.ms=300\n\
     broker.heartbeat.interval.ms=100\nbroker.session.timeout.ms=1500\noffsets.topic.replication.factor=1\n";
 
-/// Leaders that stop hand over; no stall of the machine costs one its place.
-const STEADY: &str = "controller.quorum.fetch.timeout.ms=10000\n";
+/// Prevents a slow machine from causing an election. A leader that shuts down still hands over.
+const LONG_FETCH_TIMEOUT: &str = "controller.quorum.fetch.timeout.ms=10000\n";
 
-/// Combined nodes 1, 2, … on directories of this test.
+/// Combined nodes 1, 2, … in temporary directories.
 pub struct Cluster {
     pub dir: TempDir,
     id: String,
-    /// Controllers' and clients' ports.
+    /// The controller port and the client port of each node.
     ports: Vec<(u16, u16)>,
     _held: Vec<TcpSocket>,
     quorum: Voters,
@@ -58,7 +58,7 @@ fn new_id() -> String {
     random::uuid().to_string()
 }
 
-/// A port that is taken but not listened on: a node can, nobody else is given it.
+/// Reserves a port by binding it without listening. A node can still bind it, but the OS assigns it to no other socket.
 fn hold_port() -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
@@ -110,7 +110,7 @@ impl Cluster {
         let text = format!(
             "node.id={node}\nprocess.roles=broker,controller\n\
              listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}\n\
-             controller.listener.names=CONTROLLER\n{quorum}\nlog.dirs={}\n{QUICK}{}",
+             controller.listener.names=CONTROLLER\n{quorum}\nlog.dirs={}\n{SHORT_TIMEOUTS}{}",
             self.dir.path().join(node.to_string()).display(),
             self.extra
         );
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     pub fn node(&self, node: usize) -> &RunningNode {
-        self.nodes[node - 1].as_ref().expect("the node runs")
+        self.nodes[node - 1].as_ref().expect("the node is running")
     }
 
     pub fn running(&self) -> impl Iterator<Item = (usize, &RunningNode)> {
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     pub async fn stop(&mut self, node: usize) {
-        self.nodes[node - 1].take().expect("the node runs").stop().await;
+        self.nodes[node - 1].take().expect("the node is running").stop().await;
     }
 
     pub async fn launch(&mut self, node: usize) {
@@ -162,11 +162,11 @@ impl Cluster {
         for (node, running) in self.running() {
             let mut leader = running.node.controller().leader().clone();
             waits.spawn(async move {
-                leader.wait_for(|leader| leader.is_active).await.expect("the node runs");
+                leader.wait_for(|leader| leader.is_active).await.expect("the node is running");
                 node
             });
         }
-        within(waits.join_next()).await.expect("a node runs").unwrap()
+        within(waits.join_next()).await.expect("a node is running").unwrap()
     }
 
     pub async fn client(&self, node: usize) -> NodeClient {
@@ -177,10 +177,10 @@ impl Cluster {
         connect(self.ports[node - 1].0).await
     }
 
-    /// Has a broker create a topic, and waits until all nodes know it.
-    pub async fn create_topic(&self, asked: usize, name: &str) {
+    /// Creates a topic through `broker`, and waits until it is in the metadata of all running nodes.
+    pub async fn create_topic(&self, broker: usize, name: &str) {
         let request = CreateTopicsRequest { timeout_ms: 30_000, ..create(name, 1) };
-        let response = within(self.client(asked).await.call(&request)).await.unwrap();
+        let response = within(self.client(broker).await.call(&request)).await.unwrap();
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
         for (node, _) in self.running() {
             self.await_topic(node, name).await;
@@ -197,16 +197,16 @@ impl Cluster {
         .await;
     }
 
-    async fn describe_quorum(&self, asked: usize) -> DescribeQuorumResponsePartitionData {
+    async fn describe_quorum(&self, broker: usize) -> DescribeQuorumResponsePartitionData {
         let request = describe_quorum_request();
-        let mut response = within(self.client(asked).await.call(&request)).await.unwrap();
+        let mut response = within(self.client(broker).await.call(&request)).await.unwrap();
         response.topics[0].partitions.remove(0)
     }
 
-    /// Which controllers say in each version of DescribeQuorum that they lead.
-    async fn claims(&self) -> Vec<usize> {
+    /// Sends each version of DescribeQuorum to each controller. Returns a node once per response in which it is leader.
+    async fn claimed_leaders(&self) -> Vec<usize> {
         let request = describe_quorum_request();
-        let mut claims = Vec::new();
+        let mut claimed_leaders = Vec::new();
         for (node, _) in self.running() {
             let mut client = self.controller_client(node).await;
             for version in 0..=2 {
@@ -214,12 +214,12 @@ impl Cluster {
                 let response = within(client.receive::<DescribeQuorumRequest>()).await.unwrap();
                 let partition = &response.topics[0].partitions[0];
                 match ErrorCode::from_code(partition.error_code) {
-                    Some(ErrorCode::None) => claims.push(node),
+                    Some(ErrorCode::None) => claimed_leaders.push(node),
                     code => assert_eq!(code, Some(ErrorCode::NotLeaderOrFollower)),
                 }
             }
         }
-        claims
+        claimed_leaders
     }
 }
 
@@ -234,51 +234,51 @@ fn describe_quorum_request() -> DescribeQuorumRequest {
 
 async fn connect(port: u16) -> NodeClient {
     let address = NodeAddress { host: "127.0.0.1".into(), port };
-    NodeClient::connect(&RpcNetwork::new(), &address, "test", PATIENCE).await.unwrap()
+    NodeClient::connect(&RpcNetwork::new(), &address, "test", TIMEOUT).await.unwrap()
 }
 
 pub async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it does not hang")
+    tokio::time::timeout(TIMEOUT, future).await.expect("the operation completes before the timeout")
 }
 
-/// A leader that stops hands over; what clients ask of any broker reaches whoever decides; a node that comes back is
-/// a follower with everything.
+/// Checks that a stopping leader hands over, that any broker forwards requests to the active controller, and that a
+/// restarted node catches up as a follower.
 async fn fail_over(quorum: Voters) {
-    let mut cluster = Cluster::start(3, quorum, STEADY).await;
+    let mut cluster = Cluster::start(3, quorum, LONG_FETCH_TIMEOUT).await;
     let mut epoch = 0;
     for round in 0..3 {
         let active = cluster.active().await;
-        let asked = active % 3 + 1;
-        cluster.create_topic(asked, &format!("topic-{round}")).await;
-        let described = cluster.describe_quorum(asked).await;
+        let broker = active % 3 + 1;
+        cluster.create_topic(broker, &format!("topic-{round}")).await;
+        let described = cluster.describe_quorum(broker).await;
         assert_eq!((described.error_code, described.leader_id), (0, active as i32));
         assert!(described.leader_epoch > epoch, "{} after {epoch}", described.leader_epoch);
         epoch = described.leader_epoch;
         let voters: Vec<i32> = described.current_voters.iter().map(|voter| voter.replica_id).collect();
         assert_eq!((voters, described.observers.len()), (vec![1, 2, 3], 0));
-        assert_eq!(cluster.claims().await, [active; 3]);
+        assert_eq!(cluster.claimed_leaders().await, [active; 3]);
         cluster.stop(active).await;
         assert_ne!(cluster.active().await, active);
-        cluster.create_topic(asked, &format!("without-{round}")).await;
+        cluster.create_topic(broker, &format!("without-{round}")).await;
         cluster.launch(active).await;
         cluster.await_topic(active, &format!("without-{round}")).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_of_dynamic_voters_fails_over() {
+async fn dynamic_quorum_fails_over_when_the_leader_stops() {
     fail_over(Voters::Dynamic).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_of_static_voters_fails_over() {
+async fn static_quorum_fails_over_when_the_leader_stops() {
     fail_over(Voters::Static).await;
 }
 
-/// kraft.version is raised once every voter has told the leader its directory, and not before; from then on the voters
-/// are in the log, and no setting is needed to know them.
+/// kraft.version can be upgraded only after every voter has reported its directory id to the leader. The voter set is
+/// then stored in the log, and `controller.quorum.voters` is no longer needed.
 #[tokio::test(flavor = "multi_thread")]
-async fn static_voters_become_dynamic() {
+async fn static_quorum_becomes_dynamic_after_kraft_version_upgrade() {
     let mut cluster = Cluster::start(3, Voters::Static, "").await;
     let active = cluster.active().await;
     let change = |level, upgrade_type| UpdateFeaturesRequest {
@@ -294,19 +294,19 @@ async fn static_voters_become_dynamic() {
     const UPGRADE: i8 = 1;
     const SAFE_DOWNGRADE: i8 = 2;
     let mut client = cluster.client(active % 3 + 1).await;
-    let refused = ErrorCode::InvalidUpdateVersion.code();
+    let rejected = ErrorCode::InvalidUpdateVersion.code();
     within(async {
         loop {
-            let answer = client.call(&change(1, UPGRADE)).await.unwrap();
-            if answer.error_code == 0 {
+            let response = client.call(&change(1, UPGRADE)).await.unwrap();
+            if response.error_code == 0 {
                 return;
             }
-            assert_eq!(answer.error_code, refused, "{answer:?}");
+            assert_eq!(response.error_code, rejected, "{response:?}");
         }
     })
     .await;
-    let answer = within(client.call(&change(0, SAFE_DOWNGRADE))).await.unwrap();
-    assert_eq!(answer.error_code, refused, "{answer:?}");
+    let response = within(client.call(&change(0, SAFE_DOWNGRADE))).await.unwrap();
+    assert_eq!(response.error_code, rejected, "{response:?}");
     let described = cluster.describe_quorum(active).await;
     assert!(described.current_voters.iter().all(|voter| !voter.replica_directory_id.is_zero()));
     assert!(described.observers.is_empty(), "{:?}", described.observers);
@@ -316,11 +316,11 @@ async fn static_voters_become_dynamic() {
     cluster.create_topic(active, "after").await;
 }
 
-/// A controller that lost its disk comes back as an observer. The snapshot that it is given first is cut short, which
-/// it refuses until there is a whole one. It takes the place of the voter that it was as soon as its settings let it.
+/// A controller that lost its disk returns as an observer. It rejects the first snapshot, which is truncated, and waits
+/// for a complete one. It replaces its former voter entry once auto-join is enabled.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_controller_is_brought_up_by_a_whole_snapshot() {
-    let extra = format!("{STEADY}metadata.log.max.record.bytes.between.snapshots=2000\n");
+async fn wiped_controller_recovers_from_a_complete_snapshot() {
+    let extra = format!("{LONG_FETCH_TIMEOUT}metadata.log.max.record.bytes.between.snapshots=2000\n");
     let mut cluster = Cluster::start(3, Voters::Dynamic, &extra).await;
     let active = cluster.active().await;
     let (wiped, other) = (active % 3 + 1, (active + 1) % 3 + 1);
@@ -345,17 +345,17 @@ async fn a_wiped_controller_is_brought_up_by_a_whole_snapshot() {
     }
     cluster.nodes[wiped - 1] = Some(within(start).await.unwrap().unwrap());
     cluster.await_topic(wiped, &format!("topic-{}", topics - 1)).await;
-    assert!(newest_snapshot(&of_wiped) > newest.end, "the one cut short was not taken");
+    assert!(newest_snapshot(&of_wiped) > newest.end, "the truncated snapshot must be rejected");
     let described = cluster.describe_quorum(wiped).await;
     assert_eq!(described.observers.iter().map(|o| o.replica_id).collect::<Vec<_>>(), [wiped as i32]);
 
     cluster.extra = "controller.quorum.auto.join.enable=true\n".to_owned();
     cluster.stop(wiped).await;
     cluster.launch(wiped).await;
-    let was = id(wiped as u128);
+    let old_directory = id(wiped as u128);
     within(async {
         let voters = || async { cluster.describe_quorum(other).await.current_voters };
-        while !voters().await.iter().any(|v| v.replica_id == wiped as i32 && v.replica_directory_id != was) {}
+        while !voters().await.iter().any(|v| v.replica_id == wiped as i32 && v.replica_directory_id != old_directory) {}
     })
     .await;
 }
@@ -364,9 +364,9 @@ fn newest_snapshot(directory: &Path) -> Offset {
     snapshot::list(&RealDisk, directory).unwrap().last().map_or(Offset::ZERO, |id| id.end)
 }
 
-/// What does not belong is refused, each with its own code, and changes nothing.
+/// Each kind of invalid request fails with its own error code, and the leader and epoch stay the same.
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_refused() {
+async fn controller_rejects_foreign_and_malformed_requests() {
     let mut cluster = Cluster::start(1, Voters::Dynamic, "").await;
     let before = cluster.describe_quorum(1).await;
     let mut client = cluster.controller_client(1).await;
@@ -386,24 +386,24 @@ async fn strangers_are_refused() {
             }],
         }],
     };
-    let answer = client.call(&vote("anotherClusterAAAAAAAA", 1, id(1))).await.unwrap();
-    assert_eq!((answer.error_code, answer.topics.len()), (ErrorCode::InconsistentClusterId.code(), 0));
-    let mut shapeless = vote(&cluster.id, 1, id(1));
-    shapeless.topics[0].topic_name = "orders".into();
-    assert_eq!(client.call(&shapeless).await.unwrap().error_code, ErrorCode::InvalidRequest.code());
+    let response = client.call(&vote("anotherClusterAAAAAAAA", 1, id(1))).await.unwrap();
+    assert_eq!((response.error_code, response.topics.len()), (ErrorCode::InconsistentClusterId.code(), 0));
+    let mut wrong_topic = vote(&cluster.id, 1, id(1));
+    wrong_topic.topics[0].topic_name = "orders".into();
+    assert_eq!(client.call(&wrong_topic).await.unwrap().error_code, ErrorCode::InvalidRequest.code());
     for (voter, directory) in [(2, id(1)), (1, id(7))] {
-        let answer = client.call(&vote(&cluster.id, voter, directory)).await.unwrap();
-        assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::InvalidVoterKey.code());
+        let response = client.call(&vote(&cluster.id, voter, directory)).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidVoterKey.code());
     }
-    // Every version gets an answer, those that cannot say where the leader is too.
+    // Every version gets a response, including those without a field for the leader's endpoint.
     for version in 0..=2 {
         let mut late = vote(&cluster.id, 1, id(1));
         late.topics[0].partitions[0].pre_vote = false;
         client.send_version(&late, version).unwrap();
-        let answer = client.receive::<VoteRequest>().await.unwrap();
-        let partition = &answer.topics[0].partitions[0];
+        let response = client.receive::<VoteRequest>().await.unwrap();
+        let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.leader_id, partition.vote_granted), (0, 1, false));
-        assert_eq!(answer.node_endpoints.len(), usize::from(version > 0));
+        assert_eq!(response.node_endpoints.len(), usize::from(version > 0));
     }
     let fetch = FetchRequest { max_wait_ms: 0, ..Default::default() };
     assert_eq!(client.call(&fetch).await.unwrap().error_code, ErrorCode::InvalidRequest.code());
@@ -414,7 +414,7 @@ async fn strangers_are_refused() {
         request_principal,
         client_host_address: bytes::Bytes::from_static(address),
     };
-    // Metadata is not for controllers; 300 is no key.
+    // Metadata cannot be forwarded to a controller, and 300 is not an API key.
     let metadata = b"\0\x03\0\x01\0\0\0\x05\0\x01c\xff\xff\xff\xff";
     for (request, error) in [
         (envelope(metadata, principal.clone(), &[127, 0, 0, 1]), ErrorCode::InvalidRequest),
@@ -432,10 +432,10 @@ async fn strangers_are_refused() {
     cluster.stop(1).await;
 }
 
-/// A whole cluster that is stopped at once has nobody to hand over to, and does not wait for anybody.
+/// When all nodes stop at once, no successor is available, and shutdown must not wait for one.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_stop_at_once() {
-    // The best of some, as the disk may be slow just then.
+async fn shutdown_is_fast_when_all_nodes_stop_at_once() {
+    // Use the best of several attempts, because the disk may be temporarily slow.
     let mut best = Duration::MAX;
     for _ in 0..3 {
         let mut cluster = Cluster::start(3, Voters::Static, "").await;
@@ -448,10 +448,10 @@ async fn all_nodes_stop_at_once() {
             let clean = cluster.dir.path().join(node.to_string()).join(".kafka_cleanshutdown");
             assert!(clean.exists());
         }
-        // Leaders that cannot move and a quorum without a successor would take five seconds each.
+        // Waiting for partition leadership to move, or for a quorum successor, would take five seconds each.
         if best < Duration::from_secs(5) {
             return;
         }
     }
-    panic!("{best:?}");
+    panic!("the fastest shutdown took {best:?}");
 }

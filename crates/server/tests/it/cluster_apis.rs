@@ -1,4 +1,4 @@
-//! What the active controller answers, asked over sockets of both kinds of listeners.
+//! Tests the APIs that the active controller handles, through both broker and controller listeners.
 
 use std::fs;
 use std::io::Write;
@@ -35,7 +35,7 @@ use crate::node::{Client, TestNode};
 use crate::replication::{self, Peer};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_come_grow_and_go_with_their_directories() {
+async fn partition_directories_follow_topic_creation_growth_and_deletion() {
     let node = TestNode::start("log.segment.delete.delay.ms=1\n").await;
     let mut client = node.client().await;
     let topic = CreatableTopic {
@@ -52,33 +52,33 @@ async fn topics_come_grow_and_go_with_their_directories() {
     let request = CreatePartitionsRequest { topics: vec![topic], ..Default::default() };
     assert_eq!(client.send(&request, 3).await.results[0].error_code, 0);
     let live = |node: &TestNode| node.data().into_iter().filter(|name| name.starts_with("orders-")).count();
-    assert_eq!(live(&node), 3, "what was answered is there");
+    assert_eq!(live(&node), 3, "the directories exist when the response arrives");
 
-    // By id, as kafka-clients do with what they got.
+    // Delete by the topic id from the response, as kafka-clients does.
     let state = DeleteTopicState { topic_id: created.topic_id, name: None };
     let request = DeleteTopicsRequest { topics: vec![state], ..Default::default() };
     let deleted = client.send(&request, 6).await.responses.remove(0);
     assert_eq!((deleted.error_code, deleted.name.as_deref()), (0, Some("orders")));
     let unknown = client.send(&request, 6).await.responses.remove(0);
     assert_eq!((unknown.error_code, unknown.name), (100, None));
-    let mut again = tokio::time::interval(Duration::from_millis(5));
-    let gone = async {
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
+    let removed = async {
         while live(&node) > 0 {
-            again.tick().await;
+            poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), gone).await.expect("the directories are removed");
+    tokio::time::timeout(Duration::from_secs(30), removed).await.expect("the directories are removed");
     node.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_listeners_tell_of_the_quorum_and_each_of_its_own_nodes() {
+async fn both_listeners_describe_the_quorum_and_only_their_own_endpoint_type() {
     let node = TestNode::start("").await;
-    let asked = DescribeQuorumRequestTopicData {
+    let topic = DescribeQuorumRequestTopicData {
         topic_name: Str::from("__cluster_metadata"),
         partitions: vec![DescribeQuorumRequestPartitionData { partition_index: 0 }],
     };
-    let quorum = DescribeQuorumRequest { topics: vec![asked] };
+    let quorum = DescribeQuorumRequest { topics: vec![topic] };
     for (listener, endpoint_type, other) in [("PLAINTEXT", 1, 2), ("CONTROLLER", 2, 1)] {
         let mut client = node.client_of(listener).await;
         let response = client.send(&quorum, 2).await;
@@ -98,17 +98,17 @@ async fn both_listeners_tell_of_the_quorum_and_each_of_its_own_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producer_ids_are_given_once() {
+async fn producer_ids_are_unique_and_allocated_in_blocks() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
-    let mut given = Vec::new();
+    let mut ids = Vec::new();
     for _ in 0..3 {
         let response = client.send(&InitProducerIdRequest::default(), 5).await;
         assert_eq!((response.error_code, response.producer_epoch), (0, 0));
-        given.push(response.producer_id);
+        ids.push(response.producer_id);
     }
-    assert_eq!(given, [0, 1, 2]);
-    // A block at a time. It was given out when that was committed, which the image shows a moment later.
+    assert_eq!(ids, [0, 1, 2]);
+    // Ids are allocated in blocks. A block is used once its record is committed, shortly before the image shows it.
     let next = || node.running.node.image().producer_ids.next_producer_id;
     for _ in 0..1000 {
         if next() > 0 {
@@ -120,9 +120,9 @@ async fn producer_ids_are_given_once() {
     node.running.stop().await;
 }
 
-/// What was altered is described, by exact name, by default and by type.
+/// Altered quotas can be described by exact name, by default entity and by entity type.
 #[tokio::test(flavor = "multi_thread")]
-async fn quotas_of_clients_are_kept_and_described() {
+async fn altered_client_quotas_are_described_by_filter() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     let user =
@@ -171,9 +171,9 @@ async fn quotas_of_clients_are_kept_and_described() {
     node.running.stop().await;
 }
 
-/// A controller ended in the middle of a metadata transaction: the next one aborts it, and nothing of it shows.
+/// A controller stopped in the middle of a metadata transaction. The next one aborts it, and none of its records apply.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_that_a_controller_left_open_is_aborted() {
+async fn controller_aborts_an_open_metadata_transaction_on_restart() {
     let node = TestNode::start("").await;
     let path = node.data_dir().join("__cluster_metadata-0/00000000000000000000.log");
     let half = TopicRecord { name: Str::from("half"), topic_id: Uuid::from_u128(7 << 64) };
@@ -214,11 +214,11 @@ async fn a_transaction_that_a_controller_left_open_is_aborted() {
     node.running.stop().await;
 }
 
-/// A wall clock that somebody sets forward.
+/// A wall clock that the test can shift by an offset.
 #[derive(Default)]
-struct SetClock(AtomicI64);
+struct AdjustableClock(AtomicI64);
 
-impl Clock for SetClock {
+impl Clock for AdjustableClock {
     fn now(&self) -> Millis {
         self.steady() + self.0.load(Ordering::Relaxed)
     }
@@ -229,10 +229,10 @@ impl Clock for SetClock {
     }
 }
 
-/// Sessions are over when their time has passed, whatever the wall clock says.
+/// Broker sessions expire by the monotonic clock, not by the wall clock.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_that_is_set_fences_nobody() {
-    let clock = Arc::new(SetClock::default());
+async fn wall_clock_jump_does_not_fence_brokers() {
+    let clock = Arc::new(AdjustableClock::default());
     clock::set_for_thread(Some(clock.clone()));
     let node = TestNode::start("").await;
     let _peer = Peer::register(&node, 2, 9).await;
@@ -248,9 +248,9 @@ async fn a_clock_that_is_set_fences_nobody() {
         let request = CreateTopicsRequest { topics: vec![topic(name)], ..Default::default() };
         assert_eq!(client.send(&request, 7).await.topics[0].error_code, 0);
     }
-    // What was decided before the last topic is in the image.
+    // The image contains every record that was written before the last topic.
     let is_fenced = node.running.node.image().cluster.broker(NodeId(2)).unwrap().fenced;
-    assert!(!is_fenced, "its session has hardly begun");
+    assert!(!is_fenced, "the broker was fenced before its session expired");
     node.running.stop().await;
     clock::set_for_thread(None);
 }
@@ -259,9 +259,9 @@ fn values(batch: Batch) -> Vec<Bytes> {
     batch.records().unwrap().map(|record| record.unwrap().value.unwrap()).collect()
 }
 
-/// Clients look for a coordinator for a minute; from who refuses they hear why.
+/// Clients retry FindCoordinator for a minute. Naming this node as coordinator lets them receive the actual error.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_alone_refuses_transactions_itself() {
+async fn single_node_names_itself_coordinator_and_rejects_transactions() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     let request =
@@ -272,9 +272,9 @@ async fn a_node_that_is_alone_refuses_transactions_itself() {
     assert_eq!(client.send(&request, 4).await.error_code, ErrorCode::UnsupportedVersion.code());
 }
 
-/// A transaction that was begun while another broker led: its coordinator ends it here.
+/// A transaction began while another broker was the leader. Its coordinator ends it by writing markers to this node.
 #[tokio::test(flavor = "multi_thread")]
-async fn markers_end_the_transactions_of_another_coordinator() {
+async fn write_txn_markers_ends_a_transaction_of_another_coordinator() {
     let node = TestNode::start("").await;
     replication::create_topic(&node, &[1], &[]).await;
     let data = node.data_dir();
@@ -315,6 +315,6 @@ async fn end_transaction(client: &mut Client, producer_epoch: i16) -> ErrorCode 
         coordinator_epoch: 0,
         transaction_version: 0,
     };
-    let answer = client.send(&WriteTxnMarkersRequest { markers: vec![marker] }, 1).await;
-    ErrorCode::from_code(answer.markers[0].topics[0].partitions[0].error_code).unwrap()
+    let response = client.send(&WriteTxnMarkersRequest { markers: vec![marker] }, 1).await;
+    ErrorCode::from_code(response.markers[0].topics[0].partitions[0].error_code).unwrap()
 }

@@ -1,4 +1,4 @@
-//! What a client sees of the loop that serves its connection: many requests at once, and answers that nobody reads.
+//! Tests the connection loop from the client's side: pipelined requests, and responses that the client does not read.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -29,10 +29,10 @@ use tokio::time::{Instant, Sleep, timeout};
 
 use crate::node::{TestNode, frame_of};
 
-/// The least that Kafka takes.
+/// The smallest `segment.bytes` that Kafka accepts.
 const SEGMENT_BYTES: usize = 1 << 20;
-/// Generous: only a hang waits this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// A generous timeout that only a hang reaches.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn create_topic(node: &TestNode) -> Uuid {
     let segment_bytes =
@@ -60,9 +60,9 @@ fn produce(topic_id: Uuid, acks: i16, batch: Bytes) -> ProduceRequest {
     ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
 }
 
-/// More than may wait for their answers at once come in one receive, and then the end of what the client sends.
+/// One read delivers more requests than may be in flight at once, and then the client shuts down its sending side.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_of_many_requests_at_once_are_answered() {
+async fn all_pipelined_requests_get_responses_after_half_close() {
     let node = TestNode::start("").await;
     let topic_id = create_topic(&node).await;
     let mut client = node.client().await;
@@ -73,13 +73,13 @@ async fn all_of_many_requests_at_once_are_answered() {
         .unwrap();
     client.stream().shutdown().await.unwrap();
     for offset in 0..1_000 {
-        let answer = timeout(PATIENCE, client.answer::<ProduceRequest>(13)).await.expect("an answer");
-        assert_eq!(answer.responses[0].partition_responses[0].base_offset, offset);
+        let response = timeout(TIMEOUT, client.answer::<ProduceRequest>(13)).await.expect("a response arrives");
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_sent_before_the_connection_was_closed_is_written() {
+async fn records_sent_before_disconnect_are_appended() {
     let node = TestNode::start("").await;
     let topic_id = create_topic(&node).await;
     let mut producer = node.client().await;
@@ -87,39 +87,39 @@ async fn what_was_sent_before_the_connection_was_closed_is_written() {
     let bytes = 1_000 * batch.len();
     producer.stream().write_all(&frame_of(&produce(topic_id, 0, batch), 13).repeat(1_000)).await.unwrap();
     drop(producer);
-    let fetch = patient_fetch(topic_id, bytes);
-    let answer = timeout(PATIENCE, node.client().await.send(&fetch, 17)).await.expect("an answer");
-    let Some(Records::Bytes(records)) = &answer.responses[0].partitions[0].records else { panic!() };
+    let fetch = long_poll_fetch(topic_id, bytes);
+    let response = timeout(TIMEOUT, node.client().await.send(&fetch, 17)).await.expect("a response arrives");
+    let Some(Records::Bytes(records)) = &response.responses[0].partitions[0].records else { panic!() };
     assert_eq!(records.len(), bytes);
 }
 
-/// What a fetch finds ends with a segment: it does not wait for more, which only the next one reads.
+/// A fetch reads from one segment only, so it must not wait for `min_bytes` that only the next fetch could return.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_that_comes_to_the_end_of_a_segment_is_answered() {
+async fn fetch_returns_without_waiting_at_the_end_of_a_segment() {
     let node = TestNode::start("").await;
     let topic_id = create_topic(&node).await;
     let mut client = node.client().await;
     for _ in 0..2 {
         client.send(&produce(topic_id, 1, batch(&[7; SEGMENT_BYTES / 3 * 2])), 13).await;
     }
-    let answered = timeout(PATIENCE, client.send(&patient_fetch(topic_id, SEGMENT_BYTES), 13)).await;
-    let records = answered.expect("an answer").responses.remove(0).partitions.remove(0).records;
+    let result = timeout(TIMEOUT, client.send(&long_poll_fetch(topic_id, SEGMENT_BYTES), 13)).await;
+    let records = result.expect("a response arrives").responses.remove(0).partitions.remove(0).records;
     assert!(records.unwrap().to_bytes().unwrap().len() < SEGMENT_BYTES);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_waits_for_records_for_a_client_that_has_gone() {
+async fn pending_fetch_is_dropped_when_the_client_disconnects() {
     let node = TestNode::start("").await;
     let topic_id = create_topic(&node).await;
     let mut client = node.client().await;
-    client.stream().write_all(&frame_of(&patient_fetch(topic_id, SEGMENT_BYTES), 13)).await.unwrap();
+    client.stream().write_all(&frame_of(&long_poll_fetch(topic_id, SEGMENT_BYTES), 13)).await.unwrap();
     client.stream().shutdown().await.unwrap();
-    let closed = timeout(PATIENCE, client.stream().read(&mut [0])).await.expect("closed");
+    let closed = timeout(TIMEOUT, client.stream().read(&mut [0])).await.expect("the broker closes the connection");
     assert_eq!(closed.unwrap_or(0), 0);
 }
 
-/// Waits for an hour until there is so much.
-fn patient_fetch(topic_id: Uuid, min_bytes: usize) -> FetchRequest {
+/// Returns a fetch that waits up to an hour for `min_bytes`.
+fn long_poll_fetch(topic_id: Uuid, min_bytes: usize) -> FetchRequest {
     let partition =
         FetchPartition { partition_max_bytes: i32::MAX, current_leader_epoch: -1, ..Default::default() };
     FetchRequest {
@@ -132,22 +132,22 @@ fn patient_fetch(topic_id: Uuid, min_bytes: usize) -> FetchRequest {
     }
 }
 
-/// A member that joins waits for others; who asked for something else before has that at once.
+/// A JoinGroup request waits for other members. The response to the request before it is still sent immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_is_not_held_up_by_the_request_behind() {
-    let settings = "offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=600000\n";
-    let node = TestNode::start(settings).await;
+async fn response_is_not_delayed_by_a_later_pending_request() {
+    let config = "offsets.topic.replication.factor=1\ngroup.initial.rebalance.delay.ms=600000\n";
+    let node = TestNode::start(config).await;
     let mut client = node.client().await;
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let group = HeartbeatRequest { group_id: "g".into(), member_id: "nobody".into(), ..Default::default() };
     let has_coordinator = async {
         client.send(&FindCoordinatorRequest { key: "g".into(), ..Default::default() }, 3).await;
-        // UNKNOWN_MEMBER_ID: the coordinator is there and knows its groups.
+        // UNKNOWN_MEMBER_ID shows that the coordinator has loaded its groups.
         while client.send(&group, 4).await.error_code != 25 {
-            again.tick().await;
+            poll.tick().await;
         }
     };
-    timeout(PATIENCE, has_coordinator).await.expect("a coordinator");
+    timeout(TIMEOUT, has_coordinator).await.expect("the coordinator loads");
     let join = JoinGroupRequest {
         group_id: "g".into(),
         session_timeout_ms: 10_000,
@@ -157,38 +157,38 @@ async fn an_answer_is_not_held_up_by_the_request_behind() {
         ..Default::default()
     };
     client.stream().write_all(&[frame_of(&group, 4), frame_of(&join, 3)].concat()).await.unwrap();
-    let answer = timeout(PATIENCE, client.answer::<HeartbeatRequest>(4)).await.expect("an answer");
-    assert_eq!(answer.error_code, 25);
+    let response = timeout(TIMEOUT, client.answer::<HeartbeatRequest>(4)).await.expect("a response arrives");
+    assert_eq!(response.error_code, 25);
 }
 
-/// The machine's network, but that a client is there who asks again and again, and soon reads nothing.
+/// The real network, plus a fake client that sends requests continuously, reads slowly and then stops reading.
 #[derive(Debug)]
-struct WithDeafClient(Arc<Mutex<Option<DeafClient>>>);
+struct NetworkWithSlowReader(Arc<Mutex<Option<SlowReader>>>);
 
-/// The port that it has connected to.
+/// The port that the fake client is connected to.
 #[derive(Debug)]
-struct DeafPort(Arc<Mutex<Option<DeafClient>>>);
+struct SlowReaderPort(Arc<Mutex<Option<SlowReader>>>);
 
 #[derive(Debug)]
-struct DeafClient {
+struct SlowReader {
     request: Vec<u8>,
-    /// It takes a byte when this is over, so many times.
+    /// The delay before the client reads its next byte, and the number of bytes that it will still read.
     pause: Mutex<(Pin<Box<Sleep>>, u32)>,
-    /// Told by being dropped.
+    /// Signals the test when the connection is dropped.
     _closed: oneshot::Sender<()>,
 }
 
 const IDLE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(50);
 
-impl Network for WithDeafClient {
+impl Network for NetworkWithSlowReader {
     fn bind<'a>(
         &'a self,
         options: ListenOptions<'a>,
     ) -> Pending<'a, Result<Box<dyn BoundPort>, ListenError>> {
         match options.host {
             "127.0.0.2" => {
-                let port: Box<dyn BoundPort> = Box::new(DeafPort(Arc::clone(&self.0)));
+                let port: Box<dyn BoundPort> = Box::new(SlowReaderPort(Arc::clone(&self.0)));
                 Box::pin(async { Ok(port) })
             }
             _ => Tcp.bind(options),
@@ -200,7 +200,7 @@ impl Network for WithDeafClient {
     }
 }
 
-impl BoundPort for DeafPort {
+impl BoundPort for SlowReaderPort {
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(([127, 0, 0, 2], 9).into())
     }
@@ -210,7 +210,7 @@ impl BoundPort for DeafPort {
     }
 }
 
-impl Acceptor for DeafPort {
+impl Acceptor for SlowReaderPort {
     fn accept(&self) -> Pending<'_, io::Result<(Stream, SocketAddr)>> {
         Box::pin(poll_fn(|_| match self.0.lock().unwrap().take() {
             Some(client) => Poll::Ready(Ok((Stream::Pipe(Box::new(client)), ([127, 0, 0, 2], 10).into()))),
@@ -219,7 +219,7 @@ impl Acceptor for DeafPort {
     }
 }
 
-impl Pipe for DeafClient {
+impl Pipe for SlowReader {
     fn poll_read_ready(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }
@@ -242,16 +242,16 @@ impl Pipe for DeafClient {
     }
 }
 
-/// Whoever reads slowly is not idle; whoever has stopped reading is, however much there is to be sent.
+/// A slow reader is not idle. A client that has stopped reading is idle, even if responses are waiting to be sent.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_has_stopped_reading_is_idle() {
+async fn connection_is_closed_as_idle_when_the_client_stops_reading() {
     let (_closed, closed) = oneshot::channel();
-    let client = DeafClient {
+    let client = SlowReader {
         request: frame_of(&ApiVersionsRequest::default(), 0),
         pause: Mutex::new((Box::pin(tokio::time::sleep(PAUSE)), 3)),
         _closed,
     };
-    let network = Arc::new(WithDeafClient(Arc::new(Mutex::new(Some(client)))));
+    let network = Arc::new(NetworkWithSlowReader(Arc::new(Mutex::new(Some(client)))));
     let began = Instant::now();
     let environment = Environment { network, ..Environment::default() };
     let extra = format!(
@@ -259,33 +259,33 @@ async fn a_client_that_has_stopped_reading_is_idle() {
         IDLE.as_millis()
     );
     let _node = TestNode::start_in(environment, &extra).await;
-    assert!(timeout(10 * IDLE, closed).await.expect("closed").is_err());
+    assert!(timeout(10 * IDLE, closed).await.expect("the broker closes the connection").is_err());
     assert_eq!(began.elapsed().as_secs(), (3 * PAUSE + IDLE).as_secs());
 }
 
-/// Somebody announces a request that takes all the memory there is for large ones, sends the beginning of it and falls
-/// silent: whoever waits behind him does not wait until he is idle.
+/// A client announces a request that needs the whole memory pool for large requests, sends part of it and stalls. Other
+/// large requests must not have to wait for its idle timeout.
 #[tokio::test(start_paused = true)]
-async fn a_large_request_that_does_not_come_in_gives_way_to_others() {
+async fn stalled_large_request_is_dropped_when_others_need_its_memory() {
     let node = TestNode::start("socket.request.max.bytes=1000000\nqueued.max.request.bytes=1000000\n").await;
     let mut silent = node.client().await;
     silent.stream().write_all(&1_000_000i32.to_be_bytes()).await.unwrap();
     silent.stream().write_all(&[0; 100_000]).await.unwrap();
     let mut client = node.client().await;
-    // It has an answer only when the other's beginning has been received too.
+    // Once this response arrives, the broker has also received the start of the stalled request.
     client.send(&ApiVersionsRequest::default(), 0).await;
     let topic = MetadataRequestTopic { name: Some("x".repeat(200).into()), ..Default::default() };
     let large = MetadataRequest { topics: Some(vec![topic; 1_000]), ..Default::default() };
-    let answered = timeout(PATIENCE, client.send(&large, 8)).await;
-    assert_eq!(answered.expect("an answer").topics.len(), 1);
-    assert_eq!(silent.stream().read(&mut [0]).await.unwrap_or(0), 0, "closed");
+    let result = timeout(TIMEOUT, client.send(&large, 8)).await;
+    assert_eq!(result.expect("a response arrives").topics.len(), 1);
+    assert_eq!(silent.stream().read(&mut [0]).await.unwrap_or(0), 0, "the stalled connection must be closed");
 }
 
-/// The machine's network, which tells when the node asks somebody.
+/// The real network, with a notification whenever the node opens a connection.
 #[derive(Debug, Default)]
-struct Told(Notify);
+struct NotifyOnConnect(Notify);
 
-impl Network for Told {
+impl Network for NotifyOnConnect {
     fn bind<'a>(
         &'a self,
         options: ListenOptions<'a>,
@@ -299,12 +299,13 @@ impl Network for Told {
     }
 }
 
-/// What looks whether a port answers finds a broker that does. Here it finds no controller, and never starts.
+/// A port probe must succeed only once the broker can serve requests. This broker has no controller, so it never
+/// starts.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_cannot_serve_yet_refuses_connections() {
+async fn broker_does_not_listen_until_it_can_serve() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let network = Arc::new(Told::default());
-    let environment = Environment { network: Arc::<Told>::clone(&network), ..Environment::default() };
+    let network = Arc::new(NotifyOnConnect::default());
+    let environment = Environment { network: Arc::<NotifyOnConnect>::clone(&network), ..Environment::default() };
     let extra = format!(
         "process.roles=broker\ncontroller.quorum.voters=2@127.0.0.1:9\nlisteners=PLAINTEXT://{free}\n"
     );

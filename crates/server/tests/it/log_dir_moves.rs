@@ -1,4 +1,4 @@
-//! Partitions that move between a node's log directories: under load, through faults, stops and crashes.
+//! Tests moves between a node's log directories, under load and across faults, restarts and crashes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::node::TestNode;
 use crate::quorum::create;
 use crate::replication::{FETCH_VERSION, PEER, Peer, batch, create_topic, error_of, fetch, latest, produce};
 
-/// A partition goes to another directory while it is written to, and comes back; the controller knows where it lies.
+/// A partition moves to another directory and back while records are produced. The controller tracks its directory.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_moves_between_log_directories_with_everything_in_it() {
+async fn partition_keeps_all_records_when_moved_under_load() {
     let dirs = TempDir::new().unwrap();
     let paths: Vec<String> = ["a", "b"].map(|name| dirs.path().join(name).display().to_string()).into();
     let node = TestNode::start(&format!("log.dirs={}\n", paths.join(","))).await;
@@ -34,12 +34,12 @@ async fn a_partition_moves_between_log_directories_with_everything_in_it() {
         let id = broker.log_dirs.opened().iter().find(|dir| dir.dir.path().ends_with(path)).unwrap().id;
         let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
         let dir = AlterReplicaLogDir { path: path.as_str().into(), topics: vec![topic] };
-        let answer = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
-        assert_eq!(answer.results[0].partitions[0].error_code, 0);
+        let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+        assert_eq!(response.results[0].partitions[0].error_code, 0);
         let moved = async {
-            let mut goes_on = true;
-            while goes_on {
-                goes_on = dir_of() != id;
+            let mut in_progress = true;
+            while in_progress {
+                in_progress = dir_of() != id;
                 let response = client.send(&produce(topic_id, b"v", -1, 1000), 13).await;
                 match error_of(&response) {
                     (Some(ErrorCode::None), offset) => {
@@ -50,10 +50,10 @@ async fn a_partition_moves_between_log_directories_with_everything_in_it() {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), moved).await.expect("it moves");
+        tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move completes");
         assert_eq!(latest(&mut client).await, count);
         let mut metadata = node.running.node.metadata().clone();
-        let told = async {
+        let reported = async {
             let directory = |image: &ottla_metadata::MetadataImage| {
                 image.topics.by_id(topic_id).unwrap().partitions[&0].directory(NodeId(1))
             };
@@ -61,7 +61,7 @@ async fn a_partition_moves_between_log_directories_with_everything_in_it() {
                 metadata.changed().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), told).await.expect("the controller knows");
+        tokio::time::timeout(Duration::from_secs(30), reported).await.expect("the metadata has the new directory");
         let left: Vec<_> = paths.iter().filter(|other| *other != path).collect();
         assert!(!Path::new(left[0]).join("t-0").exists());
     }
@@ -69,8 +69,8 @@ async fn a_partition_moves_between_log_directories_with_everything_in_it() {
         path: "/nowhere".into(),
         topics: vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] }],
     };
-    let answer = client.send(&AlterReplicaLogDirsRequest { dirs: vec![unknown] }, 2).await;
-    assert_eq!(answer.results[0].partitions[0].error_code, ErrorCode::LogDirNotFound.code());
+    let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![unknown] }, 2).await;
+    assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::LogDirNotFound.code());
     node.running.stop().await;
 }
 
@@ -79,30 +79,30 @@ fn names(dir: &Path) -> Vec<String> {
     entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
 }
 
-/// Asks for a move to another log directory; the answer's error code.
-async fn ask_for_move(node: &TestNode, path: &Path) -> i16 {
+/// Requests a move to another log directory and returns the error code of the response.
+async fn request_move(node: &TestNode, path: &Path) -> i16 {
     let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
     let dir = AlterReplicaLogDir { path: path.display().to_string().into(), topics: vec![topic] };
-    let answer = node.client().await.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
-    answer.results[0].partitions[0].error_code
+    let response = node.client().await.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+    response.results[0].partitions[0].error_code
 }
 
-/// Has the partition move to another log directory, and waits until that has ended.
+/// Requests a move to another log directory and waits until the move has ended.
 async fn move_to(node: &TestNode, path: &Path) {
-    assert_eq!(ask_for_move(node, path).await, 0);
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    assert_eq!(request_move(node, path).await, 0);
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
         while !node.running.node.broker().log_dir_moves.running().is_empty() {
-            again.tick().await;
+            poll.tick().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move ends");
 }
 
-/// The last step of a move fails: the partition stays where it was, and is served; the target is offline. It moves
-/// nowhere else either, as what is left there might come back with the directory.
+/// The last step of a move fails. The source keeps serving the partition and the target goes offline. Further moves are
+/// rejected, because a leftover copy could reappear when the target directory comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_move_fails_stays_where_it_was() {
+async fn partition_stays_in_source_directory_when_move_fails() {
     let dirs = TempDir::new().unwrap();
     let paths = ["a", "b", "c"].map(|name| dirs.path().join(name));
     let all = paths.each_ref().map(|path| path.display().to_string()).join(",");
@@ -119,14 +119,14 @@ async fn a_partition_whose_move_fails_stays_where_it_was() {
     let id_of = |path: &Path| broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == path).unwrap().id;
     assert_eq!(broker.partitions.by_id(topic_id, 0).unwrap().dir_id, id_of(&paths[0]));
     assert_eq!(broker.log_dirs.failed(), [id_of(&paths[1])]);
-    assert!(!names(&paths[1]).iter().any(|name| name.ends_with("-future")), "nothing of it is left");
-    assert_eq!(ask_for_move(&node, &paths[2]).await, ErrorCode::KafkaStorageError.code());
+    assert!(!names(&paths[1]).iter().any(|name| name.ends_with("-future")), "a future replica remains");
+    assert_eq!(request_move(&node, &paths[2]).await, ErrorCode::KafkaStorageError.code());
     node.running.stop().await;
 }
 
-/// The target fails while the move is under way: what is there is whole, and must not go for what may not be.
+/// The target fails during the move. The intact source log must not be replaced by a copy that may be damaged.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
+async fn move_is_abandoned_when_target_directory_fails() {
     let dirs = TempDir::new().unwrap();
     let paths = ["a", "b"].map(|name| dirs.path().join(name));
     let rate = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -141,11 +141,11 @@ async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
     let moving = tokio::spawn({
         let (broker, to) = (broker.clone(), to.id);
         async move {
-            let mut again = tokio::time::interval(Duration::from_millis(5));
+            let mut poll = tokio::time::interval(Duration::from_millis(5));
             while broker.log_dir_moves.running().iter().all(|moving| moving.log_end_offset() == Offset(0)) {
-                again.tick().await;
+                poll.tick().await;
             }
-            broker.log_dirs.fail(to, &"the test says so");
+            broker.log_dirs.fail(to, &"failure injected by the test");
         }
     });
     let (moved, failed) = tokio::join!(move_to(&node, to.dir.path()), async {
@@ -159,10 +159,10 @@ async fn a_partition_does_not_move_into_a_directory_that_has_failed() {
     node.running.stop().await;
 }
 
-/// After a move the partition's leader knows nothing of its followers, and one that has everything has nothing to say:
-/// its next fetch, which names nothing, tells where it is.
+/// After a move, the leader has no state for its followers, and a caught-up follower has no change to report. Its next
+/// incremental fetch names no partition, but must still give the leader its position.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_in_another_directory_hears_from_followers_that_have_everything() {
+async fn leader_learns_follower_position_from_empty_fetch_after_move() {
     let dirs = TempDir::new().unwrap();
     let paths = ["a", "b"].map(|name| dirs.path().join(name));
     let node = TestNode::start(&format!("log.dirs={},{}\n", paths[0].display(), paths[1].display())).await;
@@ -170,25 +170,25 @@ async fn a_leader_in_another_directory_hears_from_followers_that_have_everything
     let topic_id = create_topic(&node, &[1, PEER, 3], &[]).await;
     let mut client = node.client().await;
     client.send(&produce(topic_id, b"v", 1, 1000), 13).await;
-    let asked = fetch(topic_id, peers[0].epoch, (0, 0), Some(1));
-    let session = client.send(&asked, FETCH_VERSION).await.session_id;
+    let request = fetch(topic_id, peers[0].epoch, (0, 0), Some(1));
+    let session = client.send(&request, FETCH_VERSION).await.session_id;
     assert!(paths[0].join("t-0").exists());
     move_to(&node, &paths[1]).await;
-    let asked = fetch(topic_id, peers[0].epoch, (session, 1), None);
-    let response = client.send(&asked, FETCH_VERSION).await;
+    let request = fetch(topic_id, peers[0].epoch, (session, 1), None);
+    let response = client.send(&request, FETCH_VERSION).await;
     assert_eq!((response.error_code, response.responses.len()), (0, 0));
-    assert_ne!(latest(&mut client).await, 1, "the other follower has nothing yet");
-    let mut asked = fetch(topic_id, peers[1].epoch, (0, -1), Some(1));
-    asked.replica_state.replica_id = 3;
-    assert_eq!(client.send(&asked, FETCH_VERSION).await.error_code, 0);
+    assert_ne!(latest(&mut client).await, 1, "the other follower has not fetched yet");
+    let mut request = fetch(topic_id, peers[1].epoch, (0, -1), Some(1));
+    request.replica_state.replica_id = 3;
+    assert_eq!(client.send(&request, FETCH_VERSION).await.error_code, 0);
     assert_eq!(latest(&mut client).await, 1);
     node.running.stop().await;
 }
 
-/// A record that waits for a follower moves with its partition: its producer waits on, too. Refused, he would send it
-/// again, and it would be there twice.
+/// A produce request that waits for a follower stays pending across a move. Failing it would make the producer resend
+/// the record and create a duplicate.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_for_an_acknowledgement_waits_on_after_a_move() {
+async fn pending_produce_is_acknowledged_after_a_move() {
     let dirs = TempDir::new().unwrap();
     let paths = ["a", "b"].map(|name| dirs.path().join(name));
     let node = TestNode::start(&format!("log.dirs={},{}\n", paths[0].display(), paths[1].display())).await;
@@ -200,23 +200,22 @@ async fn who_waits_for_an_acknowledgement_waits_on_after_a_move() {
         error_of(&response)
     });
     let former = node.running.node.broker().partitions.by_id(topic_id, 0).unwrap();
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     while former.view().log_end_offset() == Offset(0) {
-        again.tick().await;
+        poll.tick().await;
     }
     assert!(paths[0].join("t-0").exists());
     move_to(&node, &paths[1]).await;
     assert!(paths[1].join("t-0").exists() && !produced.is_finished());
-    let asked = fetch(topic_id, peer.epoch, (0, -1), Some(1));
-    assert_eq!(node.client().await.send(&asked, FETCH_VERSION).await.error_code, 0);
+    let request = fetch(topic_id, peer.epoch, (0, -1), Some(1));
+    assert_eq!(node.client().await.send(&request, FETCH_VERSION).await.error_code, 0);
     assert_eq!(produced.await.unwrap(), (Some(ErrorCode::None), 0));
     node.running.stop().await;
 }
 
-/// Apache Kafka was stopped while it moved a partition: what it had copied lies in a directory of its own, and the move
-/// goes on.
+/// Apache Kafka was stopped during a move and left a partial copy in a future replica directory. The move resumes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_that_a_stop_interrupted_goes_on() {
+async fn interrupted_move_resumes_after_restart() {
     const FUTURE: &str = "t-0.0123456789abcdef0123456789abcdef-future";
     let dirs = TempDir::new().unwrap();
     let paths: Vec<_> = ["a", "b"].map(|name| dirs.path().join(name)).into();
@@ -242,15 +241,15 @@ async fn a_move_that_a_stop_interrupted_goes_on() {
         .await;
     let broker = node.running.node.broker().clone();
     let target = broker.log_dirs.opened().iter().find(|dir| dir.dir.path() == paths[to]).unwrap().id;
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
         while broker.partitions.by_id(topic_id, 0).is_ok_and(|handle| handle.dir_id != target) {
-            again.tick().await;
+            poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), moved).await.expect("it moves");
+    tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move completes");
     let moved = broker.partitions.by_id(topic_id, 0).unwrap();
-    assert_eq!(moved.view().recovery_point(), Offset(5), "the copy is durable when the other is deleted");
+    assert_eq!(moved.view().recovery_point(), Offset(5), "the copy must be durable before the source is deleted");
     let mut client = node.client().await;
     assert_eq!(latest(&mut client).await, 5);
     assert!(paths[to].join("t-0").exists() && !paths[to].join(FUTURE).exists());
@@ -258,26 +257,26 @@ async fn a_move_that_a_stop_interrupted_goes_on() {
     let response = client.send(&produce(topic_id, b"v", -1, 1000), 13).await;
     assert_eq!(error_of(&response), (Some(ErrorCode::None), 5));
 
-    // Its log is gone, and the controller has heard that it moved: what was copied is the log.
+    // The source log is deleted and the controller has recorded the move, so the future replica becomes the log.
     let node = node.restart(|| std::fs::rename(paths[to].join("t-0"), paths[to].join(FUTURE)).unwrap()).await;
     assert_eq!(latest(&mut node.client().await).await, 6);
     assert!(paths[to].join("t-0").exists() && !paths[to].join(FUTURE).exists());
 
-    // It is where it was to go: the copy is nobody's.
+    // The partition is already in the target directory, so the future replica is stale.
     let node = node.restart(|| copy(&paths[to].join("t-0"), &paths[to].join(FUTURE))).await;
     let removed = async {
         while paths[to].join(FUTURE).exists() {
-            again.tick().await;
+            poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), removed).await.expect("it is removed");
+    tokio::time::timeout(Duration::from_secs(30), removed).await.expect("the stale copy is removed");
     node.running.stop().await;
 }
 
-/// The broker was killed when a move's target was the partition's log and the former one was not deleted yet. The
-/// controller knows of the former, which may have lost by the crash what the other has.
+/// The broker was killed after the target of a move became the partition's log but before the source was deleted. The
+/// metadata still names the source, which may have lost records in the crash that the target has.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_logs_of_a_partition_the_one_that_goes_further_is_kept() {
+async fn longer_log_is_kept_when_a_crash_leaves_two_copies() {
     let dirs = TempDir::new().unwrap();
     let paths = ["a", "b"].map(|name| dirs.path().join(name));
     let mut node =
@@ -300,13 +299,14 @@ async fn of_two_logs_of_a_partition_the_one_that_goes_further_is_kept() {
             .await;
         assert_eq!(latest(&mut node.client().await).await, 5);
         assert!(paths[kept].join("t-0").exists() && !paths[1 - kept].join("t-0").exists());
-        let aside = |name: &String| name.starts_with("t-0.") && name.ends_with("-stray");
-        assert!(names(&paths[1 - kept]).iter().any(aside));
+        let is_stray = |name: &String| name.starts_with("t-0.") && name.ends_with("-stray");
+        assert!(names(&paths[1 - kept]).iter().any(is_stray));
     }
     node.running.stop().await;
 }
 
-/// A node with two directories, between which a byte a second may move, and a topic with a record in each partition.
+/// Starts a node with two directories and a move rate of one byte per second. Creates a topic with one record in each
+/// partition.
 async fn start_slow(dirs: &TempDir, partitions: i32) -> (TestNode, Uuid) {
     let paths = ["a", "b"].map(|name| dirs.path().join(name));
     let rate = "replica.alter.log.dirs.io.max.bytes.per.second=1";
@@ -322,39 +322,39 @@ async fn start_slow(dirs: &TempDir, partitions: i32) -> (TestNode, Uuid) {
     (node, topic_id)
 }
 
-/// Has a partition move to the other one of two directories.
+/// Starts moving a partition to the other of the two directories.
 fn begin_move(broker: &Arc<Broker>, topic_id: Uuid, index: i32) {
     let handle = broker.partitions.by_id(topic_id, index).unwrap();
     let to = broker.log_dirs.opened().iter().find(|dir| dir.id != handle.dir_id).unwrap().id;
     broker.start_move(&handle, to);
 }
 
-/// Partitions that move at the same time are copied no faster together than one may be.
+/// The rate limit applies to the sum of all concurrent moves.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_moves_keep_to_one_rate_together() {
+async fn concurrent_moves_share_one_rate_limit() {
     let dirs = TempDir::new().unwrap();
     let (node, topic_id) = start_slow(&dirs, 2).await;
     let broker = node.running.node.broker();
     let copied = async |count| {
-        let mut again = tokio::time::interval(Duration::from_millis(5));
+        let mut poll = tokio::time::interval(Duration::from_millis(5));
         let is_begun = |moving: &Arc<Move>| moving.log_end_offset() > Offset(0);
         while broker.log_dir_moves.running().into_iter().filter(is_begun).count() < count {
-            again.tick().await;
+            poll.tick().await;
         }
     };
     begin_move(broker, topic_id, 0);
     copied(1).await;
     begin_move(broker, topic_id, 1);
-    // Only what is copied too fast comes in this time.
+    // The second move can copy data within this time only if it exceeds the rate.
     let early = tokio::time::timeout(Duration::from_millis(300), copied(2)).await;
     node.running.stop().await;
-    assert!(early.is_err(), "the rate is used up");
+    assert!(early.is_err(), "the second move exceeded the rate limit");
 }
 
-/// The runtime's threads for what takes long are for others, too: for names to be looked up, and groups to be loaded.
-/// However many partitions move, they do not take them.
+/// The runtime's blocking threads also resolve host names and load groups. Moves must not occupy all of them, however
+/// many partitions are moving.
 #[test]
-fn moves_leave_the_threads_of_others_alone() {
+fn moves_do_not_exhaust_the_blocking_thread_pool() {
     const THREADS: usize = 8;
     let runtime = Builder::new_multi_thread().max_blocking_threads(THREADS).enable_all().build().unwrap();
     runtime.block_on(async {
@@ -363,19 +363,19 @@ fn moves_leave_the_threads_of_others_alone() {
         (0..THREADS as i32).for_each(|index| begin_move(node.running.node.broker(), topic_id, index));
         let futures =
             |dir: &str| names(&dirs.path().join(dir)).iter().filter(|name| name.ends_with("-future")).count();
-        let mut again = tokio::time::interval(Duration::from_millis(5));
+        let mut poll = tokio::time::interval(Duration::from_millis(5));
         while futures("a") + futures("b") < THREADS {
-            again.tick().await;
+            poll.tick().await;
         }
         let others = tokio::time::timeout(Duration::from_secs(5), tokio::task::spawn_blocking(|| ())).await;
         node.running.stop().await;
-        assert!(others.is_ok(), "no thread is left");
+        assert!(others.is_ok(), "no blocking thread is available");
     });
 }
 
-/// A move that is held up by its rate ends when the broker stops, and goes on at the next start.
+/// A throttled move is interrupted when the broker stops, and resumes at the next start.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_move_does_not_hold_up_a_stop() {
+async fn throttled_move_does_not_delay_shutdown() {
     let dirs = TempDir::new().unwrap();
     let paths: Vec<_> = ["a", "b"].map(|name| dirs.path().join(name)).into();
     let rate = "replica.alter.log.dirs.io.max.bytes.per.second=1";
@@ -390,12 +390,12 @@ async fn a_slow_move_does_not_hold_up_a_stop() {
     client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
     let running = |node: &TestNode| node.running.node.broker().log_dir_moves.running();
     let futures = || names(&paths[to]).iter().filter(|name| name.ends_with("-future")).count();
-    let mut again = tokio::time::interval(Duration::from_millis(5));
+    let mut poll = tokio::time::interval(Duration::from_millis(5));
     while running(&node).iter().all(|moving| moving.log_end_offset() == Offset(0)) {
-        again.tick().await;
+        poll.tick().await;
     }
     let stop = node.restart(|| assert_eq!(futures(), 1));
-    let node = tokio::time::timeout(Duration::from_secs(20), stop).await.expect("it stops at once");
-    assert_eq!(running(&node).len(), 1, "the move goes on");
+    let node = tokio::time::timeout(Duration::from_secs(20), stop).await.expect("the node restarts promptly");
+    assert_eq!(running(&node).len(), 1, "the move must resume");
     node.running.stop().await;
 }

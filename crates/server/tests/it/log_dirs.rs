@@ -1,4 +1,5 @@
-//! Several log directories: one that cannot be used at the start, one that takes nothing new, and who knows of them.
+//! Tests nodes with several log directories: offline and cordoned directories, and their registration with the
+//! controller.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,13 +24,13 @@ use crate::configs::{BROKER, set};
 use crate::node::TestNode;
 use crate::quorum::{CLUSTER, config, format};
 
-/// Formatted directories `a` and `b` of a node; the metadata log lies in `a`.
-struct Two {
+/// The formatted directories `a` and `b` of a node. The metadata log is stored in `a`.
+struct TwoDirs {
     temp: TempDir,
     config: ServerConfig,
 }
 
-impl Two {
+impl TwoDirs {
     fn new(more: &str) -> Self {
         let temp = TempDir::new().unwrap();
         let dirs =
@@ -72,9 +73,9 @@ const BREAKAGES: [fn(&Path); 4] = [
 ];
 
 #[test]
-fn a_directory_that_fails_is_left_offline() {
+fn broken_data_directory_is_opened_as_offline() {
     for break_it in BREAKAGES {
-        let two = Two::new("");
+        let two = TwoDirs::new("");
         break_it(&two.path("b"));
         let opened = two.open().unwrap();
         let data: Vec<&Path> = opened.data.iter().map(|directory| directory.log_dir.path()).collect();
@@ -83,33 +84,33 @@ fn a_directory_that_fails_is_left_offline() {
 }
 
 #[test]
-fn the_metadata_directory_and_one_for_data_must_be_usable() {
+fn open_fails_without_metadata_directory_or_any_data_directory() {
     for break_it in BREAKAGES {
-        let two = Two::new("");
+        let two = TwoDirs::new("");
         break_it(&two.path("a"));
         let error = two.open().unwrap_err();
         assert!(matches!(&error, OpenError::Directory(_)), "{error}");
         assert!(error.to_string().contains(&*two.path("a").to_string_lossy()), "{error}");
     }
 
-    let two = Two::new("metadata.log.dir={}/metadata\n");
+    let two = TwoDirs::new("metadata.log.dir={}/metadata\n");
     break_both(&two);
     assert!(matches!(two.open(), Err(OpenError::NoneUsable)));
-    let mut controller = Two::new("metadata.log.dir={}/metadata\n");
+    let mut controller = TwoDirs::new("metadata.log.dir={}/metadata\n");
     break_both(&controller);
     controller.config.roles.broker = false;
     assert_eq!(controller.open().unwrap().offline.len(), 2);
 }
 
-fn break_both(two: &Two) {
+fn break_both(two: &TwoDirs) {
     replace_by_file(&two.path("a"));
     replace_by_file(&two.path("b"));
 }
 
-/// What may be a mistake of whoever started the node is not taken for a fault of the disk.
+/// A likely operator mistake is reported as an error, not treated as a disk failure.
 #[test]
-fn a_directory_that_is_empty_or_taken_is_refused() {
-    let two = Two::new("");
+fn open_rejects_a_locked_or_unformatted_directory() {
+    let two = TwoDirs::new("");
     let others = two.open().unwrap();
     let error = two.open().unwrap_err();
     assert!(matches!(error, OpenError::Directory(OpenDirError::Locked(_))), "{error}");
@@ -119,8 +120,8 @@ fn a_directory_that_is_empty_or_taken_is_refused() {
 }
 
 #[test]
-fn formatting_leaves_out_what_cannot_be_read() {
-    let two = Two::new("");
+fn format_skips_an_unreadable_directory() {
+    let two = TwoDirs::new("");
     fs::remove_dir_all(two.path("a")).unwrap();
     replace_by_file(&two.path("b"));
     let formatted = format(&two.config, Quorum::Standalone);
@@ -135,10 +136,11 @@ fn formatting_leaves_out_what_cannot_be_read() {
     storage::format(&RealDisk, &two.config, &options, ottla_model::Millis(0), || unreachable!()).unwrap_err();
 }
 
-/// One directory is gone, or a log in it cannot be loaded: the controller takes it for offline and lets nobody lead
-/// there; nothing new is put there nor instead of what lies there. It comes back with what it had.
+/// A directory is missing, or one of its logs cannot be loaded. The controller treats it as offline and leaves its
+/// partitions without a leader. No new partition is placed there, and its partitions are not recreated elsewhere. After
+/// a repair, the directory returns with its data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_starts_without_a_directory_and_gets_it_back() {
+async fn node_starts_with_an_offline_directory_and_uses_it_after_repair() {
     let breakages: [fn(&Path); 2] = [
         |dir| fs::write(dir, "").unwrap(),
         |dir| {
@@ -176,12 +178,12 @@ async fn a_node_starts_without_a_directory_and_gets_it_back() {
         assert_eq!((of(&b).error_code, of(&b).topics.len(), of(&b).total_bytes), (storage_error, 0, -1));
         let topic = AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![0] };
         let dir = AlterReplicaLogDir { path: of(&b).log_dir.clone(), topics: vec![topic] };
-        let answer = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
-        assert_eq!(answer.results[0].partitions[0].error_code, storage_error);
+        let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+        assert_eq!(response.results[0].partitions[0].error_code, storage_error);
 
         let node = node
             .restart(|| {
-                assert!(!b.join(".kafka_cleanshutdown").exists(), "nobody has looked through it");
+                assert!(!b.join(".kafka_cleanshutdown").exists(), "an offline directory was marked clean");
                 let _ = fs::remove_dir_all(&b).or_else(|_| fs::remove_file(&b));
                 fs::rename(&sound, &b).unwrap();
             })
@@ -194,14 +196,14 @@ async fn a_node_starts_without_a_directory_and_gets_it_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cordoned_directory_takes_nothing_new() {
+async fn cordoned_directory_gets_no_new_partitions() {
     let temp = TempDir::new().unwrap();
     let (a, b) = (temp.path().join("a"), temp.path().join("b"));
     let node = TestNode::start(&format!("log.dirs={},{}\n", a.display(), b.display())).await;
     let mut client = node.client().await;
     let cordoned = b.display().to_string();
     assert_eq!(set(&mut client, BROKER, "1", "cordoned.log.dirs", &cordoned).await.0, 0);
-    await_image(&node, "the controller knows", |image| {
+    await_image(&node, "the directory is cordoned in the metadata", |image| {
         let broker = image.cluster.broker(NodeId(1)).unwrap();
         broker.cordoned_directories.as_ref().is_some_and(|cordoned| cordoned.len() == 1)
     })
@@ -212,23 +214,23 @@ async fn a_cordoned_directory_takes_nothing_new() {
     let described = client.send(&DescribeLogDirsRequest { topics: None }, 5).await.results;
     let of = |dir: &Path| described.iter().find(|result| *result.log_dir == *dir.to_string_lossy()).unwrap();
     assert_eq!((of(&a).is_cordoned, of(&b).is_cordoned), (false, true));
-    // Of a topic with a long name the directory could not even be made, which would look like a fault of the disk.
+    // With a long topic name, creating the future replica directory would fail and look like a disk failure.
     let long = "t".repeat(249);
     create_topic(&node, &long, 1).await;
     await_leader(&node, &long, 0, 1).await;
     let topic = |name: &str| AlterReplicaLogDirTopic { name: name.into(), partitions: vec![0] };
     let dir = AlterReplicaLogDir { path: of(&b).log_dir.clone(), topics: vec![topic("t"), topic(&long)] };
-    let answer = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
-    let codes: Vec<i16> = answer.results.iter().map(|topic| topic.partitions[0].error_code).collect();
-    let refused = [ErrorCode::InvalidReplicaAssignment, ErrorCode::InvalidTopicException];
-    assert_eq!(codes, refused.map(ErrorCode::code));
+    let response = client.send(&AlterReplicaLogDirsRequest { dirs: vec![dir] }, 2).await;
+    let codes: Vec<i16> = response.results.iter().map(|topic| topic.partitions[0].error_code).collect();
+    let expected = [ErrorCode::InvalidReplicaAssignment, ErrorCode::InvalidTopicException];
+    assert_eq!(codes, expected.map(ErrorCode::code));
     node.running.stop().await;
 }
 
-/// A cluster of an old metadata.version knows no directories; when it is raised the broker tells its own, without which
-/// nobody would learn what a disk that fails takes away.
+/// An old metadata.version does not track directories. After an upgrade the broker must report its directories, or the
+/// controller could not determine which partitions a disk failure affects.
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_are_told_once_the_cluster_keeps_them_apart() {
+async fn broker_reports_directories_after_metadata_version_upgrade() {
     let node = TestNode::of_release("3.6", "broker.heartbeat.interval.ms=100\n").await;
     create_topic(&node, "t", 1).await;
     await_leader(&node, "t", 0, 1).await;
@@ -274,7 +276,7 @@ pub async fn create_topic(node: &TestNode, name: &str, partitions: i32) {
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
 }
 
-/// Waits until the metadata has this leader.
+/// Waits until the metadata shows `leader` as the partition's leader.
 async fn await_leader(node: &TestNode, topic: &str, partition: i32, leader: i32) {
     await_image(node, &format!("{topic}-{partition} is led by {leader}"), |image| {
         let topic = image.topics.by_name(topic);
@@ -283,13 +285,13 @@ async fn await_leader(node: &TestNode, topic: &str, partition: i32, leader: i32)
     .await;
 }
 
-async fn await_image(node: &TestNode, what: &str, is_so: impl Fn(&MetadataImage) -> bool) {
+async fn await_image(node: &TestNode, expectation: &str, condition: impl Fn(&MetadataImage) -> bool) {
     let mut metadata = node.running.node.metadata().clone();
     let waited = async {
-        while !is_so(&metadata.image()) {
+        while !condition(&metadata.image()) {
             metadata.changed().await;
         }
     };
     let waited = tokio::time::timeout(Duration::from_secs(30), waited).await;
-    waited.unwrap_or_else(|_| panic!("{what}"));
+    waited.unwrap_or_else(|_| panic!("timed out waiting until {expectation}"));
 }

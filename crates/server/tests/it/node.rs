@@ -1,5 +1,5 @@
-//! A node of both roles in this process, on temporary directories and free ports, and a client that sends it
-//! raw requests.
+//! Test fixtures: an in-process combined node on temporary directories and free ports, and a client that sends raw
+//! requests.
 
 use bytes::Bytes;
 use ottla_commit_log::RealDisk;
@@ -14,8 +14,8 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Brokers that tests register send no heartbeats.
-const PATIENT: &str = "broker.session.timeout.ms=600000\n";
+/// A long session timeout, because the fake brokers that tests register send no periodic heartbeats.
+const LONG_SESSION: &str = "broker.session.timeout.ms=600000\n";
 
 pub struct TestNode {
     pub running: RunningNode,
@@ -28,12 +28,12 @@ fn config_of(text: &str) -> ServerConfig {
 }
 
 impl TestNode {
-    /// Node 1, with `extra` settings.
+    /// Starts node 1 with the additional configs in `extra`.
     pub async fn start(extra: &str) -> Self {
         Self::start_with(Environment::default(), None, extra).await
     }
 
-    /// Formatted as `release` of Apache Kafka would.
+    /// Starts a node whose storage is formatted for the Apache Kafka version `release`.
     pub async fn of_release(release: &str, extra: &str) -> Self {
         Self::start_with(Environment::default(), Some(release), extra).await
     }
@@ -48,7 +48,7 @@ impl TestNode {
             "node.id=1\nprocess.roles=broker,controller\n\
              listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
-             log.dirs={}\n{PATIENT}{extra}",
+             log.dirs={}\n{LONG_SESSION}{extra}",
             dir.path().join("data").display()
         );
         let config = config_of(&text);
@@ -63,19 +63,19 @@ impl TestNode {
         Self { running: RunningNode::start_in(environment, config).await.unwrap(), dir, config: text }
     }
 
-    /// Stops and starts; `meanwhile` finds its directories left alone.
-    pub async fn restart(self, meanwhile: impl FnOnce()) -> Self {
+    /// Restarts the node and calls `while_stopped` in between, when its directories are not in use.
+    pub async fn restart(self, while_stopped: impl FnOnce()) -> Self {
         self.running.stop().await;
-        meanwhile();
+        while_stopped();
         Self { running: RunningNode::start(config_of(&self.config)).await.unwrap(), ..self }
     }
 
-    /// The log directory.
+    /// Returns the path of the log directory.
     pub fn data_dir(&self) -> std::path::PathBuf {
         self.dir.path().join("data")
     }
 
-    /// The names of what lies in the log directory.
+    /// Returns the names of the entries in the log directory.
     pub fn data(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.dir.path().join("data")).unwrap();
         entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned()).collect()
@@ -105,7 +105,7 @@ impl Client {
         self.answer::<R>(version).await
     }
 
-    /// The next answer.
+    /// Reads the next response.
     pub async fn answer<R: Request>(&mut self, version: i16) -> R::Response {
         let size = self.0.read_i32().await.unwrap();
         let mut frame = vec![0; size as usize];
@@ -116,12 +116,12 @@ impl Client {
     }
 }
 
-/// A request as it is sent.
+/// Encodes a request as a complete frame.
 pub fn frame_of<R: Request>(request: &R, version: i16) -> Vec<u8> {
     let segments = encode_request(request, version, 7, Some("test".into())).unwrap();
     let bytes = segments.into_iter().map(|segment| match segment {
         Segment::Bytes(bytes) => bytes,
-        Segment::External { .. } => panic!("a request without files"),
+        Segment::External { .. } => panic!("unexpected file segment in a request"),
     });
     bytes.collect::<Vec<_>>().concat()
 }

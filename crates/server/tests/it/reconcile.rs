@@ -1,4 +1,4 @@
-//! A topic that is deleted and created again under its name before a broker has heard of either.
+//! Tests a topic that is deleted and recreated under the same name before the broker has applied either change.
 
 use ottla_commit_log::LogConfig;
 use ottla_metadata::{MetadataDelta, MetadataImage};
@@ -10,17 +10,17 @@ use ottla_server::broker::reconcile::Reconciler;
 use crate::node::TestNode;
 use crate::replication::{error_of, produce, stamped};
 
-/// Topics in the order in which they are there, all of one name: each is deleted in the image that has the next. Their
-/// ids do not ascend.
+/// The ids of successive topics with the same name. Each is deleted in the image that creates the next. The ids are not
+/// in ascending order.
 const IDS: [Uuid; 3] = [Uuid::from_u128(5 << 80), Uuid::from_u128(9 << 80), Uuid::from_u128(2 << 80)];
 
-/// A broker that acts on images made by the test.
-struct Told {
+/// A broker that applies metadata images built by the test.
+struct Harness {
     node: TestNode,
     image: MetadataImage,
 }
 
-impl Told {
+impl Harness {
     async fn new() -> Self {
         let node = TestNode::start("").await;
         let image = MetadataImage::clone(&node.running.node.image());
@@ -41,7 +41,7 @@ impl Told {
         reconciler
     }
 
-    /// The image with `records`; who acts on it is told what they change.
+    /// Applies `records` to the image and passes the changes to `reconciler`, if there is one.
     fn replay(&mut self, records: Vec<MetadataRecord>, reconciler: Option<&mut Reconciler>) {
         let mut delta = MetadataDelta::new(&self.image);
         records.iter().for_each(|record| delta.replay(record).unwrap());
@@ -66,7 +66,7 @@ impl Told {
         vec![TopicRecord { name: "t".into(), topic_id }.into(), partition.into()]
     }
 
-    /// Where a record comes to lie.
+    /// Produces a record and returns its offset.
     async fn produce(&self, topic_id: Uuid) -> i64 {
         let response = self.node.client().await.send(&produce(topic_id, b"v", 1, 1000), 13).await;
         let (error, offset) = error_of(&response);
@@ -80,41 +80,41 @@ impl Told {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_in_the_place_of_another_begins_empty_and_stays() {
-    let mut told = Told::new().await;
-    let mut reconciler = told.load();
-    told.replay(told.created(IDS[0]), Some(&mut reconciler));
-    assert_eq!(told.produce(IDS[0]).await, 0);
+async fn recreated_topic_starts_empty_and_is_not_deleted_with_the_old_one() {
+    let mut harness = Harness::new().await;
+    let mut reconciler = harness.load();
+    harness.replay(harness.created(IDS[0]), Some(&mut reconciler));
+    assert_eq!(harness.produce(IDS[0]).await, 0);
     for ids in IDS.windows(2) {
         let removed = RemoveTopicRecord { topic_id: ids[0] };
-        told.replay([vec![removed.into()], told.created(ids[1])].concat(), Some(&mut reconciler));
-        assert_eq!(told.produce(ids[1]).await, 0);
-        assert_eq!(told.dirs_ending("t-0"), 1);
+        harness.replay([vec![removed.into()], harness.created(ids[1])].concat(), Some(&mut reconciler));
+        assert_eq!(harness.produce(ids[1]).await, 0);
+        assert_eq!(harness.dirs_ending("t-0"), 1);
     }
-    assert_eq!(told.dirs_ending("-delete"), 2);
-    told.node.running.stop().await;
+    assert_eq!(harness.dirs_ending("-delete"), 2);
+    harness.node.running.stop().await;
 }
 
-/// The same between the broker's start, when its logs are loaded, and the first image that it acts on; there need
-/// not be another topic.
+/// The topic is deleted after the broker has loaded its logs but before it applies its first image. Covers the cases
+/// with and without a new topic of the same name.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_was_found_goes_with_its_topic() {
+async fn loaded_log_is_deleted_when_first_image_lacks_its_topic() {
     for successor in [None, Some(IDS[1])] {
-        let mut told = Told::new().await;
-        let dir = &told.node.running.node.broker().log_dirs.opened()[0].dir;
+        let mut harness = Harness::new().await;
+        let dir = &harness.node.running.node.broker().log_dirs.opened()[0].dir;
         let name = TopicPartition::new("t", 0);
         let mut log = dir.create_log(&name, IDS[0], LogConfig::default(), Millis(1)).unwrap();
         log.append_as_follower([Batch::parse(&stamped(b"v", 0, 0)).unwrap()], Millis(1)).unwrap();
         drop(log);
-        told.replay(told.created(IDS[0]), None);
-        let mut reconciler = told.load();
-        told.replay(vec![RemoveTopicRecord { topic_id: IDS[0] }.into()], None);
-        let created = successor.map(|topic_id| told.created(topic_id));
-        told.replay(created.unwrap_or_default(), Some(&mut reconciler));
+        harness.replay(harness.created(IDS[0]), None);
+        let mut reconciler = harness.load();
+        harness.replay(vec![RemoveTopicRecord { topic_id: IDS[0] }.into()], None);
+        let created = successor.map(|topic_id| harness.created(topic_id));
+        harness.replay(created.unwrap_or_default(), Some(&mut reconciler));
         if let Some(topic_id) = successor {
-            assert_eq!(told.produce(topic_id).await, 0);
+            assert_eq!(harness.produce(topic_id).await, 0);
         }
-        assert_eq!((told.dirs_ending("t-0"), told.dirs_ending("-delete")), (successor.iter().count(), 1));
-        told.node.running.stop().await;
+        assert_eq!((harness.dirs_ending("t-0"), harness.dirs_ending("-delete")), (successor.iter().count(), 1));
+        harness.node.running.stop().await;
     }
 }

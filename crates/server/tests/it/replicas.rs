@@ -1,5 +1,5 @@
-//! Three brokers with replicated partitions: what was acknowledged outlives every leader, and all replicas' files are
-//! the same bytes in the end.
+//! Tests replicated partitions on three brokers: acknowledged records survive every leader change, and the segment
+//! files of all replicas end up identical.
 
 use std::collections::HashMap;
 use std::fs;
@@ -18,13 +18,13 @@ use crate::cluster::{Cluster, Voters, within};
 use crate::quorum::create;
 
 const PARTITIONS: i32 = 4;
-/// `replica.lag.time.max.ms`: so long would be waited for a replica that nobody knows to be gone.
+/// `replica.lag.time.max.ms`: how long a leader would wait for a replica whose shutdown was not reported.
 const LAG_TIME: Duration = Duration::from_secs(30);
 
-/// A producer with one request at a time, which goes to whoever leads.
+/// A producer that sends one request at a time to the partition's current leader.
 struct Producer {
     clients: HashMap<NodeId, NodeClient>,
-    /// Partition, offset and value of what was acknowledged.
+    /// The partition, offset and value of each acknowledged record.
     acknowledged: Vec<(i32, i64, String)>,
     next: usize,
 }
@@ -73,16 +73,16 @@ impl Producer {
         // A broker that stops closes its connections; the next attempt opens another one.
         let response = client.call(&request).await.ok()?;
         self.clients.insert(leader, client);
-        let answer = &response.responses[0].partition_responses[0];
-        match ErrorCode::from_code(answer.error_code) {
-            Some(ErrorCode::None) => Some(answer.base_offset),
+        let result = &response.responses[0].partition_responses[0];
+        match ErrorCode::from_code(result.error_code) {
+            Some(ErrorCode::None) => Some(result.base_offset),
             Some(error) if error.is_retriable() => None,
             error => panic!("{error:?}"),
         }
     }
 }
 
-/// All segments of a partition, one after the other.
+/// Returns the concatenated segment files of a replica.
 fn bytes_of(cluster: &Cluster, node: usize, partition: i32) -> Vec<u8> {
     let dir = cluster.dir.path().join(node.to_string()).join(format!("orders-{partition}"));
     let mut segments: Vec<_> = fs::read_dir(&dir)
@@ -94,7 +94,7 @@ fn bytes_of(cluster: &Cluster, node: usize, partition: i32) -> Vec<u8> {
     segments.iter().flat_map(|path: &std::path::PathBuf| fs::read::<&Path>(path).unwrap()).collect()
 }
 
-fn is_whole(cluster: &Cluster) -> bool {
+fn is_fully_replicated(cluster: &Cluster) -> bool {
     cluster.running().count() == 3
         && cluster.running().all(|(_, running)| {
             let image = running.node.image();
@@ -112,7 +112,7 @@ fn is_whole(cluster: &Cluster) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_on_every_replica_when_leaders_have_come_and_gone() {
+async fn acknowledged_records_are_on_every_replica_after_rolling_restart() {
     let extra = "min.insync.replicas=2\nreplica.fetch.wait.max.ms=100\n";
     let mut cluster = Cluster::start(3, Voters::Dynamic, extra).await;
     let mut request = CreateTopicsRequest { timeout_ms: 30_000, ..create("orders", PARTITIONS) };
@@ -129,13 +129,13 @@ async fn what_was_acknowledged_is_on_every_replica_when_leaders_have_come_and_go
         producer.produce(&cluster, 50).await;
         assert!(
             stopped.elapsed() < LAG_TIME / 3,
-            "{:?} for what a stopped broker has not",
+            "producing took {:?} while a broker was stopped",
             stopped.elapsed()
         );
         cluster.launch(node).await;
         producer.produce(&cluster, 50).await;
         within(async {
-            while !is_whole(&cluster) {
+            while !is_fully_replicated(&cluster) {
                 tokio::task::yield_now().await;
             }
         })
@@ -155,7 +155,7 @@ async fn what_was_acknowledged_is_on_every_replica_when_leaders_have_come_and_go
             }
         }
         for (_, offset, value) in producer.acknowledged.iter().filter(|(index, ..)| *index == partition) {
-            assert_eq!(values.get(offset), Some(value), "at {offset} of {partition}");
+            assert_eq!(values.get(offset), Some(value), "offset {offset} of partition {partition}");
         }
     }
     for node in 1..=3 {

@@ -1,4 +1,4 @@
-//! A node that replicates with a broker played by the test: first as its leader, then as its follower.
+//! Tests a node that replicates with a fake broker, first as its leader and then as its follower.
 
 use std::time::Duration;
 
@@ -38,10 +38,10 @@ use crate::quorum::create;
 
 pub const PEER: i32 = 2;
 pub const FETCH_VERSION: i16 = 17;
-/// What asks ListOffsets for the record with the largest timestamp.
+/// The ListOffsets timestamp that selects the record with the largest timestamp.
 const MAX_TIMESTAMP: i64 = -3;
 
-/// The other broker, as the controller knows it.
+/// A fake broker that is registered with the controller.
 pub struct Peer {
     id: i32,
     controller: Client,
@@ -75,11 +75,11 @@ impl Peer {
         let response = controller.send(&request, 4).await;
         assert_eq!(response.error_code, 0);
         let mut peer = Self { id, controller, epoch: response.broker_epoch };
-        assert!(!peer.heartbeat(false).await, "unfenced at once");
+        assert!(!peer.heartbeat(false).await, "the first heartbeat must unfence the broker");
         peer
     }
 
-    /// Whether it is fenced.
+    /// Sends a heartbeat and returns whether the broker is fenced.
     async fn heartbeat(&mut self, want_fence: bool) -> bool {
         let request = BrokerHeartbeatRequest {
             broker_id: self.id,
@@ -95,7 +95,7 @@ impl Peer {
 }
 
 impl Peer {
-    /// As the leader, has the controller change the in-sync set of partition 0; the node knows when this returns.
+    /// Sends AlterPartition as the leader of partition 0, and waits until the node's metadata has the new ISR.
     async fn alter_isr(&mut self, node: &TestNode, topic_id: Uuid, isr: &[i32], partition_epoch: i32) {
         let member = |id: &i32| BrokerState { broker_id: *id, broker_epoch: -1 };
         let partition = AlterPartitionRequestPartitionData {
@@ -132,7 +132,7 @@ pub async fn create_topic(node: &TestNode, replicas: &[i32], configs: &[(&str, &
     created.topic_id
 }
 
-/// A topic whose partitions the node leads, and [`PEER`] follows.
+/// Creates a topic whose partitions have the node as leader and [`PEER`] as follower.
 async fn create_partitions(node: &TestNode, count: i32) -> Uuid {
     let assignment =
         |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![1, PEER] };
@@ -154,7 +154,7 @@ pub fn batch(value: &[u8]) -> Bytes {
     builder.build()
 }
 
-/// A batch as a leader has it in its log.
+/// Returns a batch with its offset and leader epoch set, as stored in a leader's log.
 pub fn stamped(value: &[u8], offset: i64, epoch: i32) -> Bytes {
     let batch = Batch::parse(&batch(value)).unwrap();
     StampedBatch::restamp(batch, Offset(offset), LeaderEpoch(epoch)).to_bytes()
@@ -203,26 +203,26 @@ pub async fn latest(client: &mut Client) -> i64 {
     offset_at(client, -1).await
 }
 
-/// As ListOffsets answers a time, or what stands for one. A node that has just started may not know yet what it leads.
+/// Sends ListOffsets for a time or a special timestamp. Retries until a node that has just started becomes leader.
 async fn offset_at(client: &mut Client, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp };
     let topic = ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let leads = async {
         loop {
-            let answer = client.send(&request, 7).await.topics[0].partitions[0].clone();
-            if answer.error_code != ErrorCode::NotLeaderOrFollower.code() {
-                return answer.offset;
+            let listed = client.send(&request, 7).await.topics[0].partitions[0].clone();
+            if listed.error_code != ErrorCode::NotLeaderOrFollower.code() {
+                return listed.offset;
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), leads).await.expect("the partition has its leader")
+    tokio::time::timeout(Duration::from_secs(30), leads).await.expect("the node becomes leader")
 }
 
-/// What was produced with acks=all is acknowledged when the follower asks for what comes behind it, and not before;
-/// without enough replicas it is refused; a follower that is back is let in again.
+/// With acks=all, a record is acknowledged only when the follower fetches past it. Produce requests are rejected while
+/// the ISR is too small, and a follower that returns is added to the ISR again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_acknowledges_what_its_follower_has() {
+async fn leader_acknowledges_records_only_after_follower_has_them() {
     let node = TestNode::start("offsets.topic.replication.factor=1\n").await;
     let mut peer = Peer::register(&node, PEER, 9).await;
     let topic_id = create_topic(&node, &[1, PEER], &[("min.insync.replicas", "2")]).await;
@@ -230,7 +230,7 @@ async fn a_leader_acknowledges_what_its_follower_has() {
     let mut client = node.client().await;
     let mut follower = node.client().await;
 
-    // Nobody fetches: the request's time runs out, and nothing shows.
+    // The follower does not fetch, so the request times out and the record is not visible.
     let response = producer.send(&produce(topic_id, b"a", -1, 50), 13).await;
     assert_eq!(error_of(&response).0, Some(ErrorCode::RequestTimedOut));
     assert_eq!(latest(&mut client).await, 0);
@@ -243,16 +243,16 @@ async fn a_leader_acknowledges_what_its_follower_has() {
     assert_eq!((data.error_code, data.high_watermark), (0, 0));
     assert!(!data.records.as_ref().unwrap().is_empty());
 
-    // It has the first record, which is committed then.
-    let asked = fetch(topic_id, peer.epoch, (session, 1), Some(1));
-    assert_eq!(follower.send(&asked, FETCH_VERSION).await.error_code, 0);
+    // The follower fetches past the first record, which commits it.
+    let request = fetch(topic_id, peer.epoch, (session, 1), Some(1));
+    assert_eq!(follower.send(&request, FETCH_VERSION).await.error_code, 0);
     assert_eq!(latest(&mut client).await, 1);
     assert_eq!(offset_at(&mut client, MAX_TIMESTAMP).await, 0);
     let produced = tokio::spawn(async move {
         let response = producer.send(&produce(topic_id, b"b", -1, 30_000), 13).await;
         error_of(&response)
     });
-    // A session that names nothing is told what came; asking for what is behind it acknowledges it.
+    // An empty incremental fetch returns the new record. Fetching past it acknowledges it.
     let mut epoch = 2;
     let has_records = |response: &FetchResponse| {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -264,49 +264,49 @@ async fn a_leader_acknowledges_what_its_follower_has() {
         epoch += 1;
     }
     assert_eq!(latest(&mut client).await, 1, "not committed yet");
-    let asked = fetch(topic_id, peer.epoch, (session, epoch + 1), Some(2));
-    assert_eq!(follower.send(&asked, FETCH_VERSION).await.error_code, 0);
+    let request = fetch(topic_id, peer.epoch, (session, epoch + 1), Some(2));
+    assert_eq!(follower.send(&request, FETCH_VERSION).await.error_code, 0);
     assert_eq!(produced.await.unwrap(), (Some(ErrorCode::None), 1));
 
-    // Fenced, it leaves the in-sync set, and what is too little refuses.
+    // The fenced follower leaves the ISR, which is then too small for produce requests.
     assert!(peer.heartbeat(true).await);
     let mut producer = node.client().await;
-    let refused = async {
+    let rejected = async {
         loop {
             let response = producer.send(&produce(topic_id, b"c", -1, 10), 13).await;
             match error_of(&response).0 {
                 Some(ErrorCode::NotEnoughReplicas) => break,
-                // Taken before the metadata came.
+                // Appended before the ISR change reached the leader.
                 error => assert_eq!(error, Some(ErrorCode::RequestTimedOut)),
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), refused).await.expect("refused in the end");
+    tokio::time::timeout(Duration::from_secs(30), rejected).await.expect("produce is rejected");
 
-    // Back, it asks for the log's end and is let in.
+    // The unfenced follower fetches up to the log end offset and rejoins the ISR.
     assert!(!peer.heartbeat(false).await);
     let accepted = async {
         loop {
-            let asked = fetch(topic_id, peer.epoch, (0, 0), Some(2));
-            let response = follower.send(&asked, FETCH_VERSION).await;
+            let request = fetch(topic_id, peer.epoch, (0, 0), Some(2));
+            let response = follower.send(&request, FETCH_VERSION).await;
             let data = &response.responses[0].partitions[0];
             let records = data.records.clone().unwrap_or_default().to_bytes().unwrap_or_default();
-            let behind = 2 + ottla_record::Batches::new(records).count() as i64;
-            let asked = fetch(topic_id, peer.epoch, (response.session_id, 1), Some(behind));
-            follower.send(&asked, FETCH_VERSION).await;
+            let log_end = 2 + ottla_record::Batches::new(records).count() as i64;
+            let request = fetch(topic_id, peer.epoch, (response.session_id, 1), Some(log_end));
+            follower.send(&request, FETCH_VERSION).await;
             let response = producer.send(&produce(topic_id, b"d", -1, 1), 13).await;
             if error_of(&response).0 != Some(ErrorCode::NotEnoughReplicas) {
                 break;
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), accepted).await.expect("in sync again");
+    tokio::time::timeout(Duration::from_secs(30), accepted).await.expect("the ISR expands");
     node.running.stop().await;
 }
 
-/// Where consumers read from followers, these hear at once how far records are committed, though there are no more.
+/// With follower fetching enabled, followers receive a new high watermark immediately, even without new records.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_is_read_from_is_told_at_once_what_is_committed() {
+async fn high_watermark_is_sent_immediately_when_consumers_fetch_from_followers() {
     let selector = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n";
     let node = TestNode::start(selector).await;
     let peer = Peer::register(&node, PEER, 9).await;
@@ -314,16 +314,16 @@ async fn a_follower_that_is_read_from_is_told_at_once_what_is_committed() {
     node.client().await.send(&produce(topic_id, b"a", 1, 1000), 13).await;
     let mut follower = node.client().await;
     let response = follower.send(&fetch(topic_id, peer.epoch, (0, 0), Some(0)), FETCH_VERSION).await;
-    let mut asked = fetch(topic_id, peer.epoch, (response.session_id, 1), Some(1));
-    asked.max_wait_ms = 600_000;
-    let told = tokio::time::timeout(Duration::from_secs(30), follower.send(&asked, FETCH_VERSION)).await;
-    assert_eq!(told.expect("an answer").responses[0].partitions[0].high_watermark, 1);
+    let mut request = fetch(topic_id, peer.epoch, (response.session_id, 1), Some(1));
+    request.max_wait_ms = 600_000;
+    let result = tokio::time::timeout(Duration::from_secs(30), follower.send(&request, FETCH_VERSION)).await;
+    assert_eq!(result.expect("the fetch returns").responses[0].partitions[0].high_watermark, 1);
 }
 
-/// A high watermark goes with its partition's next records. Where none come it is told all the same: to a follower
-/// whose fetch has waited to its end, and to one whose fetches never do, as other partitions keep it busy.
+/// The high watermark normally travels with a partition's next records. Without records it is still sent, both when a
+/// fetch times out and when other partitions are so busy that no fetch ever does.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_hears_what_is_committed_of_a_partition_that_has_fallen_silent() {
+async fn follower_receives_high_watermark_of_an_idle_partition() {
     for is_busy in [false, true] {
         let node = TestNode::start("").await;
         let peer = Peer::register(&node, PEER, 9).await;
@@ -336,34 +336,34 @@ async fn a_follower_hears_what_is_committed_of_a_partition_that_has_fallen_silen
         let other = FetchPartition { partition: 1, ..both.topics[0].partitions[0].clone() };
         both.topics[0].partitions.push(other);
         let session = follower.send(&both, FETCH_VERSION).await.session_id;
-        let told = async {
+        let received = async {
             for epoch in 1.. {
-                let mut asked = fetch(topic_id, peer.epoch, (session, epoch), (epoch == 1).then_some(1));
-                asked.max_wait_ms = if is_busy { 600_000 } else { 1 };
+                let mut request = fetch(topic_id, peer.epoch, (session, epoch), (epoch == 1).then_some(1));
+                request.max_wait_ms = if is_busy { 600_000 } else { 1 };
                 if is_busy {
                     producer.send(&busy, 13).await;
                 }
-                let response = follower.send(&asked, FETCH_VERSION).await;
+                let response = follower.send(&request, FETCH_VERSION).await;
                 let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
                 if partitions.any(|data| (data.partition_index, data.high_watermark) == (0, 1)) {
                     break;
                 }
-                assert!(is_busy, "told at the end of the wait");
+                assert!(is_busy, "a fetch that times out must return the high watermark");
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), told).await.expect("told in the end");
+        tokio::time::timeout(Duration::from_secs(30), received).await.expect("the high watermark arrives");
     }
 }
 
-/// A batch larger than what a partition may bring goes first and alone: its turn comes though others always have more.
+/// A batch above the partition's fetch limit is sent first and alone. It gets a turn even if others always have data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_batch_gets_to_followers_of_busy_partitions() {
+async fn oversized_batch_reaches_follower_while_other_partitions_are_busy() {
     let node = TestNode::start("").await;
     let peer = Peer::register(&node, PEER, 9).await;
     let topic_id = create_partitions(&node, 3).await;
     let mut client = node.client().await;
     let mut session = (0, 0);
-    let mut came = Vec::new();
+    let mut returned = Vec::new();
     for round in 0..3 {
         for (partition, bytes) in [(0, 100), (1, 5000), (2, 100)] {
             if partition != 1 || round == 0 {
@@ -379,21 +379,21 @@ async fn a_large_batch_gets_to_followers_of_busy_partitions() {
         *named = [0, 1, 2].into_iter().filter(|at| *at != 1 || round == 0).map(with).collect();
         let response = client.send(&request, FETCH_VERSION).await;
         session = (response.session_id, session.1 + 1);
-        let brought = response.responses.iter().flat_map(|topic| &topic.partitions);
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let with_records =
-            brought.filter(|data| data.records.as_ref().is_some_and(|records| !records.is_empty()));
-        came.push(with_records.map(|data| data.partition_index).collect::<Vec<_>>());
+            partitions.filter(|data| data.records.as_ref().is_some_and(|records| !records.is_empty()));
+        returned.push(with_records.map(|data| data.partition_index).collect::<Vec<_>>());
     }
-    assert!(came.iter().any(|partitions| partitions.contains(&1)), "{came:?}");
+    assert!(returned.iter().any(|partitions| partitions.contains(&1)), "{returned:?}");
     node.running.stop().await;
 }
 
-/// There is memory for no more than two large requests: a third one finds it free, though the first still wait for a
-/// follower that asks for nothing more.
+/// The memory pool fits at most two large requests. A third is still read while the first two wait for a follower that
+/// does not advance.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_waits_for_a_follower_holds_no_memory_of_its_request() {
-    let settings = "socket.request.max.bytes=1000000\nqueued.max.request.bytes=1000000\n";
-    let node = TestNode::start(settings).await;
+async fn produce_request_releases_its_memory_while_waiting_for_follower() {
+    let config = "socket.request.max.bytes=1000000\nqueued.max.request.bytes=1000000\n";
+    let node = TestNode::start(config).await;
     let peer = Peer::register(&node, PEER, 9).await;
     let topic_id = create_topic(&node, &[1, PEER], &[]).await;
     let mut request = produce(topic_id, &[7; 700_000], -1, 600_000);
@@ -401,24 +401,24 @@ async fn what_waits_for_a_follower_holds_no_memory_of_its_request() {
     let mut producer = node.client().await;
     producer.stream().write_all(&frame_of(&request, 12).repeat(3)).await.unwrap();
     let mut follower = node.client().await;
-    let all_have_come = async {
+    let all_appended = async {
         loop {
-            let mut asked = fetch(topic_id, peer.epoch, (0, -1), Some(0));
-            asked.max_bytes = i32::MAX;
-            asked.topics[0].partitions[0].partition_max_bytes = i32::MAX;
-            let mut response = follower.send(&asked, FETCH_VERSION).await;
+            let mut request = fetch(topic_id, peer.epoch, (0, -1), Some(0));
+            request.max_bytes = i32::MAX;
+            request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+            let mut response = follower.send(&request, FETCH_VERSION).await;
             let records = response.responses.remove(0).partitions.remove(0).records.unwrap_or_default();
             if ottla_record::Batches::new(records.to_bytes().unwrap_or_default()).count() == 3 {
                 break;
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), all_have_come).await.expect("the third one's records");
+    tokio::time::timeout(Duration::from_secs(30), all_appended).await.expect("all batches arrive");
 }
 
-/// A throttled follower that is not in sync gets no more than the rate allows; one in sync gets everything.
+/// A throttled follower outside the ISR is limited to the rate. A follower in the ISR is not limited.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_throttled_follower_waits_until_it_is_in_sync() {
+async fn leader_throttles_follower_only_outside_the_isr() {
     let node = TestNode::start("leader.replication.throttled.rate=1\n").await;
     let mut peer = Peer::register(&node, PEER, 9).await;
     let topic_id = create_topic(&node, &[1, PEER], &[("leader.replication.throttled.replicas", "0:1")]).await;
@@ -426,26 +426,26 @@ async fn a_throttled_follower_waits_until_it_is_in_sync() {
     let mut follower = node.client().await;
     let response = client.send(&produce(topic_id, b"a", 1, 1000), 13).await;
     assert_eq!(error_of(&response), (Some(ErrorCode::None), 0));
-    let asked = fetch(topic_id, peer.epoch, (0, -1), Some(0));
+    let request = fetch(topic_id, peer.epoch, (0, -1), Some(0));
     let records = async |follower: &mut Client| {
-        let response = follower.send(&asked, FETCH_VERSION).await;
+        let response = follower.send(&request, FETCH_VERSION).await;
         let data = &response.responses[0].partitions[0];
         assert_eq!(data.error_code, 0);
         data.records.as_ref().unwrap().len()
     };
     assert!(records(&mut follower).await > 0);
-    assert!(records(&mut follower).await > 0, "in sync it is not held back");
-    // Fenced, it is in sync no more, and what it was sent counts.
+    assert!(records(&mut follower).await > 0, "a follower in the ISR must not be throttled");
+    // The fenced follower leaves the ISR, and the bytes already sent to it count against the rate.
     assert!(peer.heartbeat(true).await);
-    let held_back = async { while records(&mut follower).await > 0 {} };
-    tokio::time::timeout(Duration::from_secs(30), held_back).await.expect("held back");
+    let throttling = async { while records(&mut follower).await > 0 {} };
+    tokio::time::timeout(Duration::from_secs(30), throttling).await.expect("throttling starts");
     node.running.stop().await;
 }
 
 /// The test's side of a fetcher's connection.
 struct FakeLeader(TcpStream);
 
-enum Asked {
+enum Received {
     Fetch(FetchRequest),
     ListOffsets(i64),
 }
@@ -459,13 +459,13 @@ impl FakeLeader {
         let (key, header) = header;
         let version = header.request_api_version;
         for segment in encode_response(*key, version, header.correlation_id, response).unwrap() {
-            let Segment::Bytes(bytes) = segment else { panic!("an answer without files") };
+            let Segment::Bytes(bytes) = segment else { panic!("unexpected file segment in a response") };
             self.0.write_all(&bytes).await.unwrap();
         }
     }
 
-    /// The next request but ApiVersions.
-    async fn next(&mut self) -> ((ApiKey, RequestHeader), Asked) {
+    /// Returns the next request other than ApiVersions, which it handles itself.
+    async fn next(&mut self) -> ((ApiKey, RequestHeader), Received) {
         loop {
             let size = self.0.read_i32().await.unwrap();
             let mut frame = vec![0; size as usize];
@@ -493,38 +493,38 @@ impl FakeLeader {
                 }
                 ApiKey::Fetch => {
                     let request = FetchRequest::decode(&mut body, version).unwrap();
-                    return (header, Asked::Fetch(request));
+                    return (header, Received::Fetch(request));
                 }
                 ApiKey::ListOffsets => {
                     let request = ListOffsetsRequest::decode(&mut body, version).unwrap();
                     let partition = &request.topics[0].partitions[0];
-                    return (header, Asked::ListOffsets(partition.timestamp));
+                    return (header, Received::ListOffsets(partition.timestamp));
                 }
-                key => panic!("asked for {key:?}"),
+                key => panic!("unexpected {key:?} request"),
             }
         }
     }
 
-    /// Expects a fetch that names the partition; passes over those that name nothing.
+    /// Waits for a fetch that names the partition. Sends empty responses to fetches that name no partition.
     async fn fetched(&mut self, topic_id: Uuid) -> ((ApiKey, RequestHeader), FetchPartition, (i32, i32)) {
         loop {
-            let (header, asked) = self.next().await;
-            let Asked::Fetch(request) = asked else { panic!("a fetch") };
+            let (header, request) = self.next().await;
+            let Received::Fetch(request) = request else { panic!("expected a Fetch request") };
             assert_eq!(request.replica_state.replica_id, 1);
             assert!(request.replica_state.replica_epoch >= 0);
             let session = (request.session_id, request.session_epoch);
             match request.topics.into_iter().flat_map(|topic| topic.partitions).next() {
                 Some(partition) => return (header, partition, session),
-                None => self.reply(&header, &answer(topic_id, None)).await,
+                None => self.reply(&header, &fetch_response(topic_id, None)).await,
             }
         }
     }
 
-    /// Expects a fetch that names two partitions. There is no session, so each names all that are not held back.
+    /// Waits for a fetch that names two partitions. Without a session, each fetch names all that are not delayed.
     async fn fetched_both(&mut self) -> (ApiKey, RequestHeader) {
         loop {
-            let (header, asked) = self.next().await;
-            let Asked::Fetch(request) = asked else { panic!("a fetch") };
+            let (header, request) = self.next().await;
+            let Received::Fetch(request) = request else { panic!("expected a Fetch request") };
             if request.topics.iter().flat_map(|topic| &topic.partitions).count() == 2 {
                 return header;
             }
@@ -533,7 +533,7 @@ impl FakeLeader {
     }
 }
 
-fn answer(topic_id: Uuid, partition: Option<PartitionData>) -> FetchResponse {
+fn fetch_response(topic_id: Uuid, partition: Option<PartitionData>) -> FetchResponse {
     let topic = partition.map(|partition| FetchableTopicResponse {
         topic_id,
         partitions: vec![partition],
@@ -551,83 +551,83 @@ fn records(bytes: Bytes, high_watermark: i64) -> PartitionData {
     }
 }
 
-/// Appends what its leader sends, refuses what is corrupt, cuts what diverges, finds its leader's range again; and
-/// leads with what it has when its leader is gone.
+/// The follower appends fetched batches, rejects corrupt ones, truncates a diverging log and recovers from an offset
+/// out of range. When its leader is fenced, it becomes leader with the records that it has.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_has_what_its_leader_sent_and_leads_with_it() {
+async fn follower_replicates_its_leader_and_takes_over_when_leader_is_fenced() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("offsets.topic.replication.factor=1\nreplica.fetch.backoff.ms=20\n").await;
     let mut peer = Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
-    // What it has it says when it is on the disk.
+    // With this config, the follower reports an offset only after fsync.
     let topic_id = create_topic(&node, &[PEER, 1], &[("acks.durability", "fsync")]).await;
     let mut leader = FakeLeader::accept(&listener).await;
 
-    let (header, asked, session) = leader.fetched(topic_id).await;
-    assert_eq!((asked.fetch_offset, asked.last_fetched_epoch, asked.current_leader_epoch), (0, -1, 0));
+    let (header, request, session) = leader.fetched(topic_id).await;
+    assert_eq!((request.fetch_offset, request.last_fetched_epoch, request.current_leader_epoch), (0, -1, 0));
     assert_eq!(session, (0, 0));
     let two = [&stamped(b"a", 0, 0)[..], &stamped(b"b", 1, 0)].concat();
-    // The last batch of an answer is usually cut.
+    // The last batch of a fetch response is usually incomplete.
     let cut = [&two[..], &stamped(b"c", 2, 0)[..30]].concat();
-    leader.reply(&header, &answer(topic_id, Some(records(cut.into(), 1)))).await;
+    leader.reply(&header, &fetch_response(topic_id, Some(records(cut.into(), 1)))).await;
 
-    let (header, asked, session) = leader.fetched(topic_id).await;
-    assert_eq!((asked.fetch_offset, asked.last_fetched_epoch), (2, 0));
+    let (header, request, session) = leader.fetched(topic_id).await;
+    assert_eq!((request.fetch_offset, request.last_fetched_epoch), (2, 0));
     assert_eq!(session, (5, 1));
     let mut corrupt = stamped(b"c", 2, 0).to_vec();
     *corrupt.last_mut().unwrap() ^= 1;
-    leader.reply(&header, &answer(topic_id, Some(records(corrupt.into(), 2)))).await;
+    leader.reply(&header, &fetch_response(topic_id, Some(records(corrupt.into(), 2)))).await;
 
-    // After the back-off it asks for the same.
-    let (header, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!(asked.fetch_offset, 2);
+    // After the backoff, the follower fetches the same offset again.
+    let (header, request, _) = leader.fetched(topic_id).await;
+    assert_eq!(request.fetch_offset, 2);
     let diverging = PartitionData {
         high_watermark: 1,
         diverging_epoch: EpochEndOffset { epoch: 0, end_offset: 1 },
         records: Some(Records::default()),
         ..Default::default()
     };
-    leader.reply(&header, &answer(topic_id, Some(diverging))).await;
+    leader.reply(&header, &fetch_response(topic_id, Some(diverging))).await;
 
-    let (header, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!((asked.fetch_offset, asked.last_fetched_epoch), (1, 0), "cut to what the leader has");
-    let gone = PartitionData {
+    let (header, request, _) = leader.fetched(topic_id).await;
+    assert_eq!((request.fetch_offset, request.last_fetched_epoch), (1, 0), "the log must be truncated");
+    let out_of_range = PartitionData {
         error_code: ErrorCode::OffsetOutOfRange.code(),
         high_watermark: -1,
         log_start_offset: -1,
         records: Some(Records::default()),
         ..Default::default()
     };
-    leader.reply(&header, &answer(topic_id, Some(gone))).await;
+    leader.reply(&header, &fetch_response(topic_id, Some(out_of_range))).await;
     for (timestamp, offset) in [(-1, 12), (-2, 10)] {
-        let (header, asked) = leader.next().await;
-        assert!(matches!(asked, Asked::ListOffsets(found) if found == timestamp));
+        let (header, request) = leader.next().await;
+        assert!(matches!(request, Received::ListOffsets(found) if found == timestamp));
         let partition = ListOffsetsPartitionResponse { offset, ..Default::default() };
         let topic = ListOffsetsTopicResponse { name: "t".into(), partitions: vec![partition] };
         leader.reply(&header, &ListOffsetsResponse { topics: vec![topic], ..Default::default() }).await;
     }
 
-    let (header, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!((asked.fetch_offset, asked.log_start_offset), (10, 10), "the leader's log begins there");
+    let (header, request, _) = leader.fetched(topic_id).await;
+    assert_eq!((request.fetch_offset, request.log_start_offset), (10, 10), "the leader's log starts at 10");
     let batches = [&stamped(b"k", 10, 0)[..], &stamped(b"l", 11, 0)].concat();
-    leader.reply(&header, &answer(topic_id, Some(records(batches.into(), 11)))).await;
-    let (_, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!(asked.fetch_offset, 12);
+    leader.reply(&header, &fetch_response(topic_id, Some(records(batches.into(), 11)))).await;
+    let (_, request, _) = leader.fetched(topic_id).await;
+    assert_eq!(request.fetch_offset, 12);
 
-    // Its leader is gone: it leads, and everything it has is committed, as it is alone in sync.
+    // The leader is fenced. The node takes over as the only ISR member, so all of its records are committed.
     assert!(peer.heartbeat(true).await);
     let mut client = node.client().await;
     let leads = async { while latest(&mut client).await < 12 {} };
-    tokio::time::timeout(Duration::from_secs(30), leads).await.expect("leads");
+    tokio::time::timeout(Duration::from_secs(30), leads).await.expect("the node becomes leader");
     let response = client.send(&produce(topic_id, b"m", -1, 1000), 13).await;
     assert_eq!(error_of(&response), (Some(ErrorCode::None), 12));
     node.running.stop().await;
 }
 
-/// A long poll is under way when the leader's epoch rises, with the same leader: the follower asks again at once, in
-/// the new epoch, and the leader refuses the first question as one of an old epoch. The follower is not to take that
-/// for the answer to the second: it would wait for an epoch that does not come.
+/// The leader epoch is bumped during a long poll, with the same leader. The follower immediately fetches in the new
+/// epoch, and the leader rejects the first fetch as fenced. If the follower applied that error to the second fetch, it
+/// would wait forever for a newer epoch.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_to_an_earlier_question_is_not_taken_for_the_one_to_a_later() {
+async fn follower_ignores_fenced_response_to_a_fetch_from_an_older_epoch() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("offsets.topic.replication.factor=1\n").await;
     Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
@@ -635,57 +635,57 @@ async fn an_answer_to_an_earlier_question_is_not_taken_for_the_one_to_a_later() 
     let topic_id = create_topic(&node, &[PEER, 1, 3], &[]).await;
     let mut leader = FakeLeader::accept(&listener).await;
     let (header, ..) = leader.fetched(topic_id).await;
-    leader.reply(&header, &answer(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
-    let (first, asked, session) = leader.fetched(topic_id).await;
-    assert_eq!((asked.current_leader_epoch, asked.fetch_offset, session), (0, 1, (5, 1)));
+    leader.reply(&header, &fetch_response(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
+    let (first, request, session) = leader.fetched(topic_id).await;
+    assert_eq!((request.current_leader_epoch, request.fetch_offset, session), (0, 1, (5, 1)));
 
-    // A replica less is a new epoch of the same leader.
+    // Removing a replica bumps the leader epoch without changing the leader.
     let partition = ReassignablePartition { partition_index: 0, replicas: Some(vec![PEER, 1]) };
     let topic = ReassignableTopic { name: "t".into(), partitions: vec![partition] };
     let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
     let response = node.client().await.send(&request, 1).await;
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
-    let (second, asked, session) = leader.fetched(topic_id).await;
-    assert_eq!((asked.current_leader_epoch, asked.fetch_offset, session), (1, 1, (5, 2)));
+    let (second, request, session) = leader.fetched(topic_id).await;
+    assert_eq!((request.current_leader_epoch, request.fetch_offset, session), (1, 1, (5, 2)));
 
     let fenced = PartitionData {
         error_code: ErrorCode::FencedLeaderEpoch.code(),
         high_watermark: -1,
         ..records(Bytes::new(), -1)
     };
-    leader.reply(&first, &answer(topic_id, Some(fenced))).await;
-    leader.reply(&second, &answer(topic_id, Some(records(stamped(b"b", 1, 1), 2)))).await;
+    leader.reply(&first, &fetch_response(topic_id, Some(fenced))).await;
+    leader.reply(&second, &fetch_response(topic_id, Some(records(stamped(b"b", 1, 1), 2)))).await;
     let third = tokio::time::timeout(Duration::from_secs(30), leader.fetched(topic_id));
-    let (_, asked, _) = third.await.expect("it goes on asking");
-    assert_eq!((asked.current_leader_epoch, asked.fetch_offset), (1, 2));
+    let (_, request, _) = third.await.expect("the follower keeps fetching");
+    assert_eq!((request.current_leader_epoch, request.fetch_offset), (1, 2));
     node.running.stop().await;
 }
 
-/// A leader's answer longer than any that this node would make ends the connection, not the follower: it connects again
-/// and asks for what it lacks.
+/// A response larger than any that this node would send closes the connection. The follower keeps running, reconnects
+/// and fetches the missing records.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_too_long_is_refused_and_asked_for_again() {
+async fn follower_reconnects_after_an_oversized_response() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("offsets.topic.replication.factor=1\nreplica.fetch.backoff.ms=20\n").await;
     Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
     let topic_id = create_topic(&node, &[PEER, 1], &[]).await;
     let mut leader = FakeLeader::accept(&listener).await;
     let (header, ..) = leader.fetched(topic_id).await;
-    leader.reply(&header, &answer(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
+    leader.reply(&header, &fetch_response(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
     leader.fetched(topic_id).await;
     leader.0.write_all(&i32::MAX.to_be_bytes()).await.unwrap();
-    let again = async {
+    let refetch = async {
         let mut leader = FakeLeader::accept(&listener).await;
-        let (_, asked, session) = leader.fetched(topic_id).await;
-        assert_eq!((asked.fetch_offset, session), (1, (5, 0)), "the former session can be closed");
+        let (_, request, session) = leader.fetched(topic_id).await;
+        assert_eq!((request.fetch_offset, session), (1, (5, 0)), "must close the old session");
     };
-    tokio::time::timeout(Duration::from_secs(30), again).await.expect("it connects again");
+    tokio::time::timeout(Duration::from_secs(30), refetch).await.expect("the follower reconnects");
     node.running.stop().await;
 }
 
-/// Two partitions are not in their leader's range, and it is gone when it is asked for that: both are fetched again.
+/// Two partitions are out of range, and the leader disconnects during ListOffsets. Both are fetched again.
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_out_of_range_are_fetched_again_when_the_leader_does_not_say_what_is() {
+async fn out_of_range_partitions_are_fetched_again_when_list_offsets_fails() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("offsets.topic.replication.factor=1\nreplica.fetch.backoff.ms=20\n").await;
     Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
@@ -697,46 +697,46 @@ async fn partitions_out_of_range_are_fetched_again_when_the_leader_does_not_say_
 
     let mut leader = FakeLeader::accept(&listener).await;
     let header = leader.fetched_both().await;
-    let gone = |partition_index| PartitionData {
+    let out_of_range = |partition_index| PartitionData {
         partition_index,
         error_code: ErrorCode::OffsetOutOfRange.code(),
         high_watermark: -1,
         ..records(Bytes::new(), -1)
     };
-    let mut response = answer(topic_id, Some(gone(0)));
-    response.responses[0].partitions.push(gone(1));
+    let mut response = fetch_response(topic_id, Some(out_of_range(0)));
+    response.responses[0].partitions.push(out_of_range(1));
     leader.reply(&header, &response).await;
-    assert!(matches!(leader.next().await.1, Asked::ListOffsets(_)));
+    assert!(matches!(leader.next().await.1, Received::ListOffsets(_)));
     drop(leader);
-    let again = async { FakeLeader::accept(&listener).await.fetched_both().await };
-    tokio::time::timeout(Duration::from_secs(30), again).await.expect("it asks for both");
+    let refetch = async { FakeLeader::accept(&listener).await.fetched_both().await };
+    tokio::time::timeout(Duration::from_secs(30), refetch).await.expect("both are fetched again");
     node.running.stop().await;
 }
 
-/// With more fetchers a partition may go to another, which goes on where the former has stopped: what was on its way to
-/// that is written, and not asked for again.
+/// Adding fetchers can move a partition to another fetcher, which resumes where the old one stopped. The response in
+/// flight to the old fetcher is appended and not fetched again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_changes_its_fetcher_when_their_number_does() {
+async fn partition_moves_to_another_fetcher_when_fetcher_count_changes() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("offsets.topic.replication.factor=1\nnum.replica.fetchers=2\n").await;
     Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
     let topic_id = create_topic(&node, &[PEER, 1], &[]).await;
     let mut former = FakeLeader::accept(&listener).await;
     let (header, ..) = former.fetched(topic_id).await;
-    // It is the first's of two, and the third's of three.
+    // The partition maps to the first of two fetchers, and to the third of three.
     assert_eq!(set(&mut node.client().await, BROKER, "", "num.replica.fetchers", "3").await.0, 0);
-    former.reply(&header, &answer(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
-    let asked = async { FakeLeader::accept(&listener).await.fetched(topic_id).await };
-    let asked = tokio::time::timeout(Duration::from_secs(30), asked);
-    let (_, asked, session) = asked.await.expect("another fetcher asks");
-    assert_eq!((asked.fetch_offset, session), (1, (0, 0)));
+    former.reply(&header, &fetch_response(topic_id, Some(records(stamped(b"a", 0, 0), 1)))).await;
+    let request = async { FakeLeader::accept(&listener).await.fetched(topic_id).await };
+    let request = tokio::time::timeout(Duration::from_secs(30), request);
+    let (_, request, session) = request.await.expect("another fetcher sends a fetch");
+    assert_eq!((request.fetch_offset, session), (1, (0, 0)));
     node.running.stop().await;
 }
 
-/// Records are deleted when every live replica has deleted them: a follower hears of the new start with its next
-/// fetch, and says in the one after that it has it.
+/// DeleteRecords completes when every live replica has deleted the records. A follower receives the new log start
+/// offset in one fetch and confirms it in the next.
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_deleted_on_all_replicas() {
+async fn delete_records_completes_after_follower_advances_its_log_start() {
     let node = TestNode::start("").await;
     let peer = Peer::register(&node, PEER, 9).await;
     let topic_id = create_topic(&node, &[1, PEER], &[]).await;
@@ -745,34 +745,34 @@ async fn records_are_deleted_on_all_replicas() {
         let response = client.send(&produce(topic_id, b"v", 1, 1000), 13).await;
         assert_eq!(error_of(&response), (Some(ErrorCode::None), offset));
     }
-    let asked = fetch(topic_id, peer.epoch, (0, 0), Some(2));
-    let session = follower.send(&asked, FETCH_VERSION).await.session_id;
+    let request = fetch(topic_id, peer.epoch, (0, 0), Some(2));
+    let session = follower.send(&request, FETCH_VERSION).await.session_id;
     let deleting = tokio::spawn(async move {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
         let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
         let mut response = client.send(&DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2).await;
         response.topics.remove(0).partitions.remove(0)
     });
-    let (mut epoch, mut told) = (1, None);
-    while told != Some(1) {
-        let asked = fetch(topic_id, peer.epoch, (session, epoch), None);
-        let response = follower.send(&asked, FETCH_VERSION).await;
-        told = response.responses.first().map(|topic| topic.partitions[0].log_start_offset).or(told);
+    let (mut epoch, mut received) = (1, None);
+    while received != Some(1) {
+        let request = fetch(topic_id, peer.epoch, (session, epoch), None);
+        let response = follower.send(&request, FETCH_VERSION).await;
+        received = response.responses.first().map(|topic| topic.partitions[0].log_start_offset).or(received);
         epoch += 1;
     }
-    assert!(!deleting.is_finished(), "the follower has it still");
-    let mut asked = fetch(topic_id, peer.epoch, (session, epoch), Some(2));
-    asked.topics[0].partitions[0].log_start_offset = 1;
-    follower.send(&asked, FETCH_VERSION).await;
+    assert!(!deleting.is_finished(), "DeleteRecords must wait for the follower");
+    let mut request = fetch(topic_id, peer.epoch, (session, epoch), Some(2));
+    request.topics[0].partitions[0].log_start_offset = 1;
+    follower.send(&request, FETCH_VERSION).await;
     let deleted = tokio::time::timeout(Duration::from_secs(20), deleting).await.expect("deleted").unwrap();
     assert_eq!((deleted.error_code, deleted.low_watermark), (0, 1));
     node.running.stop().await;
 }
 
-/// A follower deletes what its leader has deleted, and tells it. Throttled, it takes nothing more once the rate is used
-/// up, until it is in sync.
+/// A follower adopts its leader's log start offset and reports it in the next fetch. A throttled follower that has
+/// exceeded its rate stops fetching until it is back in the ISR.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_deletes_as_its_leader_does_and_keeps_to_its_rate() {
+async fn follower_adopts_log_start_offset_and_is_throttled_outside_the_isr() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = TestNode::start("follower.replication.throttled.rate=1\n").await;
     let mut peer = Peer::register(&node, PEER, listener.local_addr().unwrap().port()).await;
@@ -782,19 +782,19 @@ async fn a_follower_deletes_as_its_leader_does_and_keeps_to_its_rate() {
     let (header, ..) = leader.fetched(topic_id).await;
     let two = [&stamped(b"a", 0, 0)[..], &stamped(b"b", 1, 0)].concat();
     let deleted = PartitionData { log_start_offset: 1, ..records(two.into(), 2) };
-    leader.reply(&header, &answer(topic_id, Some(deleted))).await;
-    // In sync it goes on, whatever it took.
-    let (header, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!((asked.fetch_offset, asked.log_start_offset), (2, 1));
+    leader.reply(&header, &fetch_response(topic_id, Some(deleted))).await;
+    // A follower in the ISR keeps fetching, even above its rate.
+    let (header, request, _) = leader.fetched(topic_id).await;
+    assert_eq!((request.fetch_offset, request.log_start_offset), (2, 1));
 
     peer.alter_isr(&node, topic_id, &[PEER], 0).await;
     let held = PartitionData { log_start_offset: 1, ..records(stamped(b"c", 2, 0), 2) };
-    leader.reply(&header, &answer(topic_id, Some(held))).await;
-    // Only a fetch that is wrong comes in this time.
+    leader.reply(&header, &fetch_response(topic_id, Some(held))).await;
+    // A fetch can arrive within this time only if the follower ignores the throttle.
     let early = tokio::time::timeout(Duration::from_millis(300), leader.fetched(topic_id)).await;
-    assert!(early.is_err(), "the rate is used up");
+    assert!(early.is_err(), "the follower exceeded its rate limit");
     peer.alter_isr(&node, topic_id, &[PEER, 1], 1).await;
-    let (_, asked, _) = leader.fetched(topic_id).await;
-    assert_eq!(asked.fetch_offset, 3);
+    let (_, request, _) = leader.fetched(topic_id).await;
+    assert_eq!(request.fetch_offset, 3);
     node.running.stop().await;
 }

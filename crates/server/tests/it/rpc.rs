@@ -1,4 +1,4 @@
-//! Requests to another node, over a real connection.
+//! Tests the RPC client against another node, over a real connection.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn local(port: u16) -> NodeAddress {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_answered_in_order_and_forgotten_ones_are_passed_over() {
+async fn responses_arrive_in_order_and_abandoned_ones_are_skipped() {
     let node = TestNode::start("").await;
     let (_, address) = &node.running.addresses[0];
     let mut client =
@@ -38,26 +38,26 @@ async fn requests_are_answered_in_order_and_forgotten_ones_are_passed_over() {
     node.running.stop().await;
 }
 
-/// Reads one request and answers it with `response` in `version`.
-async fn answer(stream: &mut TcpStream, version: i16, response: &ApiVersionsResponse) {
+/// Reads one request and sends `response`, encoded in `version`.
+async fn respond(stream: &mut TcpStream, version: i16, response: &ApiVersionsResponse) {
     let size = stream.read_i32().await.unwrap();
     let mut frame = vec![0; size as usize];
     stream.read_exact(&mut frame).await.unwrap();
     let correlation_id = i32::from_be_bytes(frame[4..8].try_into().unwrap());
     for segment in encode_response(ApiKey::ApiVersions, version, correlation_id, response).unwrap() {
-        let Segment::Bytes(bytes) = segment else { panic!("an answer without files") };
+        let Segment::Bytes(bytes) = segment else { panic!("unexpected file segment in a response") };
         stream.write_all(&bytes).await.unwrap();
     }
 }
 
-/// Apache Kafka before 4.4 knows ApiVersions up to version 4 and says so in version 0.
+/// Apache Kafka before 4.4 supports ApiVersions up to version 4, and reports that in a version 0 response.
 #[tokio::test]
-async fn an_older_peer_is_asked_again_in_its_version() {
+async fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let row =
         |api_key: ApiKey, max_version| ApiVersion { api_key: api_key as i16, min_version: 0, max_version };
-    let refusal = ApiVersionsResponse {
+    let unsupported = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: vec![row(ApiKey::ApiVersions, 4)],
         ..Default::default()
@@ -68,9 +68,9 @@ async fn an_older_peer_is_asked_again_in_its_version() {
     };
     let peer = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        answer(&mut stream, 0, &refusal).await;
-        answer(&mut stream, 4, &versions).await;
-        // The third request finds a peer that is silent.
+        respond(&mut stream, 0, &unsupported).await;
+        respond(&mut stream, 4, &versions).await;
+        // The peer does not respond to the third request.
         stream
     };
     let network = RpcNetwork::new();

@@ -1,4 +1,4 @@
-//! A classic group and its members: the state, without the steps that change it.
+//! The state of a classic group and its members. The request handlers are in the sibling modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +12,7 @@ use super::subscription;
 use crate::group::timers::{Timer, TimerKey, Timers};
 use crate::machine::Ticket;
 
-/// Protocol type of Kafka's consumers; only their subscriptions can be read here.
+/// The protocol type of Kafka consumers, the only type whose subscriptions the coordinator can parse.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,7 +21,7 @@ pub(crate) enum GroupState {
     PreparingRebalance,
     CompletingRebalance,
     Stable,
-    /// Being deleted: the tombstones are not committed yet.
+    /// The group is being deleted, and its tombstones are not committed yet.
     Dead,
 }
 
@@ -43,21 +43,21 @@ impl fmt::Display for GroupState {
     }
 }
 
-/// A way of assigning that a member offers, with what it wants the leader to know.
+/// An assignment protocol that a member supports, with the member's metadata for the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Protocol {
     pub name: Str,
     pub metadata: Bytes,
 }
 
-/// What a member said of itself, and what it was given.
+/// The parameters from a member's JoinGroup request, and its assignment.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberState {
     pub client_id: Str,
     pub client_host: Str,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// In order of preference, names unique.
+    /// The supported protocols in order of preference. Names are unique.
     pub protocols: Vec<Protocol>,
     pub assignment: Bytes,
 }
@@ -66,11 +66,11 @@ pub(crate) struct MemberState {
 pub(crate) struct Member {
     pub instance_id: Option<Str>,
     pub state: MemberState,
-    /// A waiting JoinGroup and its version.
+    /// The pending JoinGroup request and its version.
     pub joining: Option<(Ticket, i16)>,
-    /// A waiting SyncGroup.
+    /// The pending SyncGroup request.
     pub syncing: Option<Ticket>,
-    /// It has not completed a join yet.
+    /// Whether the member has yet to complete its first join.
     pub is_new: bool,
     pub session: Timer,
 }
@@ -80,7 +80,8 @@ impl Member {
         Self { instance_id, state, joining: None, syncing: None, is_new: false, session: Timer::default() }
     }
 
-    /// Whoever waits for an answer of ours is alive; a new member has to get through in any case.
+    /// Returns whether a pending JoinGroup or SyncGroup keeps the member alive. This does not apply to a new member,
+    /// which must complete its join before its timer expires.
     pub fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
@@ -96,7 +97,7 @@ pub(crate) struct ClassicGroup {
     pub id: Str,
     pub state: GroupState,
     pub previous_state: GroupState,
-    /// When the group came into its state; absent in records of old brokers.
+    /// The time of the last state transition. Records written by old brokers do not have it.
     pub state_since: Option<Millis>,
     pub generation: i32,
     pub protocol_type: Option<Str>,
@@ -105,20 +106,20 @@ pub(crate) struct ClassicGroup {
     pub members: BTreeMap<Str, Member>,
     /// Instance id to member id.
     pub static_members: BTreeMap<Str, Str>,
-    /// Member ids handed out with MEMBER_ID_REQUIRED and not taken up yet.
+    /// Member ids that were returned with MEMBER_ID_REQUIRED and have not been used to join yet.
     pub pending_members: BTreeMap<Str, Timer>,
     /// Members of this generation that have not sent SyncGroup.
     pub pending_sync: BTreeSet<Str>,
     pub join_timer: Timer,
     pub sync_timer: Timer,
-    /// During the first rebalance: the current delay and what is left of the rebalance timeout.
+    /// During the initial rebalance: the current delay and the remaining rebalance timeout.
     pub initial_delay: Option<(i64, i64)>,
     pub new_member_added: bool,
-    /// `None`: not known, because the members are no consumers or cannot be read.
+    /// `None` if unknown: the members are not consumers, or a subscription cannot be parsed.
     pub subscribed_topics: Option<BTreeSet<Str>>,
-    /// Members whose JoinGroup waits.
+    /// The number of members with a pending JoinGroup request.
     pub joining: usize,
-    /// How many members offer a protocol.
+    /// The number of members that support each protocol.
     offers: BTreeMap<Str, usize>,
 }
 
@@ -148,7 +149,7 @@ impl ClassicGroup {
     }
 
     pub fn transition(&mut self, now: Millis, state: GroupState) {
-        // The members of an empty group would never be assigned partitions, and a generation needs a leader.
+        // Members of an `Empty` group would never be assigned partitions, and a generation needs a leader.
         match state {
             GroupState::Empty => assert!(self.members.is_empty(), "group {} is not empty", self.id),
             GroupState::CompletingRebalance => assert!(
@@ -190,12 +191,12 @@ impl ClassicGroup {
         self.members.insert(member_id, member);
     }
 
-    /// Adds a member as the group's record names it.
+    /// Adds a member that was loaded from the group's metadata record.
     pub fn add_loaded(&mut self, id: Str, instance_id: Option<Str>, state: MemberState, protocol_type: &Str) {
         self.add(id, Member::new(instance_id, state), protocol_type);
     }
 
-    /// Takes a member out, pending ones too; its timer is stopped. Another member leads if it was the leader.
+    /// Removes a member or pending member and stops its timer. If it was the leader, another member takes over.
     pub fn remove(&mut self, timers: &mut Timers, member_id: &str) -> Option<Member> {
         let removed = self.members.remove_entry(member_id);
         if let Some((id, mut member)) = removed {
@@ -215,7 +216,7 @@ impl ClassicGroup {
         None
     }
 
-    /// Forgets a member id that was handed out; false if there is none.
+    /// Removes a pending member id. Returns false if the id is not pending.
     pub fn remove_pending(&mut self, timers: &mut Timers, member_id: &str) -> bool {
         let Some((id, mut timer)) = self.pending_members.remove_entry(member_id) else { return false };
         timers.clear(&mut timer, || session_key(&self.id, &id));
@@ -249,7 +250,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member may take part that offers these protocols.
+    /// Returns whether a member with this protocol type and these protocols can join.
     pub fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -262,7 +263,7 @@ impl ClassicGroup {
         self.offers.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    /// The protocol most members prefer among those that all offer; on a draw the first by name.
+    /// Returns the protocol with the most votes among those that all members support. Ties go to the first by name.
     pub fn select_protocol(&self) -> Option<Str> {
         let mut votes: BTreeMap<&Str, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -276,7 +277,7 @@ impl ClassicGroup {
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.clone())
     }
 
-    /// The longest time any member asks for.
+    /// Returns the largest rebalance timeout of any member.
     pub fn rebalance_timeout_ms(&self) -> i64 {
         let longest = self.members.values().map(|member| member.state.rebalance_timeout_ms).max();
         i64::from(longest.unwrap_or(0).max(0))
@@ -298,7 +299,8 @@ impl ClassicGroup {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Errors: 15 while it is deleted, 22, 25, 27, 82.
+    /// Errors: `COORDINATOR_NOT_AVAILABLE` while the group is being deleted, `ILLEGAL_GENERATION`, `UNKNOWN_MEMBER_ID`,
+    /// `REBALANCE_IN_PROGRESS`, `FENCED_INSTANCE_ID`.
     pub fn validate_offset_commit(
         &self,
         member_id: &str,
@@ -344,7 +346,8 @@ impl ClassicGroup {
         };
     }
 
-    /// A consumer group whose subscriptions cannot be read counts as subscribed to everything.
+    /// Returns whether the group subscribes to `topic`. A consumer group whose subscriptions cannot be parsed is
+    /// treated as subscribed to every topic.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -352,7 +355,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The members as the leader sees them, for the selected protocol.
+    /// Returns the member list for the leader's JoinGroup response, with the metadata of the selected protocol.
     pub fn join_members(&self) -> Vec<JoinGroupResponseMember> {
         let describe = |(id, member): (&Str, &Member)| JoinGroupResponseMember {
             member_id: id.clone(),

@@ -1,4 +1,4 @@
-//! JoinGroup.
+//! JoinGroup handling for new, rejoining and static members.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +15,14 @@ use crate::group::request::Response;
 use crate::group::timers::Timer;
 use crate::machine::{ClientContext, Ticket};
 
-/// Since this version a dynamic member has to come back with the id it was given.
+/// From this version on, a new dynamic member must rejoin with the member id that the coordinator returns.
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// Up to this version the protocol name cannot be null.
 const PROTOCOL_NAME_NOT_NULL_UNTIL: i16 = 6;
-/// Since this version a replaced static leader is told not to assign again.
+/// From this version on, the response to a replaced static leader sets `skip_assignment`.
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-/// A JoinGroup, copied out of its frame.
+/// A JoinGroup request, copied out of its frame.
 pub(crate) struct Join {
     pub ticket: Ticket,
     pub version: i16,
@@ -73,7 +73,7 @@ impl Join {
         }
     }
 
-    /// The instance id, or else the client id, and a UUID: what Kafka's tools show as the member.
+    /// Returns a member id in the format that Kafka's tools show: the instance id, or else the client id, and a UUID.
     fn new_member_id(&self) -> Str {
         let prefix: &str = self.instance_id.as_deref().unwrap_or(&self.state.client_id);
         let mut uuid = self.member_uuid;
@@ -84,13 +84,13 @@ impl Join {
         Str::from(format!("{prefix}-{}", groups.join("-")))
     }
 
-    fn refuse(&self, step: &mut Step<'_>, member_id: Str, error: ErrorCode) {
+    fn reject(&self, step: &mut Step<'_>, member_id: Str, error: ErrorCode) {
         let response = JoinGroupResponse { member_id, error_code: error.code(), ..Default::default() };
         step.reply(self.ticket, join_response(response, self.version));
     }
 }
 
-/// Fits the answer to versions in which the protocol name cannot be null.
+/// Wraps a response, replacing a null protocol name with an empty one in versions that do not allow null.
 pub(crate) fn join_response(mut response: JoinGroupResponse, version: i16) -> Response {
     if version <= PROTOCOL_NAME_NOT_NULL_UNTIL && response.protocol_name.is_none() {
         response.protocol_name = Some(Str::default());
@@ -99,17 +99,17 @@ pub(crate) fn join_response(mut response: JoinGroupResponse, version: i16) -> Re
 }
 
 impl ClassicGroup {
-    /// Handles a JoinGroup; the answer may wait for the other members.
+    /// Handles a JoinGroup request. The response may be delayed until the other members have joined.
     pub fn join(&mut self, step: &mut Step<'_>, join: Join) {
         let is_unknown = join.member_id.is_empty();
-        let refused_id = if is_unknown { Str::default() } else { join.member_id.clone() };
+        let response_member_id = if is_unknown { Str::default() } else { join.member_id.clone() };
         if !self.accepts(step.config, &join.member_id) {
             self.remove(step.timers, &join.member_id);
-            join.refuse(step, Str::default(), ErrorCode::GroupMaxSizeReached);
+            join.reject(step, Str::default(), ErrorCode::GroupMaxSizeReached);
         } else if self.state == GroupState::Dead {
-            join.refuse(step, refused_id, ErrorCode::CoordinatorNotAvailable);
+            join.reject(step, response_member_id, ErrorCode::CoordinatorNotAvailable);
         } else if !self.supports(&join.protocol_type, &join.state.protocols) {
-            join.refuse(step, refused_id, ErrorCode::InconsistentGroupProtocol);
+            join.reject(step, response_member_id, ErrorCode::InconsistentGroupProtocol);
         } else if is_unknown {
             self.join_new(step, join);
         } else {
@@ -133,8 +133,8 @@ impl ClassicGroup {
     fn join_new(&mut self, step: &mut Step<'_>, join: Join) {
         let new_member_id = join.new_member_id();
         if new_member_id.len() > i16::MAX as usize {
-            // No record could hold it.
-            return join.refuse(step, Str::EMPTY, ErrorCode::UnknownServerError);
+            // The id is too long for a string in a record.
+            return join.reject(step, Str::EMPTY, ErrorCode::UnknownServerError);
         }
         match &join.instance_id {
             Some(instance_id) => match self.static_members.get(instance_id).cloned() {
@@ -144,14 +144,14 @@ impl ClassicGroup {
             None if join.version >= MEMBER_ID_REQUIRED_SINCE
                 && self.pending_members.len() >= CoordinatorConfig::PENDING_MEMBERS_MAX =>
             {
-                join.refuse(step, Str::EMPTY, ErrorCode::GroupMaxSizeReached);
+                join.reject(step, Str::EMPTY, ErrorCode::GroupMaxSizeReached);
             }
             None if join.version >= MEMBER_ID_REQUIRED_SINCE => {
                 let mut timer = Timer::default();
                 let due = step.now + i64::from(join.state.session_timeout_ms);
                 step.timers.set(&mut timer, due, || session_key(&self.id, &new_member_id));
                 self.pending_members.insert(new_member_id.clone(), timer);
-                join.refuse(step, new_member_id, ErrorCode::MemberIdRequired);
+                join.reject(step, new_member_id, ErrorCode::MemberIdRequired);
             }
             None => self.add_and_rebalance(step, join, new_member_id),
         }
@@ -161,33 +161,33 @@ impl ClassicGroup {
         let member_id = join.member_id.clone();
         if self.pending_members.contains_key(&member_id) {
             if join.instance_id.is_some() {
-                return join.refuse(step, member_id, ErrorCode::UnknownServerError);
+                return join.reject(step, member_id, ErrorCode::UnknownServerError);
             }
             return self.add_and_rebalance(step, join, member_id);
         }
         if let Err(error) = self.validate_member(&member_id, join.instance_id.as_deref()) {
-            return join.refuse(step, member_id, error);
+            return join.reject(step, member_id, error);
         }
         let unchanged =
             self.members.get(&member_id).is_some_and(|m| m.state.protocols == join.state.protocols);
         match self.state {
             GroupState::PreparingRebalance => self.update_and_rebalance(step, join),
-            GroupState::CompletingRebalance if unchanged => self.answer_current(step, &join),
+            GroupState::CompletingRebalance if unchanged => self.reply_with_current_generation(step, &join),
             GroupState::Stable if unchanged && !self.is_leader(&member_id) => {
-                self.answer_current(step, &join)
+                self.reply_with_current_generation(step, &join)
             }
             GroupState::CompletingRebalance | GroupState::Stable => self.update_and_rebalance(step, join),
-            GroupState::Empty | GroupState::Dead => join.refuse(step, member_id, ErrorCode::UnknownMemberId),
+            GroupState::Empty | GroupState::Dead => join.reject(step, member_id, ErrorCode::UnknownMemberId),
         }
     }
 
-    /// The member missed the answer of this generation: it gets it again.
-    fn answer_current(&self, step: &mut Step<'_>, join: &Join) {
+    /// Resends the current generation's response to a member that missed it.
+    fn reply_with_current_generation(&self, step: &mut Step<'_>, join: &Join) {
         let response = self.join_answer(&join.member_id);
         step.reply(join.ticket, join_response(response, join.version));
     }
 
-    /// The answer that lets a member into the current generation.
+    /// Returns a member's successful JoinGroup response for the current generation.
     pub(super) fn join_answer(&self, member_id: &Str) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
@@ -218,7 +218,7 @@ impl ClassicGroup {
         self.rebalance_or_complete(step);
     }
 
-    /// Takes over what the member offers now and lets its JoinGroup wait.
+    /// Updates the member's protocols and timeouts, and registers its JoinGroup request as pending.
     fn update_member(&mut self, step: &mut Step<'_>, member_id: &Str, join: Join) {
         self.set_protocols(member_id, join.state.protocols);
         let Some(member) = self.members.get_mut(member_id) else { return };
@@ -227,7 +227,7 @@ impl ClassicGroup {
         match member.joining.replace((join.ticket, join.version)) {
             None => self.joining += 1,
             Some((ticket, version)) => {
-                // The client asked again; whoever waits for the first answer is sent back as well.
+                // The client retried. The superseded request still needs a response.
                 let response = JoinGroupResponse {
                     member_id: member_id.clone(),
                     error_code: ErrorCode::RebalanceInProgress.code(),
@@ -238,7 +238,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A static member came back under a new member id.
+    /// Replaces a static member that has rejoined without a member id, giving it `new_member_id`.
     fn replace_static(&mut self, step: &mut Step<'_>, join: Join, old_member_id: Str, new_member_id: Str) {
         let Some(instance_id) = join.instance_id.clone() else { return };
         let version = join.version;
@@ -251,7 +251,7 @@ impl ClassicGroup {
         self.update_member(step, &new_member_id, join);
         match self.state {
             GroupState::Stable if self.select_protocol() == self.protocol_name => {
-                // Nothing changes for the others. It waits for the record, not for a rebalance.
+                // The other members are unaffected, so the response waits for the record and not for a rebalance.
                 let records = vec![records::group_metadata(self, None)];
                 let group = self.id.clone();
                 let replaced = StaticReplaced {
@@ -273,12 +273,12 @@ impl ClassicGroup {
                 self.finish_join(step, &new_member_id, |response| {
                     response.error_code = ErrorCode::UnknownServerError.code();
                 });
-                tracing::error!(group = %self.id, "static member in a group without members");
+                tracing::error!(group = %self.id, "static member rejoined a group that is empty or dead");
             }
         }
     }
 
-    /// Gives the member a new id; whoever waits under the old one is fenced (82).
+    /// Changes a static member's id. Pending requests under the old id fail with `FENCED_INSTANCE_ID`.
     fn swap_static_member(
         &mut self,
         step: &mut Step<'_>,
@@ -304,25 +304,25 @@ impl ClassicGroup {
         Some(state)
     }
 
-    /// The record of a static replacement is committed: the member gets the current generation.
+    /// Responds with the current generation once the record of a static member's replacement is committed.
     pub fn static_replaced(&mut self, step: &mut Step<'_>, replaced: &StaticReplaced) {
         let member_id = &replaced.new_member_id;
         if !self.members.contains_key(member_id) {
             return;
         }
-        let mut answer = self.join_answer(member_id);
+        let mut success = self.join_answer(member_id);
         if replaced.version >= SKIP_ASSIGNMENT_SINCE {
-            answer.skip_assignment = self.is_leader(member_id);
+            success.skip_assignment = self.is_leader(member_id);
         } else {
-            // Older clients would assign again if they saw themselves as the leader.
-            answer.leader = replaced.old_leader.clone().unwrap_or_default();
-            answer.members = Vec::new();
+            // Older clients would recompute the assignment if the response named them as the leader.
+            success.leader = replaced.old_leader.clone().unwrap_or_default();
+            success.members = Vec::new();
         }
-        self.finish_join(step, member_id, |response| *response = answer);
+        self.finish_join(step, member_id, |response| *response = success);
     }
 
-    /// The record of a static replacement was refused: the old member id holds again, unless the member has got a
-    /// generation under its new one since.
+    /// Restores the old member id after the append of a static member's replacement has failed. Does nothing if the
+    /// member has joined a later generation under its new id.
     pub fn static_replacement_failed(
         &mut self,
         step: &mut Step<'_>,
@@ -364,7 +364,7 @@ impl ClassicGroup {
         self.set_session(step.timers, &old_member_id, step.now + session_timeout_ms);
     }
 
-    /// Answers a waiting JoinGroup, if there is one.
+    /// Completes the member's pending JoinGroup request, if there is one.
     pub(super) fn finish_join(
         &mut self,
         step: &mut Step<'_>,
@@ -379,21 +379,22 @@ impl ClassicGroup {
         step.reply(ticket, join_response(response, version));
     }
 
-    /// Answers a waiting JoinGroup with an error and the member id that the client shall hold.
+    /// Fails the member's pending JoinGroup request. The response has the member id that the client should use next.
     pub(super) fn fail_join(
         &mut self,
         step: &mut Step<'_>,
         member_id: &str,
-        answered_id: Str,
+        response_member_id: Str,
         error: ErrorCode,
     ) {
         self.finish_join(step, member_id, |response| {
-            response.member_id = answered_id;
+            response.member_id = response_member_id;
             response.error_code = error.code();
         });
     }
 
-    /// The first record of the group was refused: the join behind it fails, if it still waits, and nobody has joined.
+    /// Handles a failed append of the group's first record. If the JoinGroup request that created the group is still
+    /// pending, fails it and removes its member.
     pub fn creation_failed(&mut self, step: &mut Step<'_>, ticket: Ticket, error: ErrorCode) {
         let waits = |(id, member): (&Str, &Member)| {
             member.joining.is_some_and(|(waiting, _)| waiting == ticket).then(|| id.clone())

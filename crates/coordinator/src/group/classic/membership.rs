@@ -1,4 +1,4 @@
-//! Heartbeats, sessions and leaving; and what becomes of the group when its coordinator goes away.
+//! Heartbeat, LeaveGroup and session expiry, and the handling of members when the coordinator loads or unloads.
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
@@ -9,7 +9,10 @@ use super::Step;
 use super::group::{ClassicGroup, GroupState};
 
 impl ClassicGroup {
-    /// Errors: 15, 22, 25, 82, and 27 while a rebalance waits for the member.
+    /// Handles a Heartbeat request.
+    ///
+    /// Errors: `COORDINATOR_NOT_AVAILABLE`, `ILLEGAL_GENERATION`, `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`, and
+    /// `REBALANCE_IN_PROGRESS` during the join phase of a rebalance.
     pub fn heartbeat(&mut self, step: &mut Step<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         if self.state == GroupState::Dead {
             return Err(ErrorCode::CoordinatorNotAvailable);
@@ -31,7 +34,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member is alive: its session starts again.
+    /// Restarts the member's session timer.
     pub fn touch_session(&mut self, step: &mut Step<'_>, member_id: &str) {
         if let Some(member) = self.members.get(member_id) {
             let due: Millis = step.now + i64::from(member.state.session_timeout_ms);
@@ -39,7 +42,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The session timer of a member, or of a handed-out member id, has fired.
+    /// Handles the expiry of the session timer of a member or a pending member id.
     pub fn session_expired(&mut self, step: &mut Step<'_>, member_id: &Str) {
         if self.state == GroupState::Dead {
             return;
@@ -50,7 +53,7 @@ impl ClassicGroup {
         if self.members.get(member_id).is_none_or(|member| member.has_satisfied_heartbeat()) {
             return;
         }
-        tracing::info!(group = %self.id, member = %**member_id, "session has expired");
+        tracing::info!(group = %self.id, member = %**member_id, "removing member after session timeout");
         self.drop_member(step, member_id);
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.rebalance_or_complete(step),
@@ -58,32 +61,33 @@ impl ClassicGroup {
         }
     }
 
-    /// Also ends a first rebalance before its delay: nobody else is expected if members give up already.
+    /// Completes the join phase if all members have joined. This also cuts the initial rebalance delay short: once
+    /// members are timing out, no further ones are expected.
     fn complete_if_all_joined(&mut self, step: &mut Step<'_>) {
         if self.state == GroupState::PreparingRebalance && self.has_all_members_joined() {
             self.complete_join(step);
         }
     }
 
-    /// Takes the member out and answers what it waits for.
+    /// Fails the member's pending requests and removes it.
     fn drop_member(&mut self, step: &mut Step<'_>, member_id: &str) {
         self.fail_join(step, member_id, Str::default(), ErrorCode::UnknownMemberId);
         self.fail_sync(step, member_id, ErrorCode::UnknownMemberId);
         self.remove(step.timers, member_id);
     }
 
-    /// Members leave, by member id or, with an empty one, by instance id.
+    /// Handles a LeaveGroup request. A member is identified by its member id or, if that is empty, its instance id.
     pub fn leave(&mut self, step: &mut Step<'_>, members: &[MemberIdentity]) -> LeaveGroupResponse {
         if self.state == GroupState::Dead {
             let error_code = ErrorCode::CoordinatorNotAvailable.code();
             return LeaveGroupResponse { error_code, ..Default::default() };
         }
         let mut left = false;
-        let mut answers = Vec::with_capacity(members.len());
+        let mut results = Vec::with_capacity(members.len());
         for member in members {
             let outcome = self.leave_one(step, &member.member_id, member.group_instance_id.as_deref());
             left |= outcome.is_ok();
-            answers.push(MemberResponse {
+            results.push(MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
                 error_code: outcome.err().unwrap_or_default().code(),
@@ -96,7 +100,7 @@ impl ClassicGroup {
                 GroupState::Empty | GroupState::Dead => {}
             }
         }
-        LeaveGroupResponse { members: answers, ..Default::default() }
+        LeaveGroupResponse { members: results, ..Default::default() }
     }
 
     fn leave_one(
@@ -114,12 +118,13 @@ impl ClassicGroup {
             self.validate_member(member_id, instance_id)?;
             Str::from(member_id)
         };
-        tracing::info!(group = %self.id, member = %*member_id, "member leaves");
+        tracing::info!(group = %self.id, member = %*member_id, "member is leaving the group");
         self.drop_member(step, &member_id);
         Ok(())
     }
 
-    /// The group was loaded: sessions start anew. Too many members have to rejoin.
+    /// Restarts all session timers after the group was loaded. Starts a rebalance if the group exceeds
+    /// `group.max.size`.
     pub fn loaded(&mut self, step: &mut Step<'_>) {
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.touch_session(step, &member_id);
@@ -129,7 +134,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers everyone who waits with `error`.
+    /// Fails all pending JoinGroup and SyncGroup requests with `error`.
     pub fn fail_all(&mut self, step: &mut Step<'_>, error: ErrorCode) {
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.fail_join(step, &member_id, member_id.clone(), error);

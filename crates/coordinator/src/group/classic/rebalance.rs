@@ -1,4 +1,4 @@
-//! The join phase: when a rebalance starts, how long it waits, and what ends it.
+//! The join phase of a rebalance: its start, timeouts and completion.
 
 use bytes::Bytes;
 use ottla_model::ErrorCode;
@@ -10,11 +10,12 @@ use crate::group::outbox::Effect;
 use crate::group::records;
 use crate::group::timers::{Timer, TimerKey};
 
-/// How soon a rebalance that nobody has joined looks again, however short a time its members have asked for.
+/// The minimum delay before a rebalance that no member has joined is checked again, even if the members' rebalance
+/// timeouts are shorter.
 const ABSENT_WAIT_MS_MIN: i64 = 100;
 
 impl ClassicGroup {
-    /// Starts a rebalance unless one is running; else ends its join phase if everyone is there.
+    /// Starts a rebalance or, if the join phase is in progress, completes it once all members have joined.
     pub fn rebalance_or_complete(&mut self, step: &mut Step<'_>) {
         match self.state {
             GroupState::Empty | GroupState::Stable | GroupState::CompletingRebalance => {
@@ -36,7 +37,7 @@ impl ClassicGroup {
         let is_initial = self.state == GroupState::Empty;
         self.transition(step.now, GroupState::PreparingRebalance);
         if is_initial {
-            // More members are likely to follow: wait a little, once more for each that comes in the meantime.
+            // More members are likely to follow. Wait for the initial delay, and extend it if any join meanwhile.
             let delay = i64::from(step.config.initial_rebalance_delay_ms);
             let remaining = (self.rebalance_timeout_ms() - delay).max(0);
             self.new_member_added = false;
@@ -49,7 +50,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase if it only waits for members. The first rebalance ends by its delay.
+    /// Completes the join phase if all members have joined. The initial rebalance waits for its delay instead.
     pub fn maybe_complete_join(&mut self, step: &mut Step<'_>) {
         let preparing = self.state == GroupState::PreparingRebalance;
         if preparing && self.previous_state != GroupState::Empty && self.has_all_members_joined() {
@@ -57,7 +58,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The join timer has fired.
+    /// Handles the expiry of the join timer.
     pub fn join_expired(&mut self, step: &mut Step<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
@@ -73,7 +74,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the join phase: whoever has not rejoined is out, the others make up the next generation.
+    /// Completes the join phase: removes dynamic members that have not rejoined and starts the next generation.
     pub fn complete_join(&mut self, step: &mut Step<'_>) {
         self.stop_join_timer(step);
         self.initial_delay = None;
@@ -93,12 +94,12 @@ impl ClassicGroup {
         } else if self.elect_joined_leader() {
             self.start_generation(step);
         } else {
-            // Only static members, and none is back: their time starts again.
+            // Only static members are left and none has rejoined, so restart the rebalance timeout.
             self.set_join_timer(step, self.rebalance_timeout_ms().max(ABSENT_WAIT_MS_MIN));
         }
     }
 
-    /// Keeps the leader if it has rejoined, else takes one that has. False if nobody has.
+    /// Keeps the leader if it has rejoined, or else elects a member that has. Returns false if no member has rejoined.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |id: &Str| self.members.get(id).is_some_and(|member| member.joining.is_some());
         if !self.leader.as_ref().is_some_and(joined) {
@@ -126,12 +127,12 @@ impl ClassicGroup {
         self.update_subscribed_topics();
         self.transition(step.now, GroupState::CompletingRebalance);
         tracing::info!(
-            group = %self.id, generation = self.generation, members = self.members.len(), "generation starts"
+            group = %self.id, generation = self.generation, members = self.members.len(), "starting new generation"
         );
         self.pending_sync = self.members.keys().cloned().collect();
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
-            let answer = self.join_answer(&member_id);
-            self.finish_join(step, &member_id, |response| *response = answer);
+            let success = self.join_answer(&member_id);
+            self.finish_join(step, &member_id, |response| *response = success);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
                 let due = step.now + i64::from(member.state.session_timeout_ms);
@@ -159,7 +160,7 @@ impl ClassicGroup {
         step.timers.clear(&mut self.sync_timer, || TimerKey::Sync { group });
     }
 
-    /// Stops every timer of the group, which is about to be forgotten.
+    /// Stops all timers of the group before it is dropped.
     pub fn stop_timers(&mut self, step: &mut Step<'_>) {
         self.stop_join_timer(step);
         self.stop_sync_timer(step);

@@ -1,8 +1,8 @@
-//! Reads the topics out of a consumer's subscription (ConsumerProtocolSubscription: i16 version, array of topics, …).
+//! Parses the topics of a ConsumerProtocolSubscription, which begins with an i16 version and an array of topics.
 
 use ottla_protocol::Str;
 
-/// The topics of a subscription of any version, or `None` if it is not one.
+/// Returns the topics of a subscription of any version, or `None` if `metadata` is malformed.
 pub(super) fn topics(metadata: &[u8]) -> Option<Vec<Str>> {
     let (version, rest) = metadata.split_first_chunk()?;
     if i16::from_be_bytes(*version) < 0 {
@@ -26,7 +26,7 @@ mod tests {
     use super::topics;
 
     #[test]
-    fn reads_what_consumers_send() {
+    fn topics_are_parsed_unless_subscription_is_truncated() {
         let metadata = b"\0\x03\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff";
         assert_eq!(topics(metadata), Some(vec!["a".into(), "bc".into()]));
         assert_eq!(topics(b""), None);

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader's assignment goes to the log, then to the members.
+//! SyncGroup handling: the leader's assignment is written to the log and then returned to the members.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl ClassicGroup {
                 if let Some(member) = self.members.get_mut(member_id)
                     && let Some(earlier) = member.syncing.replace(ticket)
                 {
-                    // The client asked again; the first request is answered as well.
+                    // The client retried. The superseded request still needs a response.
                     step.reply(earlier, sync_failure(ErrorCode::RebalanceInProgress));
                 }
                 self.sync_received(step, member_id);
@@ -42,7 +42,7 @@ impl ClassicGroup {
             }
             GroupState::Stable => {
                 self.sync_received(step, member_id);
-                let response = self.sync_answer(member_id);
+                let response = self.sync_response(member_id);
                 step.reply(ticket, response);
             }
             GroupState::Empty | GroupState::Dead => {
@@ -78,7 +78,7 @@ impl ClassicGroup {
         }
     }
 
-    fn sync_answer(&self, member_id: &str) -> Response {
+    fn sync_response(&self, member_id: &str) -> Response {
         let assignment = self.members.get(member_id).map(|member| member.state.assignment.clone());
         Response::SyncGroup(SyncGroupResponse {
             protocol_type: self.protocol_type.clone(),
@@ -88,7 +88,7 @@ impl ClassicGroup {
         })
     }
 
-    /// Members that the leader forgot get an empty assignment; assignments for strangers are dropped.
+    /// Appends the leader's assignment. Omitted members get an empty one, and entries for unknown members are dropped.
     fn store_assignment(&mut self, step: &mut Step<'_>, request: &SyncGroupRequest) {
         let mut assignments: BTreeMap<Str, Bytes> = BTreeMap::new();
         for assignment in &request.assignments {
@@ -101,7 +101,7 @@ impl ClassicGroup {
         step.append(vec![record], effect, None);
     }
 
-    /// The assignment is committed: the group is stable, and whoever waits gets its part.
+    /// Makes the group stable once the assignment is committed, and completes the pending SyncGroup requests.
     pub fn assignment_stored(
         &mut self,
         step: &mut Step<'_>,
@@ -123,7 +123,7 @@ impl ClassicGroup {
         self.transition(step.now, GroupState::Stable);
     }
 
-    /// The assignment could not be stored: everyone is told, and the group tries again.
+    /// Fails the pending SyncGroup requests and starts a new rebalance after the assignment could not be stored.
     pub fn assignment_failed(&mut self, step: &mut Step<'_>, generation: i32, error: ErrorCode) {
         if self.state != GroupState::CompletingRebalance || generation != self.generation {
             return;
@@ -132,12 +132,12 @@ impl ClassicGroup {
         self.prepare_rebalance(step);
     }
 
-    /// Answers every waiting SyncGroup, with the member's assignment if there is no error.
+    /// Completes every pending SyncGroup request, with the member's assignment if there is no error.
     pub(super) fn answer_syncs(&mut self, step: &mut Step<'_>, error: ErrorCode) {
         let waiting =
             self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.syncing.take()?)));
         for (member_id, ticket) in waiting.collect::<Vec<_>>() {
-            let response = if error.is_ok() { self.sync_answer(&member_id) } else { sync_failure(error) };
+            let response = if error.is_ok() { self.sync_response(&member_id) } else { sync_failure(error) };
             step.reply(ticket, response);
             self.touch_session(step, &member_id);
         }
@@ -149,7 +149,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The sync timer has fired: members that never asked for their assignment are out.
+    /// Handles the expiry of the sync timer: removes the members that have not sent SyncGroup and starts a rebalance.
     pub fn sync_expired(&mut self, step: &mut Step<'_>) {
         if !matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable)
             || self.pending_sync.is_empty()
@@ -158,7 +158,7 @@ impl ClassicGroup {
         }
         let missing = std::mem::take(&mut self.pending_sync);
         for member_id in &missing {
-            // A static one may have come back a moment ago.
+            // A static member may have just rejoined, and then has a pending JoinGroup request.
             self.fail_join(step, member_id, Str::default(), ErrorCode::UnknownMemberId);
             self.remove(step.timers, member_id);
         }

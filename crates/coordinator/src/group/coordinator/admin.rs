@@ -14,10 +14,10 @@ use crate::group::outbox::Effect;
 use crate::group::request::Response;
 use crate::machine::Ticket;
 
-/// Since this version a missing group is an error; before, it is `Dead`.
+/// From this version on, a missing group is an error. Earlier versions describe it as `Dead`.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
 
-const SHARE_GROUP: &str = "This broker does not serve share groups: their state would be left behind.";
+const SHARE_GROUP: &str = "This broker cannot delete share groups because it cannot delete their state.";
 
 impl GroupCoordinator {
     pub(super) fn describe(&self, group_id: &Str, version: i16) -> DescribedGroup {
@@ -39,7 +39,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Filters are names without regard to case; unknown ones match nothing, none match everything.
+    /// Lists the groups that match the case-insensitive filters. An unknown name matches no group, and an empty filter
+    /// matches all groups.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
         let matches = |filter: &[Str], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
@@ -65,7 +66,9 @@ impl GroupCoordinator {
         listed
     }
 
-    /// Deletes empty groups with their offsets. Errors for each: 68, 69, 134.
+    /// Deletes empty groups and their offsets.
+    ///
+    /// Errors per group: `NON_EMPTY_GROUP`, `GROUP_ID_NOT_FOUND`, `GROUP_DELETION_FAILED`.
     pub(super) fn delete(&mut self, now: Millis, ticket: Ticket, group_ids: Vec<Str>) {
         let mut tombstones = Vec::new();
         let mut results = Vec::with_capacity(group_ids.len());
@@ -85,7 +88,7 @@ impl GroupCoordinator {
     fn validate_delete(&self, group_id: &str) -> Result<(), ErrorCode> {
         match self.groups.get(group_id).and_then(|group| group.body.as_ref()) {
             None => Err(ErrorCode::GroupIdNotFound),
-            // It has a state at a coordinator that is not there, and that would outlive it.
+            // A share group also has state in the share coordinator, which is not implemented. That state would leak.
             Some(Body::Other(group)) if group.kind == GroupType::Share => Err(ErrorCode::GroupDeletionFailed),
             Some(Body::Other(group)) if group.is_empty() => Ok(()),
             Some(Body::Other(_)) => Err(ErrorCode::NonEmptyGroup),
@@ -97,14 +100,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Collects the tombstones of everything the log has under the group id: offsets first, the group last.
+    /// Collects tombstones for all records of a group: the offsets first, the group itself last.
     fn delete_group(&mut self, group_id: &str, tombstones: &mut Vec<Tombstone>) {
         let Some((group_id, group)) = self.groups.get_key_value(group_id) else { return };
         let mut slots: Vec<(Str, i32)> =
             group.offsets.iter().map(|(topic, partition, _)| (topic.clone(), partition)).collect();
         let open = self.transactions.slots_of(group_id).map(|(topic, partition)| (topic.clone(), partition));
         slots.extend(open);
-        // Commits that are on their way come before the tombstones.
+        // In-flight commits precede the tombstones in the log, so they need tombstones too.
         for pending in &self.outbox.pending {
             if let Effect::Commit { group, offsets } = &pending.effect
                 && group == group_id
@@ -134,7 +137,7 @@ fn describe_classic(group: &ClassicGroup) -> DescribedGroup {
         } else {
             Default::default()
         },
-        // Kept while the next generation forms, as Kafka does.
+        // As in Kafka, the previous assignment is reported during a rebalance.
         member_assignment: member.state.assignment.clone(),
     });
     DescribedGroup {

@@ -19,7 +19,7 @@ use crate::group::records;
 use crate::group::request::Response;
 use crate::machine::Ticket;
 
-/// Since this version a commit for a generation of an unknown group says so.
+/// From this version on, a commit with a generation for an unknown group fails with `GROUP_ID_NOT_FOUND`.
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
 
 impl GroupCoordinator {
@@ -31,7 +31,7 @@ impl GroupCoordinator {
         request: OffsetCommitRequest,
     ) {
         if let Err(error) = self.validate_commit(now, version, &request) {
-            let response = answer(&request, |_| error);
+            let response = commit_response(&request, |_| error);
             return self.outbox.reply(ticket, Response::OffsetCommit(response));
         }
         let max = self.config.offset_metadata_max;
@@ -39,7 +39,7 @@ impl GroupCoordinator {
             let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
             metadata.len() <= max || metadata.encode_utf16().count() <= max
         };
-        let response = Response::OffsetCommit(answer(&request, |partition| {
+        let response = Response::OffsetCommit(commit_response(&request, |partition| {
             if fits(partition) { ErrorCode::None } else { ErrorCode::OffsetMetadataTooLarge }
         }));
         let Some((group_id, _)) = self.groups.get_key_value(&*request.group_id) else { return };
@@ -73,8 +73,11 @@ impl GroupCoordinator {
         self.append(now, records, Effect::Commit { group: group_id, offsets }, Some((ticket, response)));
     }
 
-    /// Errors: 15, 22, 25, 27, 69, 82. Makes a group without protocol for a commit outside of any generation, and
-    /// counts as a heartbeat.
+    /// Validates a commit, which also acts as a heartbeat. A commit without a generation creates a missing group as a
+    /// simple group, which has no protocol type.
+    ///
+    /// Errors: `COORDINATOR_NOT_AVAILABLE`, `ILLEGAL_GENERATION`, `UNKNOWN_MEMBER_ID`, `REBALANCE_IN_PROGRESS`,
+    /// `GROUP_ID_NOT_FOUND`, `FENCED_INSTANCE_ID`.
     fn validate_commit(
         &mut self,
         now: Millis,
@@ -101,7 +104,7 @@ impl GroupCoordinator {
         outcome.unwrap_or(Err(ErrorCode::UnknownMemberId))
     }
 
-    /// The records are in the log for good, from `base_offset` on: readers see the offsets from now on.
+    /// Makes offsets visible to OffsetFetch once their records, which start at `base_offset`, are committed.
     pub(super) fn offsets_committed(
         &mut self,
         now: Millis,
@@ -135,10 +138,10 @@ impl GroupCoordinator {
                 None => false,
             };
             let error = if is_subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
-            let mut answers = Vec::with_capacity(topic.partitions.len());
+            let mut results = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
-                answers.push(OffsetDeleteResponsePartition { partition_index, error_code: error.code() });
+                results.push(OffsetDeleteResponsePartition { partition_index, error_code: error.code() });
                 let exists = group.offsets.get(&topic.name, partition_index).is_some()
                     || self.transactions.holds(group_id, &topic.name, partition_index);
                 if exists && !is_subscribed {
@@ -147,12 +150,12 @@ impl GroupCoordinator {
                 }
             }
             let name = topic.name.clone();
-            response.topics.push(OffsetDeleteResponseTopic { name, partitions: answers });
+            response.topics.push(OffsetDeleteResponseTopic { name, partitions: results });
         }
         self.append_tombstones(now, tombstones, Some((ticket, Response::OffsetDelete(response))));
     }
 
-    /// Errors: 24, 68 (members that are no consumers), 69.
+    /// Errors: `INVALID_GROUP_ID`, `NON_EMPTY_GROUP` if the members are not consumers, `GROUP_ID_NOT_FOUND`.
     fn validate_offset_delete(&self, group_id: &str) -> Result<(), ErrorCode> {
         if group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
@@ -170,8 +173,8 @@ impl GroupCoordinator {
     }
 }
 
-/// The answer to a commit, with an error for every partition.
-fn answer(
+/// Builds an OffsetCommit response with the code that `error` returns for each partition.
+fn commit_response(
     request: &OffsetCommitRequest,
     error: impl Fn(&OffsetCommitRequestPartition) -> ErrorCode,
 ) -> OffsetCommitResponse {

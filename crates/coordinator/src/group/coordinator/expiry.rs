@@ -1,4 +1,4 @@
-//! What goes away: expired offsets, offsets of deleted topics, groups without a purpose.
+//! Removal of expired offsets, offsets of deleted topics, and groups that have neither members nor offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,10 @@ use crate::machine::{Record, Ticket};
 /// Tombstones are written in batches of about this many bytes, well below any sensible `max.message.bytes`.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 
-/// How long after a refusal of tombstones there is another search for what deleted topics have left.
+/// The delay between a failed append of tombstones and the next scan for offsets of deleted topics.
 const RETRY_MS: i64 = 5_000;
 
-/// A record to write, and what its commit removes.
+/// A tombstone record, and the state to remove once it is committed.
 pub(super) struct Tombstone {
     record: Record,
     removal: Option<Removal>,
@@ -35,7 +35,7 @@ impl Tombstone {
 }
 
 impl GroupCoordinator {
-    /// Writes tombstones, in several batches if they are many. The answer waits for the last.
+    /// Appends tombstones, in several batches if necessary. The response waits for the last batch.
     pub(super) fn append_tombstones(
         &mut self,
         now: Millis,
@@ -60,12 +60,13 @@ impl GroupCoordinator {
         }
     }
 
-    /// Adds the tombstones of an empty group itself; it is dead until they are committed.
+    /// Adds the tombstones for an empty group's own records. A classic group is `Dead` until they are committed.
     pub(super) fn bury(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
         match self.groups.get_mut(group_id).and_then(|group| group.body.as_mut()) {
             None => return,
             Some(Body::Classic(group)) => {
-                // Not a transition: if this is refused, the group has been empty for as long as before.
+                // Bypasses `transition` so that a failed append does not reset the time at which the group became
+                // empty.
                 group.state = GroupState::Dead;
                 let record = records::group_tombstone(&group.id);
                 tombstones.push(Tombstone { record, removal: None });
@@ -80,7 +81,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Tombstones are committed.
+    /// Applies the removals of committed tombstones.
     pub(super) fn removed(&mut self, now: Millis, removals: Vec<Removal>) {
         for removal in removals {
             match removal {
@@ -99,13 +100,13 @@ impl GroupCoordinator {
         }
     }
 
-    /// Whether somebody has joined a group of this id since the tombstones of the one before were appended.
+    /// Returns whether a member has joined a new group with this id since the old group's tombstones were appended.
     fn is_joined_again(&self, group_id: &str) -> bool {
         let group = self.groups.get(group_id).and_then(|group| group.classic());
         group.is_some_and(|group| group.state != GroupState::Dead)
     }
 
-    /// The group exists no more; what is committed under its id stays.
+    /// Drops the group but keeps the offsets committed under its id.
     pub(crate) fn drop_body(&mut self, group_id: &str) {
         if let Some(group) = self.groups.get_mut(group_id) {
             group.body = None;
@@ -115,8 +116,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The periodic round: what is left of deleted topics, offsets past their retention, then groups that have neither
-    /// members nor offsets.
+    /// Runs the periodic cleanup. Removes the remaining offsets of deleted topics, then expired offsets, then groups
+    /// that have neither members nor offsets.
     pub(super) fn expire_offsets(&mut self, now: Millis) {
         self.schedule_expiry(now);
         let deleted = std::mem::take(&mut self.deleted_topics);
@@ -128,15 +129,15 @@ impl GroupCoordinator {
                 continue;
             }
             let Some(expires) = expiry_rule(group, now, self.config.offsets_retention_ms) else { continue };
-            let mut is_left = self.transactions.slots_of(group_id).next().is_some();
+            let mut has_offsets_left = self.transactions.slots_of(group_id).next().is_some();
             for (topic, partition, value) in group.offsets.iter() {
                 if expires(topic, value) && !self.transactions.holds(group_id, topic, partition) {
                     tombstones.push(Tombstone::offset(group_id, topic.clone(), partition));
                 } else {
-                    is_left = true;
+                    has_offsets_left = true;
                 }
             }
-            if !is_left && may_die(group) {
+            if !has_offsets_left && may_delete(group) {
                 dead.push(group_id.clone());
             }
         }
@@ -158,27 +159,29 @@ impl GroupCoordinator {
         self.timers.set(&mut self.expiry_timer, due, || TimerKey::Expiry);
     }
 
-    /// Tombstones were refused, as too few replicas are in sync. Those of deleted topics nobody asks for again, and a
-    /// new topic of the name would be read from where the old one was: the next round comes soon.
+    /// Schedules an early cleanup after an append of tombstones has failed, for example because the ISR is too small.
+    ///
+    /// No client retries the removal of a deleted topic's offsets, and consumers of a new topic with the same name
+    /// would resume from them.
     pub(super) fn search_again(&mut self, now: Millis) {
         if !self.deleted_topics.is_empty() {
             self.timers.set(&mut self.expiry_timer, now + RETRY_MS, || TimerKey::Expiry);
         }
     }
 
-    /// Topics are gone, and so is what was committed for them.
+    /// Appends tombstones for the offsets of deleted topics.
     pub(crate) fn topics_deleted(&mut self, now: Millis, topics: Vec<(Str, Uuid)>) {
         if topics.is_empty() {
             return;
         }
         let names: BTreeSet<&Str> = topics.iter().map(|(name, _)| name).collect();
         let ids: BTreeSet<Uuid> = topics.iter().map(|(_, id)| *id).collect();
-        // A tombstone is for a name: none where something was committed for a new topic of that name.
+        // Tombstones are keyed by topic name, so skip partitions with an offset for a new topic of the same name.
         let mut slots: BTreeMap<Slot, bool> = BTreeMap::new();
         let mut note = |group: &Str, topic: &Str, partition, value: &OffsetAndMetadata| {
             if names.contains(topic) {
-                let is_gone = value.topic_id.is_zero() || ids.contains(&value.topic_id);
-                *slots.entry((group.clone(), topic.clone(), partition)).or_insert(true) &= is_gone;
+                let is_deleted = value.topic_id.is_zero() || ids.contains(&value.topic_id);
+                *slots.entry((group.clone(), topic.clone(), partition)).or_insert(true) &= is_deleted;
             }
         };
         for (group_id, group) in &self.groups {
@@ -190,7 +193,7 @@ impl GroupCoordinator {
         for ((group, topic, partition), value) in self.transactions.iter() {
             note(group, topic, *partition, value);
         }
-        // Commits that are on their way come before the tombstones.
+        // In-flight commits precede the tombstones in the log, so they need tombstones too.
         for pending in &self.outbox.pending {
             if let Effect::Commit { group, offsets } = &pending.effect {
                 offsets.iter().for_each(|(topic, partition, value)| note(group, topic, *partition, value));
@@ -198,7 +201,7 @@ impl GroupCoordinator {
         }
         let tombstones: Vec<_> = slots
             .into_iter()
-            .filter(|(_, is_gone)| *is_gone)
+            .filter(|(_, is_deleted)| *is_deleted)
             .map(|((group, topic, partition), _)| Tombstone::offset(&group, topic, partition))
             .collect();
         if !tombstones.is_empty() {
@@ -208,13 +211,13 @@ impl GroupCoordinator {
     }
 }
 
-/// Decides which offsets of a group have expired; `None` while none may.
+/// Returns a predicate for the expired offsets of a group, or `None` if no offset can expire in its current state.
 fn expiry_rule(
     group: &Group,
     now: Millis,
     retention_ms: i64,
 ) -> Option<impl Fn(&Str, &OffsetAndMetadata) -> bool + '_> {
-    // Counted from when an offset was committed, or from when the group became empty.
+    // Retention starts when an offset is committed, or when the group becomes empty.
     let (classic, empty_since) = match group.body.as_ref()? {
         Body::Classic(group) => match (&group.protocol_type, group.state) {
             (None, GroupState::Empty) => (Some(group), None),
@@ -222,7 +225,7 @@ fn expiry_rule(
             (Some(_), GroupState::Stable) if group.subscribed_topics.is_some() => (Some(group), None),
             _ => return None,
         },
-        // Members that cannot be heard here are not gone: their offsets wait for them.
+        // This coordinator cannot receive these members' heartbeats. They may still be alive, so keep their offsets.
         Body::Other(group) if !group.has_members_on_record() && group.kind != GroupType::Share => {
             (None, None)
         }
@@ -237,8 +240,8 @@ fn expiry_rule(
     })
 }
 
-/// Whether a group without offsets may be deleted.
-fn may_die(group: &Group) -> bool {
+/// Returns whether a group without offsets may be deleted.
+fn may_delete(group: &Group) -> bool {
     match &group.body {
         Some(Body::Classic(group)) => group.state == GroupState::Empty && group.pending_members.is_empty(),
         Some(Body::Other(group)) => !group.has_members_on_record() && group.kind != GroupType::Share,

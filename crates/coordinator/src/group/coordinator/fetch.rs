@@ -22,7 +22,8 @@ pub(super) fn fetch_failure(request: &OffsetFetchRequestGroup, error: ErrorCode)
 }
 
 impl GroupCoordinator {
-    /// A stable read waits for the commits before it, and refuses (88) what a transaction may still replace.
+    /// Handles OffsetFetch for one group. A stable read waits for earlier commits, and returns `UNSTABLE_OFFSET_COMMIT`
+    /// for offsets that an open transaction may still replace.
     pub(super) fn fetch_offsets(
         &mut self,
         now: Millis,
@@ -38,7 +39,7 @@ impl GroupCoordinator {
         self.outbox.reply(ticket, Response::OffsetFetch(response));
     }
 
-    /// Answers the stable reads that need not wait any more.
+    /// Completes the pending stable reads whose preceding appends have all been committed or have failed.
     pub(super) fn answer_fetches(&mut self) {
         while let Some(fetch) = self.outbox.next_ready_fetch() {
             let response = self.read_offsets(&fetch.request, true);
@@ -51,7 +52,7 @@ impl GroupCoordinator {
         request: &OffsetFetchRequestGroup,
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
-        // Of a group that is being deleted too: it is there until that is committed.
+        // This includes a group that is being deleted: it exists until its tombstones are committed.
         let group = self.groups.get(&*request.group_id).filter(|group| group.body.is_some());
         let is_unstable = |topic: &Str, partition, committed: Option<&OffsetAndMetadata>| {
             let committed_at = committed.map_or(Offset::NONE, |committed| committed.record_offset);
@@ -65,7 +66,7 @@ impl GroupCoordinator {
                 let read = |&partition: &i32| {
                     let committed = group.and_then(|group| group.offsets.get(&topic.name, partition));
                     let committed = committed.filter(|committed| committed.is_of(topic.topic_id));
-                    answer(partition, committed, is_unstable(&topic.name, partition, committed))
+                    partition_response(partition, committed, is_unstable(&topic.name, partition, committed))
                 };
                 OffsetFetchResponseTopics {
                     name: topic.name.clone(),
@@ -76,7 +77,7 @@ impl GroupCoordinator {
             None => topics.extend(group.iter().flat_map(|group| group.offsets.topics()).map(
                 |(name, partitions)| {
                     let read = |(partition, committed): (&i32, &OffsetAndMetadata)| {
-                        answer(*partition, Some(committed), is_unstable(name, *partition, Some(committed)))
+                        partition_response(*partition, Some(committed), is_unstable(name, *partition, Some(committed)))
                     };
                     OffsetFetchResponseTopics {
                         name: name.clone(),
@@ -90,12 +91,12 @@ impl GroupCoordinator {
     }
 }
 
-fn answer(
+fn partition_response(
     partition: i32,
     committed: Option<&OffsetAndMetadata>,
     unstable: bool,
 ) -> OffsetFetchResponsePartitions {
-    let mut answer = OffsetFetchResponsePartitions {
+    let mut response = OffsetFetchResponsePartitions {
         partition_index: partition,
         committed_offset: -1,
         committed_leader_epoch: -1,
@@ -103,11 +104,11 @@ fn answer(
         ..Default::default()
     };
     if unstable {
-        answer.error_code = ErrorCode::UnstableOffsetCommit.code();
+        response.error_code = ErrorCode::UnstableOffsetCommit.code();
     } else if let Some(committed) = committed {
-        answer.committed_offset = committed.offset;
-        answer.committed_leader_epoch = committed.leader_epoch;
-        answer.metadata = Some(committed.metadata.clone());
+        response.committed_offset = committed.offset;
+        response.committed_leader_epoch = committed.leader_epoch;
+        response.metadata = Some(committed.metadata.clone());
     }
-    answer
+    response
 }

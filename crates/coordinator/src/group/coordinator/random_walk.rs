@@ -1,5 +1,5 @@
-//! Random requests, commits, failures and time, from seeds: every request is answered once, the state stays
-//! consistent, and a replay of the log gives what was committed.
+//! Seeded random sequences of requests, commits, append failures and clock advances. Checks that every request gets
+//! exactly one response, that the state stays consistent, and that replaying the log restores the committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,10 +27,10 @@ const GROUPS: [&str; 3] = ["a", "b", "c"];
 const TOPICS: [&str; 2] = ["t", "u"];
 const PROTOCOLS: [&str; 3] = ["range", "roundrobin", "sticky"];
 
-/// xorshift64*
-struct Dice(u64);
+/// An xorshift64* random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -42,20 +42,20 @@ impl Dice {
         of[self.below(of.len() as u64) as usize].clone()
     }
 
-    fn chance(&mut self, percent: u64) -> bool {
+    fn percent_true(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
 struct Walk {
-    dice: Dice,
+    rng: Rng,
     coordinator: GroupCoordinator,
     now: Millis,
     tickets: u64,
-    unanswered: BTreeSet<Ticket>,
+    outstanding: BTreeSet<Ticket>,
     undecided: VecDeque<Append>,
     log: Vec<Record>,
-    /// Members that were let in, with their generation: most requests are of these.
+    /// Member ids from JoinGroup responses, with group and generation. Most requests use one of these.
     known: Vec<(Str, Str, i32)>,
 }
 
@@ -65,11 +65,11 @@ impl Walk {
         let mut coordinator = GroupCoordinator::new(config, seed);
         coordinator.on_loaded(Millis(0), &Default::default());
         Self {
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             coordinator,
             now: Millis(0),
             tickets: 0,
-            unanswered: BTreeSet::new(),
+            outstanding: BTreeSet::new(),
             undecided: VecDeque::new(),
             log: Vec::new(),
             known: Vec::new(),
@@ -78,12 +78,12 @@ impl Walk {
 
     fn take(&mut self, actions: Actions) {
         for (ticket, response) in actions.replies {
-            assert!(self.unanswered.remove(&ticket), "{ticket:?} is answered twice");
+            assert!(self.outstanding.remove(&ticket), "{ticket:?} got two responses");
             if let Response::JoinGroup(response) = response
                 && !response.member_id.is_empty()
             {
-                // The group is not in the answer; a wrong guess makes a request of a stranger.
-                let group = Str::from(self.dice.one_of(&GROUPS));
+                // The response does not name the group. A wrong guess produces a request from an unknown member.
+                let group = Str::from(self.rng.one_of(&GROUPS));
                 self.known.push((group, response.member_id, response.generation_id));
             }
         }
@@ -98,7 +98,7 @@ impl Walk {
 
     fn decide(&mut self) {
         let Some(append) = self.undecided.pop_front() else { return };
-        if self.dice.chance(15) {
+        if self.rng.percent_true(15) {
             self.step(Event::AppendFailed { append: append.id, error: ErrorCode::NotEnoughReplicas });
         } else {
             let base_offset = Offset(self.log.len() as i64);
@@ -108,14 +108,14 @@ impl Walk {
     }
 
     fn walk(&mut self) {
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0..=3 => self.decide(),
             4 => {
-                let ms = self.dice.one_of(&[10, 1_000, 4_000, 20_000, 600_000]);
+                let ms = self.rng.one_of(&[10, 1_000, 4_000, 20_000, 600_000]);
                 self.now = self.now + ms;
                 self.step(Event::Tick);
             }
-            5 if self.dice.chance(5) => {
+            5 if self.rng.percent_true(5) => {
                 let (image, changes) = (&Default::default(), &Default::default());
                 let update = ImageUpdate { image, changes, deleted_topics: &[("u".into(), Uuid::ZERO)] };
                 let actions = self.coordinator.on_image(self.now, &update);
@@ -125,8 +125,8 @@ impl Walk {
             _ => {
                 self.tickets += 1;
                 let ticket = Ticket(self.tickets);
-                self.unanswered.insert(ticket);
-                let version = self.dice.below(10) as i16;
+                self.outstanding.insert(ticket);
+                let version = self.rng.below(10) as i16;
                 let context = ClientContext { version, client_id: "c".into(), client_host: "/h".into() };
                 let request = self.request();
                 self.step(Event::Request { ticket, context, request });
@@ -135,26 +135,26 @@ impl Walk {
     }
 
     fn request(&mut self) -> Request {
-        let stranger = (Str::from(self.dice.one_of(&GROUPS)), Str::EMPTY, -1);
+        let non_member = (Str::from(self.rng.one_of(&GROUPS)), Str::EMPTY, -1);
         let (mut group_id, member_id, mut generation_id) = match self.known.len() {
-            0 => stranger,
-            _ if self.dice.chance(30) => stranger,
+            0 => non_member,
+            _ if self.rng.percent_true(30) => non_member,
             count => {
                 let recent = count.saturating_sub(6) as u64;
-                self.known[(recent + self.dice.below(count as u64 - recent)) as usize].clone()
+                self.known[(recent + self.rng.below(count as u64 - recent)) as usize].clone()
             }
         };
-        // Mostly where the member is, in its generation.
+        // If the member belongs to a group, use that group and its current generation.
         for (id, group) in &self.coordinator.groups {
             let Some(group) = group.classic() else { continue };
             if group.members.contains_key(&member_id) || group.pending_members.contains_key(&member_id) {
                 (group_id, generation_id) = (id.clone(), group.generation);
             }
         }
-        let instance = self.dice.chance(20).then(|| Str::from(self.dice.one_of(&["i", "j"])));
-        match self.dice.below(12) {
+        let instance = self.rng.percent_true(20).then(|| Str::from(self.rng.one_of(&["i", "j"])));
+        match self.rng.below(12) {
             0..=3 => {
-                let protocols = PROTOCOLS.iter().filter(|_| self.dice.chance(70));
+                let protocols = PROTOCOLS.iter().filter(|_| self.rng.percent_true(70));
                 let protocols = protocols.map(|name| JoinGroupRequestProtocol {
                     name: (*name).into(),
                     metadata: Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff"),
@@ -162,11 +162,11 @@ impl Walk {
                 let protocols = protocols.collect();
                 let request = JoinGroupRequest {
                     group_id,
-                    session_timeout_ms: self.dice.one_of(&[6_000, 30_000]),
-                    rebalance_timeout_ms: self.dice.one_of(&[5_000, 60_000]),
+                    session_timeout_ms: self.rng.one_of(&[6_000, 30_000]),
+                    rebalance_timeout_ms: self.rng.one_of(&[5_000, 60_000]),
                     member_id,
                     group_instance_id: instance,
-                    protocol_type: self.dice.one_of(&["consumer", "consumer", "consumer", "connect"]).into(),
+                    protocol_type: self.rng.one_of(&["consumer", "consumer", "consumer", "connect"]).into(),
                     protocols,
                     reason: None,
                 };
@@ -189,7 +189,7 @@ impl Walk {
                 member_id,
                 group_instance_id: instance,
             }),
-            7 if self.dice.chance(50) => Request::LeaveGroup(LeaveGroupRequest {
+            7 if self.rng.percent_true(50) => Request::LeaveGroup(LeaveGroupRequest {
                 group_id,
                 members: vec![MemberIdentity { member_id, group_instance_id: instance, reason: None }],
                 ..Default::default()
@@ -197,11 +197,11 @@ impl Walk {
             7 => Request::ListGroups(ListGroupsRequest::default()),
             8 | 9 => {
                 let partitions = vec![OffsetCommitRequestPartition {
-                    partition_index: self.dice.below(3) as i32,
+                    partition_index: self.rng.below(3) as i32,
                     committed_offset: self.tickets as i64,
                     ..Default::default()
                 }];
-                let topic = self.dice.one_of(&TOPICS).into();
+                let topic = self.rng.one_of(&TOPICS).into();
                 Request::OffsetCommit(OffsetCommitRequest {
                     group_id,
                     generation_id_or_member_epoch: generation_id,
@@ -212,42 +212,42 @@ impl Walk {
             }
             10 => {
                 let group = OffsetFetchRequestGroup { group_id, ..Default::default() };
-                Request::OffsetFetch { group, require_stable: self.dice.chance(50) }
+                Request::OffsetFetch { group, require_stable: self.rng.percent_true(50) }
             }
-            _ if self.dice.chance(50) => Request::DeleteGroups(vec![group_id]),
+            _ if self.rng.percent_true(50) => Request::DeleteGroups(vec![group_id]),
             _ => Request::OffsetDelete(OffsetDeleteRequest {
                 group_id,
                 topics: vec![OffsetDeleteRequestTopic {
-                    name: self.dice.one_of(&TOPICS).into(),
+                    name: self.rng.one_of(&TOPICS).into(),
                     partitions: vec![OffsetDeleteRequestPartition { partition_index: 1 }],
                 }],
             }),
         }
     }
 
-    /// What must hold after every step.
+    /// Checks the invariants that must hold after every step.
     fn check(&self) {
         for (id, group) in &self.coordinator.groups {
             assert!(
                 group.body.is_some() || !group.offsets.is_empty() || group.in_flight > 0,
-                "{id} is nothing"
+                "{id} has no group, offsets or in-flight commits"
             );
             let Some(group) = group.classic() else { continue };
             let joining = group.members.values().filter(|member| member.joining.is_some()).count();
-            assert_eq!(joining, group.joining, "{id}: who waits is counted");
+            assert_eq!(joining, group.joining, "{id}: wrong count of pending JoinGroup requests");
             let instances: BTreeMap<Str, Str> = group
                 .members
                 .iter()
                 .filter_map(|(id, m)| Some((m.instance_id.clone()?, id.clone())))
                 .collect();
-            assert_eq!(instances, group.static_members, "{id}: instance ids lead to their members");
+            assert_eq!(instances, group.static_members, "{id}: static_members does not match the members");
             assert!(
                 group.pending_sync.iter().all(|member| group.members.contains_key(member)),
-                "{id}: pending sync"
+                "{id}: pending_sync contains an unknown member"
             );
             assert!(
                 group.pending_members.keys().all(|member| !group.members.contains_key(member)),
-                "{id}: pending"
+                "{id}: a pending member is also a member"
             );
             match group.state {
                 GroupState::Empty | GroupState::Dead => {
@@ -255,21 +255,21 @@ impl Walk {
                 }
                 GroupState::CompletingRebalance | GroupState::Stable => {
                     let leader = group.leader.as_ref().expect("a group with members has a leader");
-                    assert!(group.members.contains_key(leader), "{id}: the leader is a member");
-                    assert!(group.select_protocol().is_some(), "{id}: there is a common protocol");
+                    assert!(group.members.contains_key(leader), "{id}: the leader is not a member");
+                    assert!(group.select_protocol().is_some(), "{id}: members have no common protocol");
                 }
                 GroupState::PreparingRebalance => {}
             }
             if group.state != GroupState::CompletingRebalance {
                 assert!(
                     group.members.values().all(|member| member.syncing.is_none()),
-                    "{id}: nobody waits in vain"
+                    "{id}: a SyncGroup request is pending outside CompletingRebalance"
                 );
             }
         }
     }
 
-    /// A coordinator that is made of the log knows the same offsets.
+    /// Checks that a coordinator loaded from the log has the same offsets.
     fn check_replay(&mut self) {
         while !self.undecided.is_empty() {
             self.decide();
@@ -292,7 +292,7 @@ impl Walk {
 }
 
 #[test]
-fn every_request_is_answered_once_and_the_state_stays_consistent() {
+fn every_request_gets_one_response_and_state_stays_consistent() {
     for seed in 1..=150 {
         let mut walk = Walk::new(seed);
         for _ in 0..1_000 {
@@ -300,6 +300,6 @@ fn every_request_is_answered_once_and_the_state_stays_consistent() {
         }
         walk.check_replay();
         walk.step(Event::Unload);
-        assert!(walk.unanswered.is_empty(), "seed {seed}: never answered: {:?}", walk.unanswered);
+        assert!(walk.outstanding.is_empty(), "seed {seed}: no response for {:?}", walk.outstanding);
     }
 }
