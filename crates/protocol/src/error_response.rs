@@ -297,7 +297,11 @@ mod tests {
             let (request, response) = line.split_once(' ').expect("a line is `Key/version response`");
             let (name, version) = request.split_once('/').expect("a line begins with `Key/version`");
             let key = ApiKey::ALL.iter().copied().find(|key| key.name() == name);
-            (key.unwrap_or_else(|| panic!("{name} is not an API key")), version.parse().expect("the version is a number"), response)
+            (
+                key.unwrap_or_else(|| panic!("{name} is not an API key")),
+                version.parse().expect("the version is a number"),
+                response,
+            )
         });
         for (key, version, response) in responses {
             assert_eq!(failed(key, version), response, "{key:?} {version}");

@@ -340,7 +340,7 @@ impl GroupCoordinator {
         if let Some((ticket, response)) = reply {
             self.outbox.reply(ticket, response);
         }
-        self.answer_fetches();
+        self.complete_fetches();
     }
 
     fn append_failed(&mut self, now: Millis, append: AppendId, error: ErrorCode) {
@@ -353,7 +353,7 @@ impl GroupCoordinator {
                 }
             }
             Effect::Remove(removals) => {
-                self.search_again(now);
+                self.schedule_cleanup_retry(now);
                 for removal in removals {
                     if let Removal::Group(group) = removal {
                         self.with_classic(now, &group, |group, _| {
@@ -369,7 +369,7 @@ impl GroupCoordinator {
         if let Some((ticket, response)) = reply {
             self.outbox.reply(ticket, response.into_failure(error));
         }
-        self.answer_fetches();
+        self.complete_fetches();
     }
 
     /// Reverts the changes that depended on a failed or timed-out append, and fails the requests waiting for it.

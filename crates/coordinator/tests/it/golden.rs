@@ -60,7 +60,8 @@ fn list(coordinator: &mut GroupCoordinator) -> Vec<String> {
 
 fn offsets(coordinator: &mut GroupCoordinator, group: &str) -> Vec<(String, i64)> {
     let group = OffsetFetchRequestGroup { group_id: group.into(), ..Default::default() };
-    let Response::OffsetFetch(group) = send(coordinator, Request::OffsetFetch { group, require_stable: true })
+    let Response::OffsetFetch(group) =
+        send(coordinator, Request::OffsetFetch { group, require_stable: true })
     else {
         panic!("expected an OffsetFetch response");
     };

@@ -32,7 +32,8 @@ impl ProducerIds {
                 tracing::warn!(?code, "the controller rejected an AllocateProducerIds request");
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             }
-            *block = response.producer_id_start..response.producer_id_start + i64::from(response.producer_id_len);
+            *block =
+                response.producer_id_start..response.producer_id_start + i64::from(response.producer_id_len);
         }
         block.next().map(ProducerId).ok_or(ErrorCode::CoordinatorLoadInProgress)
     }

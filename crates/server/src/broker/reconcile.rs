@@ -299,7 +299,9 @@ impl Reconciler {
                 registration.is_some_and(|known| known.replicas.contains(&self.broker.node_id))
             };
             let Some(known) = table.topic_by_id(*id) else { continue };
-            gone.extend(known.partitions.iter().flatten().filter(|handle| !is_assigned_here(handle)).cloned());
+            gone.extend(
+                known.partitions.iter().flatten().filter(|handle| !is_assigned_here(handle)).cloned(),
+            );
             if topic.is_none() {
                 deleted.push((Str::from(&*known.name), *id));
                 table.remove(*id);

@@ -44,7 +44,7 @@ impl Session {
         self.last_heard.lock().is_some_and(|sent| now.saturating_duration_since(sent) < self.timeout)
     }
 
-    pub(super) fn answered(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
+    pub(super) fn record_heartbeat(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
         if response.error_code == 0 && !response.is_fenced {
             *self.last_heard.lock() = Some(sent);
         }
@@ -67,13 +67,13 @@ mod tests {
         let stale =
             BrokerHeartbeatResponse { error_code: ErrorCode::StaleBrokerEpoch.code(), ..taken.clone() };
         assert!(!session.is_alive(begun), "no heartbeat was accepted yet");
-        session.answered(begun, &taken);
+        session.record_heartbeat(begun, &taken);
         assert!(session.is_alive(after(8)));
         assert!(!session.is_alive(after(9)));
-        session.answered(after(8), &fenced);
-        session.answered(after(8), &stale);
+        session.record_heartbeat(after(8), &fenced);
+        session.record_heartbeat(after(8), &stale);
         assert!(!session.is_alive(after(9)), "neither response extends the session");
-        session.answered(after(8), &taken);
+        session.record_heartbeat(after(8), &taken);
         assert!(session.is_alive(after(16)));
     }
 }

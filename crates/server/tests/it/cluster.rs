@@ -355,7 +355,11 @@ async fn wiped_controller_recovers_from_a_complete_snapshot() {
     let old_directory = id(wiped as u128);
     within(async {
         let voters = || async { cluster.describe_quorum(other).await.current_voters };
-        while !voters().await.iter().any(|v| v.replica_id == wiped as i32 && v.replica_directory_id != old_directory) {}
+        while !voters()
+            .await
+            .iter()
+            .any(|v| v.replica_id == wiped as i32 && v.replica_directory_id != old_directory)
+        {}
     })
     .await;
 }

@@ -73,7 +73,8 @@ async fn all_pipelined_requests_get_responses_after_half_close() {
         .unwrap();
     client.stream().shutdown().await.unwrap();
     for offset in 0..1_000 {
-        let response = timeout(TIMEOUT, client.answer::<ProduceRequest>(13)).await.expect("a response arrives");
+        let response =
+            timeout(TIMEOUT, client.receive::<ProduceRequest>(13)).await.expect("a response arrives");
         assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
     }
 }
@@ -114,7 +115,8 @@ async fn pending_fetch_is_dropped_when_the_client_disconnects() {
     let mut client = node.client().await;
     client.stream().write_all(&frame_of(&long_poll_fetch(topic_id, SEGMENT_BYTES), 13)).await.unwrap();
     client.stream().shutdown().await.unwrap();
-    let closed = timeout(TIMEOUT, client.stream().read(&mut [0])).await.expect("the broker closes the connection");
+    let closed =
+        timeout(TIMEOUT, client.stream().read(&mut [0])).await.expect("the broker closes the connection");
     assert_eq!(closed.unwrap_or(0), 0);
 }
 
@@ -157,7 +159,7 @@ async fn response_is_not_delayed_by_a_later_pending_request() {
         ..Default::default()
     };
     client.stream().write_all(&[frame_of(&group, 4), frame_of(&join, 3)].concat()).await.unwrap();
-    let response = timeout(TIMEOUT, client.answer::<HeartbeatRequest>(4)).await.expect("a response arrives");
+    let response = timeout(TIMEOUT, client.receive::<HeartbeatRequest>(4)).await.expect("a response arrives");
     assert_eq!(response.error_code, 25);
 }
 
@@ -305,7 +307,8 @@ impl Network for NotifyOnConnect {
 async fn broker_does_not_listen_until_it_can_serve() {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let network = Arc::new(NotifyOnConnect::default());
-    let environment = Environment { network: Arc::<NotifyOnConnect>::clone(&network), ..Environment::default() };
+    let environment =
+        Environment { network: Arc::<NotifyOnConnect>::clone(&network), ..Environment::default() };
     let extra = format!(
         "process.roles=broker\ncontroller.quorum.voters=2@127.0.0.1:9\nlisteners=PLAINTEXT://{free}\n"
     );

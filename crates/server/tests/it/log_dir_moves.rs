@@ -61,7 +61,9 @@ async fn partition_keeps_all_records_when_moved_under_load() {
                 metadata.changed().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), reported).await.expect("the metadata has the new directory");
+        tokio::time::timeout(Duration::from_secs(30), reported)
+            .await
+            .expect("the metadata has the new directory");
         let left: Vec<_> = paths.iter().filter(|other| *other != path).collect();
         assert!(!Path::new(left[0]).join("t-0").exists());
     }
@@ -249,7 +251,11 @@ async fn interrupted_move_resumes_after_restart() {
     };
     tokio::time::timeout(Duration::from_secs(30), moved).await.expect("the move completes");
     let moved = broker.partitions.by_id(topic_id, 0).unwrap();
-    assert_eq!(moved.view().recovery_point(), Offset(5), "the copy must be durable before the source is deleted");
+    assert_eq!(
+        moved.view().recovery_point(),
+        Offset(5),
+        "the copy must be durable before the source is deleted"
+    );
     let mut client = node.client().await;
     assert_eq!(latest(&mut client).await, 5);
     assert!(paths[to].join("t-0").exists() && !paths[to].join(FUTURE).exists());

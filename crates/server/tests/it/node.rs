@@ -102,11 +102,11 @@ impl Client {
 
     pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.0.write_all(&frame_of(request, version)).await.unwrap();
-        self.answer::<R>(version).await
+        self.receive::<R>(version).await
     }
 
     /// Reads the next response.
-    pub async fn answer<R: Request>(&mut self, version: i16) -> R::Response {
+    pub async fn receive<R: Request>(&mut self, version: i16) -> R::Response {
         let size = self.0.read_i32().await.unwrap();
         let mut frame = vec![0; size as usize];
         self.0.read_exact(&mut frame).await.unwrap();

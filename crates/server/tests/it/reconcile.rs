@@ -114,7 +114,10 @@ async fn loaded_log_is_deleted_when_first_image_lacks_its_topic() {
         if let Some(topic_id) = successor {
             assert_eq!(harness.produce(topic_id).await, 0);
         }
-        assert_eq!((harness.dirs_ending("t-0"), harness.dirs_ending("-delete")), (successor.iter().count(), 1));
+        assert_eq!(
+            (harness.dirs_ending("t-0"), harness.dirs_ending("-delete")),
+            (successor.iter().count(), 1)
+        );
         harness.node.running.stop().await;
     }
 }

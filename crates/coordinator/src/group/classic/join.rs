@@ -183,12 +183,12 @@ impl ClassicGroup {
 
     /// Resends the current generation's response to a member that missed it.
     fn reply_with_current_generation(&self, step: &mut Step<'_>, join: &Join) {
-        let response = self.join_answer(&join.member_id);
+        let response = self.join_success(&join.member_id);
         step.reply(join.ticket, join_response(response, join.version));
     }
 
     /// Returns a member's successful JoinGroup response for the current generation.
-    pub(super) fn join_answer(&self, member_id: &Str) -> JoinGroupResponse {
+    pub(super) fn join_success(&self, member_id: &Str) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: self.generation,
             protocol_type: self.protocol_type.clone(),
@@ -310,7 +310,7 @@ impl ClassicGroup {
         if !self.members.contains_key(member_id) {
             return;
         }
-        let mut success = self.join_answer(member_id);
+        let mut success = self.join_success(member_id);
         if replaced.version >= SKIP_ASSIGNMENT_SINCE {
             success.skip_assignment = self.is_leader(member_id);
         } else {

@@ -31,7 +31,7 @@ impl ClassicGroup {
             for member in self.members.values_mut() {
                 member.state.assignment = Bytes::new();
             }
-            self.answer_syncs(step, ErrorCode::RebalanceInProgress);
+            self.complete_syncs(step, ErrorCode::RebalanceInProgress);
         }
         self.stop_sync_timer(step);
         let is_initial = self.state == GroupState::Empty;
@@ -131,7 +131,7 @@ impl ClassicGroup {
         );
         self.pending_sync = self.members.keys().cloned().collect();
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
-            let success = self.join_answer(&member_id);
+            let success = self.join_success(&member_id);
             self.finish_join(step, &member_id, |response| *response = success);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;

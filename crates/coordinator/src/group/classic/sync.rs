@@ -119,7 +119,7 @@ impl ClassicGroup {
                 member.state.assignment = assignment;
             }
         }
-        self.answer_syncs(step, ErrorCode::None);
+        self.complete_syncs(step, ErrorCode::None);
         self.transition(step.now, GroupState::Stable);
     }
 
@@ -128,12 +128,12 @@ impl ClassicGroup {
         if self.state != GroupState::CompletingRebalance || generation != self.generation {
             return;
         }
-        self.answer_syncs(step, error);
+        self.complete_syncs(step, error);
         self.prepare_rebalance(step);
     }
 
     /// Completes every pending SyncGroup request, with the member's assignment if there is no error.
-    pub(super) fn answer_syncs(&mut self, step: &mut Step<'_>, error: ErrorCode) {
+    pub(super) fn complete_syncs(&mut self, step: &mut Step<'_>, error: ErrorCode) {
         let waiting =
             self.members.iter_mut().filter_map(|(id, member)| Some((id.clone(), member.syncing.take()?)));
         for (member_id, ticket) in waiting.collect::<Vec<_>>() {

@@ -121,7 +121,7 @@ impl GroupCoordinator {
         for (topic, partition) in slots {
             tombstones.push(Tombstone::offset(&group_id, topic, partition));
         }
-        self.bury(&group_id, tombstones);
+        self.add_group_tombstones(&group_id, tombstones);
     }
 }
 

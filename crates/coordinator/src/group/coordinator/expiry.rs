@@ -61,7 +61,7 @@ impl GroupCoordinator {
     }
 
     /// Adds the tombstones for an empty group's own records. A classic group is `Dead` until they are committed.
-    pub(super) fn bury(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
+    pub(super) fn add_group_tombstones(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
         match self.groups.get_mut(group_id).and_then(|group| group.body.as_mut()) {
             None => return,
             Some(Body::Classic(group)) => {
@@ -142,7 +142,7 @@ impl GroupCoordinator {
             }
         }
         for group_id in &dead {
-            self.bury(group_id, &mut tombstones);
+            self.add_group_tombstones(group_id, &mut tombstones);
         }
         if !tombstones.is_empty() {
             tracing::info!(
@@ -163,7 +163,7 @@ impl GroupCoordinator {
     ///
     /// No client retries the removal of a deleted topic's offsets, and consumers of a new topic with the same name
     /// would resume from them.
-    pub(super) fn search_again(&mut self, now: Millis) {
+    pub(super) fn schedule_cleanup_retry(&mut self, now: Millis) {
         if !self.deleted_topics.is_empty() {
             self.timers.set(&mut self.expiry_timer, now + RETRY_MS, || TimerKey::Expiry);
         }

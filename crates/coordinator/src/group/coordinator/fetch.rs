@@ -40,7 +40,7 @@ impl GroupCoordinator {
     }
 
     /// Completes the pending stable reads whose preceding appends have all been committed or have failed.
-    pub(super) fn answer_fetches(&mut self) {
+    pub(super) fn complete_fetches(&mut self) {
         while let Some(fetch) = self.outbox.next_ready_fetch() {
             let response = self.read_offsets(&fetch.request, true);
             self.outbox.reply(fetch.ticket, Response::OffsetFetch(response));
@@ -77,7 +77,11 @@ impl GroupCoordinator {
             None => topics.extend(group.iter().flat_map(|group| group.offsets.topics()).map(
                 |(name, partitions)| {
                     let read = |(partition, committed): (&i32, &OffsetAndMetadata)| {
-                        partition_response(*partition, Some(committed), is_unstable(name, *partition, Some(committed)))
+                        partition_response(
+                            *partition,
+                            Some(committed),
+                            is_unstable(name, *partition, Some(committed)),
+                        )
                     };
                     OffsetFetchResponseTopics {
                         name: name.clone(),

@@ -158,7 +158,11 @@ async fn coordinator_does_not_expose_uncommitted_state() {
 
     // The ISR has a second replica that never fetches, so the commit stays pending.
     host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
-    assert_eq!(host.commit(11).await, Ok(ErrorCode::NotCoordinator.code()), "the append uses the previous epoch");
+    assert_eq!(
+        host.commit(11).await,
+        Ok(ErrorCode::NotCoordinator.code()),
+        "the append uses the previous epoch"
+    );
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
     assert_eq!(host.committed().await, Ok(10), "the coordinator survives an epoch bump");
     let client = Arc::clone(&host);
@@ -207,7 +211,9 @@ async fn groups_are_listed_though_the_last_records_are_not_committed() {
     assert_eq!(host.commit(10).await, Ok(0));
     host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
-    host.send(Request::DeleteGroups(vec!["g".into()])).await.expect("a response, although the deletion is uncommitted");
+    host.send(Request::DeleteGroups(vec!["g".into()]))
+        .await
+        .expect("a response, although the deletion is uncommitted");
 
     host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
     host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));

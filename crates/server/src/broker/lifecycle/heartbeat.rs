@@ -51,7 +51,7 @@ pub struct Registration {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LifecycleError {
     #[error("the controller rejected this broker's registration: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error("could not register with a controller within {} ms", .0.as_millis())]
     NoController(Duration),
     #[error(transparent)]
@@ -172,7 +172,7 @@ impl BrokerLifecycle {
                     }
                     tokio::time::sleep(REGISTRATION_INTERVAL).await;
                 }
-                code => return Err(LifecycleError::Refused(code.unwrap_or(ErrorCode::UnknownServerError))),
+                code => return Err(LifecycleError::Rejected(code.unwrap_or(ErrorCode::UnknownServerError))),
             }
         }
     }
@@ -212,7 +212,9 @@ impl BrokerLifecycle {
             if self.is_known_without_directories() {
                 match self.register(registration).await {
                     Ok(_) => self.log_dirs.assign_all(),
-                    Err(error) => tracing::warn!(%error, "cannot register the log directories with the controller"),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot register the log directories with the controller")
+                    }
                 }
             }
             match self.heartbeat().await {
@@ -322,7 +324,7 @@ impl BrokerLifecycle {
                 biased;
                 response = self.controller.heartbeat(request) => {
                     let response = response?;
-                    self.session.answered(sent, &response);
+                    self.session.record_heartbeat(sent, &response);
                     return Ok(response);
                 }
                 () = tokio::time::sleep(self.heartbeat_timeout) => {}

@@ -69,7 +69,9 @@ impl DirAssignments {
                 Err(ControllerError::Stopping) => return,
                 // Partition-level errors are ignored: such a partition has been deleted or has moved again.
                 Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => debug!(code = response.error_code, "the controller rejected AssignReplicasToDirs"),
+                Ok(response) => {
+                    debug!(code = response.error_code, "the controller rejected AssignReplicasToDirs")
+                }
                 Err(error) => debug!(%error, "AssignReplicasToDirs request failed"),
             }
             tokio::time::sleep(RETRY_AFTER).await;

@@ -70,7 +70,9 @@ impl Background {
             log_dirs,
             replica_sessions,
             retention: Schedule::every_ms(config.log_manager.retention_check_interval_ms),
-            recovery_points: Schedule::every_ms(config.log_manager.recovery_point_checkpoint_interval_ms.into()),
+            recovery_points: Schedule::every_ms(
+                config.log_manager.recovery_point_checkpoint_interval_ms.into(),
+            ),
             log_starts: Schedule::every_ms(config.log_manager.start_offset_checkpoint_interval_ms.into()),
             high_watermarks: Schedule::every_ms(config.replication.high_watermark_checkpoint_interval_ms),
             dirty: Schedule::every_ms(SYNC_AFTER.as_millis() as i64),

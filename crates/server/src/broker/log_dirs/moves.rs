@@ -312,7 +312,9 @@ impl LogDirMoves {
         let is_wanted = || moving.end_wanted.get().is_none();
         let behind = replacer.replace_log(&handle, future, index, &is_wanted)?;
         match behind {
-            None => info!(partition = %handle.name, dir = %dir.path().display(), "log directory move completed"),
+            None => {
+                info!(partition = %handle.name, dir = %dir.path().display(), "log directory move completed")
+            }
             // The log was appended to or truncated in the meantime. There is no event to wait for (tidy:
             // thread::sleep).
             Some(_) => std::thread::sleep(BEHIND_PAUSE),

@@ -16,7 +16,7 @@ pub struct FollowerLog {
     /// The leader epoch of the last record, or -1 if it is unknown.
     pub last_epoch: LeaderEpoch,
     /// Whether `end` may be reported to the leader. If not, the log must be synced first.
-    pub counts: bool,
+    pub is_durable: bool,
 }
 
 /// The data of one partition from the leader's fetch response.
@@ -64,7 +64,7 @@ impl Partition {
             self.durability == Durability::Fsync || end - synced >= self.log.config().flush_messages;
         FollowerLog {
             end,
-            counts: end <= synced || !must_be_synced,
+            is_durable: end <= synced || !must_be_synced,
             last_epoch: self.log.latest_epoch().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
         }
     }

@@ -372,7 +372,7 @@ impl Fetcher {
                 } else {
                     self.session.touch_if_log_start_moved(key);
                 }
-                if !log.counts {
+                if !log.is_durable {
                     self.sync_first(key);
                 }
                 return;

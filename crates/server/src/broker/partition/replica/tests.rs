@@ -169,7 +169,7 @@ async fn follower_position_is_reportable_only_after_sync() {
                 log_start: Offset(0),
             };
             let log = partition.replicate(replicated, Millis(1)).unwrap();
-            assert_eq!((log.end, log.counts), (Offset(1), false));
+            assert_eq!((log.end, log.is_durable), (Offset(1), false));
             assert_eq!(end_after_power_loss(&disk), Offset::ZERO);
             partition.on_synced(Box::new(|end| callback.send(end).unwrap()));
         })
@@ -179,7 +179,7 @@ async fn follower_position_is_reportable_only_after_sync() {
     let log = shard
         .run(move |state| state.partition(slot).unwrap().follower_position(LeaderEpoch(0)).unwrap())
         .await;
-    assert!(log.counts);
+    assert!(log.is_durable);
 }
 
 /// A new leader makes the follower truncate records that are being synced. The sync callback must not wait for the
