@@ -357,9 +357,9 @@ impl Controller {
         self.cluster().fence(id)
     }
 
-    /// Reports that this process was paused for `ms`. See [`Heartbeats::stood_still`].
-    pub fn stood_still(&mut self, ms: i64) {
-        self.heartbeats.stood_still(ms);
+    /// Reports that this process was paused for `ms`. See [`Heartbeats::was_paused`].
+    pub fn was_paused(&mut self, ms: i64) {
+        self.heartbeats.was_paused(ms);
     }
 
     /// Returns when the next broker will be fenced unless it sends a heartbeat.

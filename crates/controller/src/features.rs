@@ -225,7 +225,7 @@ fn level_record(name: &str, feature_level: i16) -> MetadataRecord {
 }
 
 /// The quorum cannot take the level that was decided on.
-pub fn kraft_version_refused(level: i16, why: &str) -> FeatureOutcome {
+pub fn kraft_version_rejected(level: i16, why: &str) -> FeatureOutcome {
     failure(&invalid(KRAFT_VERSION, level, why))
 }
 

@@ -114,7 +114,7 @@ impl Heartbeats {
 
     /// Extends all sessions after this process was paused for `ms`, since the heartbeats sent during the pause are
     /// still unread. Sessions tolerate short pauses without this.
-    pub fn stood_still(&mut self, ms: i64) {
+    pub fn was_paused(&mut self, ms: i64) {
         if ms <= self.session_timeout_ms / STANDSTILL_PART {
             return;
         }
@@ -268,9 +268,9 @@ mod tests {
     fn a_long_pause_of_the_controller_extends_sessions() {
         let mut heartbeats = Heartbeats::new(9000, 2000);
         heartbeats.register(Millis(0), ID, false);
-        heartbeats.stood_still(1000);
+        heartbeats.was_paused(1000);
         assert_eq!(heartbeats.next_end(OWN), Some(Millis(9001)));
-        heartbeats.stood_still(20_000);
+        heartbeats.was_paused(20_000);
         assert_eq!(heartbeats.next_end(OWN), Some(Millis(29_001)));
     }
 

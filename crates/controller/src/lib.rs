@@ -32,7 +32,7 @@ mod topics;
 
 pub use bootstrap::bootstrap_or_default;
 pub use controller::{Controller, ELECTIONS_PER_ROUND};
-pub use features::{FeatureOutcome, kraft_version_refused};
+pub use features::{FeatureOutcome, kraft_version_rejected};
 pub use heartbeats::LOST_SESSION_PART;
 pub use outcome::{Outcome, Rejection};
 pub use placement::{PlacementError, UsableBroker, place};

@@ -258,7 +258,7 @@ impl Raft {
 
     /// Returns the voter that has this node's id but a different directory id. Such a voter leaves this node without a
     /// vote until an operator changes the voter set.
-    pub fn namesake(&self) -> Option<ReplicaKey> {
+    pub fn voter_with_other_directory(&self) -> Option<ReplicaKey> {
         let voter = self.voters().get(self.me().id)?;
         (!self.voters().contains(self.me()) && !self.config.auto_join).then_some(voter.key)
     }

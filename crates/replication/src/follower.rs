@@ -43,7 +43,7 @@ pub struct EpochEnd {
 
 /// A leader's response to a fetch of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum FetchOutcome {
     /// Records, perhaps none.
     Records,
     /// The follower's last epoch ends earlier in the leader's log.
@@ -110,10 +110,10 @@ impl FollowerState {
     }
 
     /// Handles the leader's response to the fetch sent in `epoch` from `offset`. Returns `None` if that fetch is stale.
-    pub fn answered(
+    pub fn on_response(
         &mut self,
         (epoch, offset): (LeaderEpoch, Offset),
-        answer: Answer,
+        answer: FetchOutcome,
         now: Millis,
         backoff_ms: i64,
     ) -> Option<Step> {
@@ -121,17 +121,17 @@ impl FollowerState {
             return None;
         }
         Some(match answer {
-            Answer::Records => Step::Append,
-            Answer::Diverging(end) => Step::Truncate(end),
-            Answer::Failed(ErrorCode::OffsetOutOfRange) => {
+            FetchOutcome::Records => Step::Append,
+            FetchOutcome::Diverging(end) => Step::Truncate(end),
+            FetchOutcome::Failed(ErrorCode::OffsetOutOfRange) => {
                 self.phase = Phase::OutOfRange;
                 Step::AskForEnds
             }
-            Answer::Failed(ErrorCode::FencedLeaderEpoch) => {
+            FetchOutcome::Failed(ErrorCode::FencedLeaderEpoch) => {
                 self.phase = Phase::Stopped;
                 Step::Stop
             }
-            Answer::Failed(error) => {
+            FetchOutcome::Failed(error) => {
                 self.fail(now, backoff_ms);
                 Step::Retry(error)
             }

@@ -87,15 +87,15 @@ pub struct AlterIsr {
 
 /// The controller's response to an [`AlterIsr`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AlterAnswer {
+pub enum AlterOutcome {
     Accepted { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch, isr: Vec<NodeId> },
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
 /// The changes that an event caused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
-pub struct Moved {
+pub struct LeaderActions {
     /// The new high watermark.
     pub high_watermark: Option<Offset>,
     /// A request to send to the controller. It replaces any earlier one.
@@ -107,7 +107,7 @@ pub struct Moved {
 /// A fetch from a node that is not a replica of the partition. The error is UNKNOWN_LEADER_EPOCH if the fetch has a
 /// leader epoch, since the sender's metadata may be newer, and NOT_LEADER_OR_FOLLOWER otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReadRefused;
+pub struct FetchRejected;
 
 impl Leader {
     /// Leads from now on. `log` is this replica's log, whose end is where the epoch begins.
@@ -117,7 +117,7 @@ impl Leader {
         log: LogOffsets,
         config: LeaderConfig,
         now: Millis,
-    ) -> (Self, Moved) {
+    ) -> (Self, LeaderActions) {
         assert_eq!(registration.leader, node, "a node that is not the registered leader started to lead");
         let mut leader = Self {
             node,
@@ -140,7 +140,7 @@ impl Leader {
     }
 
     /// Applies a newer registration of the same leader epoch, which resolves any pending ISR change.
-    pub fn update(&mut self, registration: &Registration, now: Millis) -> Moved {
+    pub fn update(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
         assert!(
             registration.leader_epoch == self.leader_epoch,
             "registration of leader epoch {} applied to the leader of epoch {}",
@@ -148,7 +148,7 @@ impl Leader {
             self.leader_epoch,
         );
         if registration.partition_epoch <= self.partition_epoch {
-            return Moved::default();
+            return LeaderActions::default();
         }
         self.partition_epoch = registration.partition_epoch;
         self.commit_isr(&registration.isr);
@@ -158,7 +158,7 @@ impl Leader {
 
     /// Applies a changed config. A lower `min.insync.replicas` may commit records that were waiting for another
     /// replica.
-    pub fn set_config(&mut self, config: LeaderConfig, now: Millis) -> Moved {
+    pub fn set_config(&mut self, config: LeaderConfig, now: Millis) -> LeaderActions {
         self.config = config;
         self.moved(now)
     }
@@ -211,7 +211,7 @@ impl Leader {
     }
 
     /// Everything below `synced` is on the disk.
-    pub fn synced(&mut self, synced: Offset, now: Millis) -> Moved {
+    pub fn synced(&mut self, synced: Offset, now: Millis) -> LeaderActions {
         assert!(synced >= self.synced, "leader's synced offset went back from {} to {synced}", self.synced);
         self.synced = synced;
         self.moved(now)
@@ -237,13 +237,13 @@ impl Leader {
         fetch: FollowerFetch,
         eligible: bool,
         now: Millis,
-    ) -> Result<Moved, ReadRefused> {
+    ) -> Result<LeaderActions, FetchRejected> {
         let log_end = self.log_end;
         let follower = self
             .followers
             .iter_mut()
             .find(|follower| follower.replica == fetch.replica)
-            .ok_or(ReadRefused)?;
+            .ok_or(FetchRejected)?;
         if fetch.offset >= log_end {
             follower.last_caught_up = follower.last_caught_up.max(now);
         } else if fetch.offset >= follower.leader_end_at_last_fetch {
@@ -257,7 +257,8 @@ impl Leader {
         follower.eligible = eligible;
         follower.last_fetch = now;
         follower.leader_end_at_last_fetch = log_end;
-        let mut moved = Moved { alter: self.expand(fetch.replica), log_starts, ..Moved::default() };
+        let mut moved =
+            LeaderActions { alter: self.expand(fetch.replica), log_starts, ..LeaderActions::default() };
         if has_changed {
             moved.high_watermark = self.advance(now);
         }
@@ -266,7 +267,11 @@ impl Leader {
 
     /// Re-evaluates the followers after brokers were fenced or re-registered. Outside the ISR, the high watermark stops
     /// waiting for followers that are no longer `eligible`.
-    pub fn judge(&mut self, eligible: impl Fn(NodeId, BrokerEpoch) -> bool, now: Millis) -> Moved {
+    pub fn recheck_eligibility(
+        &mut self,
+        eligible: impl Fn(NodeId, BrokerEpoch) -> bool,
+        now: Millis,
+    ) -> LeaderActions {
         for follower in &mut self.followers {
             follower.eligible &= eligible(follower.replica, follower.broker_epoch);
         }
@@ -306,37 +311,37 @@ impl Leader {
     }
 
     /// Handles the controller's response to the [`AlterIsr`] request `sent`.
-    pub fn answered(&mut self, sent: &AlterIsr, response: AlterAnswer, now: Millis) -> Moved {
+    pub fn on_response(&mut self, sent: &AlterIsr, response: AlterOutcome, now: Millis) -> LeaderActions {
         if self.pending.is_none()
             || sent.leader_epoch != self.leader_epoch
             || sent.partition_epoch != self.partition_epoch
         {
             // The metadata log has resolved the change in the meantime.
-            return Moved::default();
+            return LeaderActions::default();
         }
         match response {
-            AlterAnswer::Accepted { leader_epoch, partition_epoch, isr }
+            AlterOutcome::Accepted { leader_epoch, partition_epoch, isr }
                 if leader_epoch == self.leader_epoch && partition_epoch >= self.partition_epoch =>
             {
                 self.partition_epoch = partition_epoch;
                 self.commit_isr(&isr);
                 self.moved(now)
             }
-            AlterAnswer::Accepted { .. } => Moved::default(),
-            AlterAnswer::Refused(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
+            AlterOutcome::Accepted { .. } => LeaderActions::default(),
+            AlterOutcome::Rejected(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
                 self.pending = None;
                 // The change is not requested again until the follower's next fetch.
-                Moved { high_watermark: self.advance(now), ..Moved::default() }
+                LeaderActions { high_watermark: self.advance(now), ..LeaderActions::default() }
             }
-            AlterAnswer::Refused(
+            AlterOutcome::Rejected(
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::FencedLeaderEpoch
                 | ErrorCode::InvalidUpdateVersion
                 | ErrorCode::InvalidRequest
                 | ErrorCode::NewLeaderElected,
-            ) => Moved::default(),
-            AlterAnswer::Refused(_) => Moved { alter: self.wanted(), ..Moved::default() },
+            ) => LeaderActions::default(),
+            AlterOutcome::Rejected(_) => LeaderActions { alter: self.wanted(), ..LeaderActions::default() },
         }
     }
 
@@ -362,8 +367,8 @@ impl Leader {
         })
     }
 
-    fn moved(&mut self, now: Millis) -> Moved {
-        Moved { high_watermark: self.advance(now), ..Moved::default() }
+    fn moved(&mut self, now: Millis) -> LeaderActions {
+        LeaderActions { high_watermark: self.advance(now), ..LeaderActions::default() }
     }
 
     /// Advances the high watermark to the lowest log end of the replicas that are, may be, or are about to be in the

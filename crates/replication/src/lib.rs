@@ -16,9 +16,10 @@ mod purgatory;
 
 use ottla_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch};
 
-pub use follower::{Answer, EpochEnd, FollowerState, Phase, Step, truncation_offset};
+pub use follower::{EpochEnd, FetchOutcome, FollowerState, Phase, Step, truncation_offset};
 pub use leader::{
-    AlterAnswer, AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderConfig, Moved, ReadRefused,
+    AlterIsr, AlterOutcome, FetchRejected, FollowerFetch, FollowerProgress, Leader, LeaderActions,
+    LeaderConfig,
 };
 pub use purgatory::Purgatory;
 

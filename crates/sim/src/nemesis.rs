@@ -100,5 +100,5 @@ fn change_voters(world: &mut World, id: i32) {
             Request::AddVoter(AddVoter { key, endpoints: vec![endpoint], answer: AnswerWhen::Committed })
         }
     };
-    world.ask_quorum(active, request);
+    world.call_quorum(active, request);
 }

@@ -325,7 +325,7 @@ impl World {
         }
         let controller = process.controller.clone();
         let answer = async move {
-            match controller.ask_quorum(request).await {
+            match controller.call_quorum(request).await {
                 Ok(reply) => Answer::Quorum(reply),
                 Err(_) => Answer::Refused,
             }
@@ -453,7 +453,7 @@ impl World {
     }
 
     /// Sends a tool's request to the quorum, and ignores the response.
-    pub fn ask_quorum(&mut self, to: i32, request: Request) {
+    pub fn call_quorum(&mut self, to: i32, request: Request) {
         self.sequence += 1;
         self.later(1, Happening::Ask { from: OUTSIDE, to, number: self.sequence, request });
     }

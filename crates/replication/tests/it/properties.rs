@@ -2,7 +2,7 @@
 
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 use ottla_replication::{
-    AlterAnswer, AlterIsr, FollowerFetch, Leader, LeaderConfig, LogOffsets, Registration,
+    AlterIsr, AlterOutcome, FollowerFetch, Leader, LeaderConfig, LogOffsets, Registration,
 };
 use proptest::prelude::*;
 
@@ -121,12 +121,12 @@ impl World {
             Event::Shrink => self.asked = self.leader.shrink(now).or(self.asked.take()),
             Event::Accept => {
                 if let Some(asked) = self.decide() {
-                    let answer = AlterAnswer::Accepted {
+                    let answer = AlterOutcome::Accepted {
                         leader_epoch: LeaderEpoch(0),
                         partition_epoch: PartitionEpoch(self.partition_epoch),
                         isr: self.isr.clone(),
                     };
-                    let _ = self.leader.answered(&asked, answer, now);
+                    let _ = self.leader.on_response(&asked, answer, now);
                 }
             }
             Event::AcceptSilently => {
@@ -136,7 +136,7 @@ impl World {
             }
             Event::Refuse(which) => {
                 if let Some(asked) = self.asked.take() {
-                    let moved = self.leader.answered(&asked, AlterAnswer::Refused(REFUSALS[which]), now);
+                    let moved = self.leader.on_response(&asked, AlterOutcome::Rejected(REFUSALS[which]), now);
                     self.asked = moved.alter;
                 }
             }

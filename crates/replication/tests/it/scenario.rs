@@ -11,8 +11,8 @@ use std::fmt::Write;
 
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 use ottla_replication::{
-    AlterAnswer, AlterIsr, Answer, EpochEnd, FollowerFetch, FollowerState, Leader, LeaderConfig, LogOffsets,
-    Moved, Registration, truncation_offset,
+    AlterIsr, AlterOutcome, EpochEnd, FetchOutcome, FollowerFetch, FollowerState, Leader, LeaderActions,
+    LeaderConfig, LogOffsets, Registration, truncation_offset,
 };
 use ottla_scenario::{Words, number, numbers};
 
@@ -75,7 +75,7 @@ impl World {
             }
             "append" => {
                 let high_watermark = self.leader().appended(Offset(number(words.at(1))), now);
-                self.tell(Moved { high_watermark, ..Moved::default() })
+                self.tell(LeaderActions { high_watermark, ..LeaderActions::default() })
             }
             "synced" => {
                 let moved = self.leader().synced(Offset(number(words.at(1))), now);
@@ -95,24 +95,24 @@ impl World {
             }
             "shrink" => {
                 let alter = self.leader().shrink(now);
-                self.tell(Moved { alter, ..Moved::default() })
+                self.tell(LeaderActions { alter, ..LeaderActions::default() })
             }
             "accept" => {
                 let asked = self.asked.clone().unwrap();
-                let answer = AlterAnswer::Accepted {
+                let answer = AlterOutcome::Accepted {
                     leader_epoch: LeaderEpoch(words.number("epoch", asked.leader_epoch.0.into()) as i32),
                     partition_epoch: PartitionEpoch(
                         words.number("at", i64::from(asked.partition_epoch.0) + 1) as i32,
                     ),
                     isr: nodes(words, "isr"),
                 };
-                let moved = self.leader().answered(&asked, answer, now);
+                let moved = self.leader().on_response(&asked, answer, now);
                 self.tell(moved)
             }
             "refuse" => {
                 let code = ErrorCode::ALL.iter().find(|code| code.name() == words.at(1)).unwrap();
                 let asked = self.asked.clone().unwrap();
-                let moved = self.leader().answered(&asked, AlterAnswer::Refused(*code), now);
+                let moved = self.leader().on_response(&asked, AlterOutcome::Rejected(*code), now);
                 self.tell(moved)
             }
             "low" => {
@@ -127,19 +127,21 @@ impl World {
             }
             "answer" => {
                 let answer = match words.at(1) {
-                    "records" => Answer::Records,
-                    "diverging" => Answer::Diverging(EpochEnd {
+                    "records" => FetchOutcome::Records,
+                    "diverging" => FetchOutcome::Diverging(EpochEnd {
                         epoch: LeaderEpoch(number(words.at(2)) as i32),
                         end: Offset(number(words.at(3))),
                     }),
-                    name => Answer::Failed(*ErrorCode::ALL.iter().find(|code| code.name() == name).unwrap()),
+                    name => {
+                        FetchOutcome::Failed(*ErrorCode::ALL.iter().find(|code| code.name() == name).unwrap())
+                    }
                 };
                 let follower = self.follower.as_mut().unwrap();
                 let asked = (
                     LeaderEpoch(words.number("epoch", follower.leader_epoch().0.into()) as i32),
                     follower.offset(),
                 );
-                let step = follower.answered(asked, answer, now, BACKOFF_MS);
+                let step = follower.on_response(asked, answer, now, BACKOFF_MS);
                 format!("{step:?}\n") + &self.tell_follower()
             }
             "advance" => {
@@ -168,7 +170,7 @@ impl World {
         self.leader.as_mut().unwrap()
     }
 
-    fn tell(&mut self, moved: Moved) -> String {
+    fn tell(&mut self, moved: LeaderActions) -> String {
         let mut said = String::new();
         if let Some(high_watermark) = moved.high_watermark {
             writeln!(said, "high watermark {high_watermark}").unwrap();

@@ -111,7 +111,7 @@ impl ControllerThread {
             };
             let now = clock::steady();
             if let Some(active) = &mut self.active {
-                active.controller.stood_still(now - deadline);
+                active.controller.was_paused(now - deadline);
             }
             if let Some(stopped) = self.pass(now, next)? {
                 if let Some(syncer) = self.syncer.take() {
@@ -434,7 +434,7 @@ impl ControllerThread {
     }
 
     fn warn_of_conflicting_voter(&mut self) {
-        let conflicting_voter = self.driver.raft().namesake();
+        let conflicting_voter = self.driver.raft().voter_with_other_directory();
         if let Some(voter) = conflicting_voter.filter(|_| conflicting_voter != self.conflicting_voter) {
             tracing::warn!(
                 directory = %voter.directory,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 
 use ottla_commit_log::SyncOutcome;
-use ottla_controller::{Controller, Outcome, kraft_version_refused};
+use ottla_controller::{Controller, Outcome, kraft_version_rejected};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -256,7 +256,7 @@ impl ControllerHandle {
             if let Some(version) = decided.kraft_version
                 && let Err(why) = raft.check_kraft_version(version)
             {
-                decided = kraft_version_refused(version, &why);
+                decided = kraft_version_rejected(version, &why);
             }
             if request.validate_only {
                 decided.kraft_version = None;

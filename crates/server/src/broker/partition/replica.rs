@@ -15,7 +15,7 @@ use ottla_model::{
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
-    AlterAnswer, AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderConfig, LogOffsets, Moved,
+    AlterIsr, AlterOutcome, FollowerFetch, FollowerProgress, Leader, LeaderActions, LeaderConfig, LogOffsets,
     Purgatory, Registration,
 };
 use ottla_runtime::clock;
@@ -368,7 +368,7 @@ impl Partition {
             }
             _ => {
                 self.follow(registration);
-                Moved::default()
+                LeaderActions::default()
             }
         };
         // The leader may already have a newer ISR from the controller than this image contains.
@@ -388,7 +388,7 @@ impl Partition {
         self.handle.followers.notify(Urgency::WithNextFetch);
     }
 
-    fn become_leader(&mut self, registration: &Registration, now: Millis) -> Moved {
+    fn become_leader(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
         // Acknowledgements from an earlier epoch of this leader stay pending, because their records stay in the log.
         let epoch = registration.leader_epoch;
         self.log.become_leader(epoch);
@@ -505,7 +505,7 @@ impl Partition {
             if let Role::Leads(leader) = &mut self.role {
                 let high_watermark = leader.appended(log_end, now);
                 self.handle.followers.notify(Urgency::Records(info.written_bytes));
-                self.follow_up(Moved { high_watermark, ..Moved::default() });
+                self.follow_up(LeaderActions { high_watermark, ..LeaderActions::default() });
             }
         }
         // `flush.messages` is a guarantee about acknowledged records: a value of 1 syncs every append.
@@ -636,7 +636,7 @@ impl Partition {
     }
 
     /// Carries out the actions that result from a change of the leader state.
-    fn follow_up(&mut self, moved: Moved) {
+    fn follow_up(&mut self, moved: LeaderActions) {
         if let Some(alter) = moved.alter {
             self.context.isr_changes.submit(&self.handle, alter);
         }
@@ -670,7 +670,8 @@ impl Partition {
     /// Re-evaluates the ISR eligibility of the followers after their brokers were fenced or registered again.
     pub fn brokers_changed(&mut self, now: Millis) {
         if let Role::Leads(leader) = &mut self.role {
-            let moved = leader.judge(|replica, epoch| self.context.is_eligible(replica, epoch), now);
+            let moved =
+                leader.recheck_eligibility(|replica, epoch| self.context.is_eligible(replica, epoch), now);
             self.follow_up(moved);
         }
     }
@@ -687,9 +688,9 @@ impl Partition {
     }
 
     /// Applies the controller's response to the ISR change `request`.
-    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterAnswer, now: Millis) {
+    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterOutcome, now: Millis) {
         let Role::Leads(leader) = &mut self.role else { return };
-        let moved = leader.answered(request, response, now);
+        let moved = leader.on_response(request, response, now);
         let isr = leader.isr().to_vec();
         self.publish_replicas(&self.handle.replicas.load().all, &isr);
         self.follow_up(moved);

@@ -14,7 +14,7 @@ use ottla_protocol::Records;
 use ottla_protocol::api::fetch::{FetchRequest, FetchResponse, PartitionData, ReplicaState};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_record::{Batch, BatchError};
-use ottla_replication::{Answer, EpochEnd, Step};
+use ottla_replication::{EpochEnd, FetchOutcome, Step};
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
@@ -215,7 +215,7 @@ impl Fetcher {
                 self.send(network, &request).await?;
             }
         };
-        self.session.answered(response.error_code, response.session_id).map_err(RoundError::Rejected)?;
+        self.session.on_response(response.error_code, response.session_id).map_err(RoundError::Rejected)?;
         self.apply_response(response).await?;
         Ok(Round::Fetched)
     }
@@ -315,15 +315,15 @@ impl Fetcher {
         }
         let outcome = match ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None if data.diverging_epoch.epoch >= 0 || data.diverging_epoch.end_offset >= 0 => {
-                Answer::Diverging(EpochEnd {
+                FetchOutcome::Diverging(EpochEnd {
                     epoch: LeaderEpoch(data.diverging_epoch.epoch),
                     end: Offset(data.diverging_epoch.end_offset),
                 })
             }
-            ErrorCode::None => Answer::Records,
-            error => Answer::Failed(error),
+            ErrorCode::None => FetchOutcome::Records,
+            error => FetchOutcome::Failed(error),
         };
-        match followed.state.answered((epoch, offset), outcome, now, backoff_ms)? {
+        match followed.state.on_response((epoch, offset), outcome, now, backoff_ms)? {
             Step::Append => match batches(data.records, epoch) {
                 Ok(batches) => Some(Task::Append(Replicated {
                     epoch,

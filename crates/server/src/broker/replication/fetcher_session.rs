@@ -239,7 +239,7 @@ impl FetchSession {
     }
 
     /// Applies the top-level error code and session id of a response. An error resets the session and is returned.
-    pub fn answered(&mut self, error_code: i16, session_id: i32) -> Result<(), ErrorCode> {
+    pub fn on_response(&mut self, error_code: i16, session_id: i32) -> Result<(), ErrorCode> {
         self.responses += 1;
         match ErrorCode::from_code(error_code) {
             Some(ErrorCode::None) => {}

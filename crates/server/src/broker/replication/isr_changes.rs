@@ -12,7 +12,7 @@ use ottla_protocol::api::alter_partition::{
     AlterPartitionRequest, AlterPartitionRequestPartitionData, AlterPartitionRequestTopicData,
     AlterPartitionResponse, AlterPartitionResponsePartitionData, BrokerState,
 };
-use ottla_replication::{AlterAnswer, AlterIsr};
+use ottla_replication::{AlterIsr, AlterOutcome};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tracing::{debug, info, warn};
@@ -151,14 +151,14 @@ fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcom
     for (partition, change) in changes.into_values() {
         let result = match find(response, partition.topic_id, partition.name.partition) {
             Some(data) => result_of(data),
-            None => AlterAnswer::Refused(ErrorCode::UnknownServerError),
+            None => AlterOutcome::Rejected(ErrorCode::UnknownServerError),
         };
         match &result {
-            AlterAnswer::Accepted { isr, .. } => {
+            AlterOutcome::Accepted { isr, .. } => {
                 let isr: Vec<i32> = isr.iter().map(|id| id.0).collect();
                 info!(partition = %partition.name, ?isr, "ISR changed");
             }
-            AlterAnswer::Refused(error) => {
+            AlterOutcome::Rejected(error) => {
                 outcome = Outcome::SomeRejected;
                 info!(partition = %partition.name, %error, "the controller rejected the ISR change");
             }
@@ -179,14 +179,14 @@ fn find(
     topic.partitions.iter().find(|partition| partition.partition_index == index)
 }
 
-fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterAnswer {
+fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterOutcome {
     match ErrorCode::from_code(data.error_code) {
-        Some(ErrorCode::None) => AlterAnswer::Accepted {
+        Some(ErrorCode::None) => AlterOutcome::Accepted {
             leader_epoch: LeaderEpoch(data.leader_epoch),
             partition_epoch: PartitionEpoch(data.partition_epoch),
             isr: data.isr.iter().map(|id| NodeId(*id)).collect(),
         },
-        code => AlterAnswer::Refused(code.unwrap_or(ErrorCode::UnknownServerError)),
+        code => AlterOutcome::Rejected(code.unwrap_or(ErrorCode::UnknownServerError)),
     }
 }
 
