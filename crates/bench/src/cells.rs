@@ -150,7 +150,7 @@ impl Bench<'_> {
             };
             self.note_runs(report, &produce, load, target, &runs);
         }
-        let produced = last.context("a produce run")?;
+        let produced = last.context("no produce run was measured")?;
         if options.wants(&fetch) {
             let runs = settle(
                 self.options,
@@ -357,9 +357,13 @@ fn first_acks(subject: &mut Subject, topic: &Topic) -> Result<Instant> {
                 // A node that starts may close what it cannot serve yet.
                 Err(_) => connection = subject.connect()?,
             }
-            ensure!(begun.elapsed() < Duration::from_secs(120), "{}-{partition} takes nothing", topic.name);
+            ensure!(
+                begun.elapsed() < Duration::from_secs(120),
+                "{}-{partition} accepts no records",
+                topic.name
+            );
         }
         first.get_or_insert_with(Instant::now);
     }
-    first.context("a topic with partitions")
+    first.context("the topic has no partitions")
 }

@@ -307,7 +307,7 @@ impl Programs {
         let text = String::from_utf8_lossy(&output.stdout);
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{client:?} ended with {}: {text}{errors}", output.status);
-        Outcome::parse(&text).with_context(|| format!("what {client:?} said: {text}{errors}"))
+        Outcome::parse(&text).with_context(|| format!("parse the output of {client:?}: {text}{errors}"))
     }
 }
 

@@ -210,7 +210,11 @@ impl Cluster {
             if response.is_ok_and(|response| response.brokers.len() == NODES) {
                 return Ok(());
             }
-            ensure!(begun.elapsed() < Duration::from_secs(120), "node {} sees no cluster", node + 1);
+            ensure!(
+                begun.elapsed() < Duration::from_secs(120),
+                "node {} does not list all brokers",
+                node + 1
+            );
             pause();
         }
     }
@@ -221,7 +225,7 @@ impl Cluster {
 
     /// A connection to a node that runs.
     fn any(&self) -> Result<Connection> {
-        Connection::open(self.addresses().next().context("a node that runs")?)
+        Connection::open(self.addresses().next().context("no node is running")?)
     }
 
     fn cpu(&self) -> Result<Duration> {
@@ -416,7 +420,7 @@ impl Cluster {
             .join()
             .ok()
             .context("the prober panicked")?
-            .context("the gap between acknowledged records")?;
+            .context("no gap between acknowledged records was measured")?;
         self.bring_back(place)?;
         self.await_in_sync(&[&topic.name])?;
         self.any()?.delete_topic(&topic)?;
@@ -427,7 +431,7 @@ impl Cluster {
     fn without_controller(&mut self, end: End) -> Result<Duration> {
         let place = self.await_controller()?;
         let other = self.nodes.iter().enumerate().find(|(n, _)| *n != place);
-        let other = other.context("another node")?.1.address;
+        let other = other.context("the cluster has no other node")?.1.address;
         let marker = payload::now().0;
         let prober = std::thread::spawn(move || -> Result<(Instant, Vec<Instant>)> {
             let begun = Instant::now();
@@ -458,7 +462,9 @@ impl Cluster {
         self.bring_back(place)?;
         // Of the gaps between topics, those while the process ends: the disk has its own at other times.
         let gaps = created.windows(2).filter(|pair| pair[1] > begun && pair[0] < ended);
-        gaps.map(|pair| pair[1] - pair[0]).max().context("topics created before and after")
+        gaps.map(|pair| pair[1] - pair[0])
+            .max()
+            .context("no topics were created both before and after the failure")
     }
 
     fn end(&mut self, place: usize, end: End) -> Result<()> {

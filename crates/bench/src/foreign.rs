@@ -32,12 +32,12 @@ pub fn run(subject: &mut Subject, name: &str, options: &Options) -> Result<Forei
     ensure!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     subject.connect()?.delete_topic(&topic)?;
     // 4000000 records sent, 812345.6 records/sec (77.47 MB/sec), 3.51 ms avg latency, …
-    let last = text.lines().last().context("a result of the tool")?;
+    let last = text.lines().last().context("the tool printed no result")?;
     let number_before =
         |mark: &str| -> Option<f64> { last.split(mark).next()?.rsplit([' ', '(']).next()?.parse().ok() };
     Ok(Foreign {
-        mb_per_second: number_before(" MB/sec").with_context(|| format!("a rate in {last}"))?,
-        average_ms: number_before(" ms avg").with_context(|| format!("a latency in {last}"))?,
+        mb_per_second: number_before(" MB/sec").with_context(|| format!("no rate in {last}"))?,
+        average_ms: number_before(" ms avg").with_context(|| format!("no latency in {last}"))?,
         cpu_us: cpu.as_secs_f64() * 1e6 / records as f64,
     })
 }

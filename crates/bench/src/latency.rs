@@ -122,7 +122,11 @@ fn consume(mut connection: Connection, topic: &Topic, records: usize) -> Result<
             let bytes = partition.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
             for batch in Batches::new(bytes) {
                 let header = batch?.header;
-                ensure!(header.base_offset.0 <= times.len() as i64, "a gap before {}", header.base_offset);
+                ensure!(
+                    header.base_offset.0 <= times.len() as i64,
+                    "offsets are missing before {}",
+                    header.base_offset
+                );
                 while times.len() as i64 <= header.last_offset().0 {
                     times.push(now);
                 }

@@ -47,7 +47,7 @@ pub fn arguments(address: SocketAddr) -> Vec<String> {
 
 /// Serves until killed, with its files in the current directory.
 pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
-    let address = arguments.next().context("an address")?;
+    let address = arguments.next().context("the address argument is missing")?;
     let files = Arc::new(Files { current: RwLock::new((0, Arc::new(File::open("/dev/null")?))) });
     files.begin_next()?;
     let listener = TcpListener::bind(address).context("listen")?;
@@ -106,7 +106,7 @@ fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
         while let Some((length, rest)) = buffer[whole..filled].split_first_chunk::<4>() {
             let length = u32::from_be_bytes(*length) as usize;
             let Some(frame) = rest.get(..length) else {
-                ensure!(length + 4 <= buffer.len(), "a frame of {length} bytes");
+                ensure!(length + 4 <= buffer.len(), "unexpected frame of {length} bytes");
                 break;
             };
             match i16::from_be_bytes([frame[0], frame[1]]) {
@@ -152,7 +152,7 @@ fn send_range(stream: &TcpStream, file: &File, mut position: u64, bytes: usize) 
     let mut rest = bytes;
     while rest > 0 {
         let sent = rustix::fs::sendfile(stream, file, Some(&mut position), rest)?;
-        ensure!(sent > 0, "the file ends");
+        ensure!(sent > 0, "the file is shorter than the requested range");
         rest -= sent;
     }
     Ok(())

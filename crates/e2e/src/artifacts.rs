@@ -41,7 +41,7 @@ pub fn target_dir() -> PathBuf {
 pub fn ottla_binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("OTTLA_BIN") {
         let path = PathBuf::from(path);
-        ensure!(path.is_file(), "OTTLA_BIN names {}, which is no file", path.display());
+        ensure!(path.is_file(), "OTTLA_BIN is {}, which is not a file", path.display());
         return Ok(path);
     }
     ["release/ottla", "debug/ottla"]
@@ -221,9 +221,7 @@ fn run(command: &mut Command) -> Result<()> {
     let output = match command.output() {
         Ok(output) => output,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            bail!(
-                "`{name}` is not installed; the e2e suites need java 17, mvn, python3, go, node with npm, kcat, g++ and make"
-            )
+            bail!("`{name}` is not installed; docs/testing.md lists what the black-box tests need")
         }
         Err(error) => return Err(error).with_context(|| format!("run {name}")),
     };

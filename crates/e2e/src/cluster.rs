@@ -262,7 +262,7 @@ impl Cluster {
             if voter.is_some() && voter != before {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "node {id} has no vote with its new directory");
+            ensure!(Instant::now() < deadline, "node {id} did not become a voter with its new directory");
             pause();
         }
     }
@@ -479,7 +479,7 @@ impl Cluster {
             if bytes > 0 || extents.len() == 1 {
                 return Ok(bytes);
             }
-            ensure!(Instant::now() < deadline, "the metadata logs have nothing in common: {extents:?}");
+            ensure!(Instant::now() < deadline, "the metadata logs do not overlap: {extents:?}");
             pause();
         }
     }

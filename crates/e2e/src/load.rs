@@ -106,7 +106,7 @@ impl Load {
             }
             ensure!(
                 Instant::now() < deadline,
-                "the load makes no progress: {} of {goal}; it said {:?}",
+                "the load makes no progress: {} of {goal}; its output: {:?}",
                 self.acknowledged()?,
                 fs::read_to_string(&self.errors).unwrap_or_default()
             );
@@ -193,7 +193,7 @@ impl Load {
         let mut read: HashMap<(i64, i64), i64> = HashMap::new();
         let (mut commits, mut strange, mut count) = (0, 0, 0);
         for line in self.facts()? {
-            let (kind, rest) = line.split_once(' ').context("a fact has a kind")?;
+            let (kind, rest) = line.split_once(' ').context("a ledger line has no kind")?;
             match kind {
                 "sent" | "read" => {
                     let [partition, offset, number] = numbers(rest).with_context(|| line.clone())?;
@@ -210,7 +210,7 @@ impl Load {
                 "committed" => commits += 1,
                 "strange" => strange += 1,
                 "done" => [count] = numbers(rest)?,
-                _ => bail!("an unknown fact: {line}"),
+                _ => bail!("unknown ledger line: {line}"),
             }
         }
         let acknowledged = sent.len() + repeated.len();
@@ -227,7 +227,7 @@ impl Load {
         for line in String::from_utf8_lossy(&output.stdout).lines() {
             let (_, partition, offset, _, value): (String, i64, i64, String, String) =
                 serde_json::from_str(line).with_context(|| format!("parse {line}"))?;
-            let number: i64 = value.parse().context("a value is a number")?;
+            let number: i64 = value.parse().context("a record value is not a number")?;
             if sent.get(&(partition, offset)) != Some(&number) && repeated.get(&number) != Some(&partition) {
                 let stray = format!("{number} at {partition}@{offset} was never acknowledged there");
                 let later = *acknowledged_at.get(&(number, partition)).with_context(|| stray.clone())?;
@@ -249,13 +249,13 @@ impl Load {
         }
         ensure!(
             found.len() == acknowledged,
-            "{acknowledged} records were acknowledged and {} are there",
+            "{acknowledged} records were acknowledged, but the log has {}",
             found.len()
         );
         for ((partition, offset), number) in read {
             ensure!(
                 resent.contains(&(partition, offset)) || found.get(&number) == Some(&(partition, offset)),
-                "{number} was read at {partition}@{offset}, where it is not"
+                "{number} was read at {partition}@{offset}, but the log does not have it there"
             );
         }
         Ok(Audit { acknowledged, repeated: repeated.len(), resent: resent.len(), commits, strange })
@@ -295,7 +295,7 @@ fn group_offsets(bootstrap: &str, group: &str, topic: &str, partitions: i32) -> 
             Err(error) => last = error,
         }
         if Instant::now() > deadline {
-            return Err(last.context("the group's coordinator does not come back"));
+            return Err(last.context("the group's coordinator did not become available again"));
         }
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -341,5 +341,5 @@ fn ask_coordinator(
 fn numbers<const N: usize>(text: &str) -> Result<[i64; N]> {
     let parsed: Vec<i64> =
         text.split(' ').map(str::parse).collect::<Result<_, _>>().context("parse a fact")?;
-    parsed.try_into().map_err(|_| anyhow::anyhow!("a fact has {N} numbers: {text}"))
+    parsed.try_into().map_err(|_| anyhow::anyhow!("expected {N} numbers in the ledger line {text}"))
 }

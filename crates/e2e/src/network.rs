@@ -45,7 +45,7 @@ impl Network {
         ensure!((1..CLIENTS).contains(&hosts), "a network has 1 to {} hosts", CLIENTS - 1);
         sweep();
         let number = UNUSED.lock().expect("numbers lock").pop_front();
-        let (pid, number) = (std::process::id(), number.context("a process has 16 networks at most")?);
+        let (pid, number) = (std::process::id(), number.context("one process can have at most 16 networks")?);
         // 100.64.0.0/10 is routed nowhere; 16 addresses for each network of each process.
         let base = u32::from(Ipv4Addr::new(100, 64, 0, 0)) | ((pid * 16 + number) & 0x3_ffff) << 4;
         let network =

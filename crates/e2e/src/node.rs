@@ -240,7 +240,7 @@ impl Node {
         implementation: Implementation,
         classes: impl FnOnce() -> Result<String>,
     ) -> Result<()> {
-        ensure!(self.child.is_none(), "the node runs already");
+        ensure!(self.child.is_none(), "the node is already running");
         self.implementation = implementation;
         let log =
             File::options().create(true).append(true).open(self.log_file()).context("open the node's log")?;
@@ -330,7 +330,7 @@ impl Node {
     /// Sends SIGTERM, waits for the exit, and returns how long that took.
     pub fn stop(&mut self) -> Result<Duration> {
         let begun = Instant::now();
-        let mut child = self.child.take().context("the node does not run")?;
+        let mut child = self.child.take().context("the node is not running")?;
         process::signal(child.id(), Signal::TERM)?;
         match process::wait(&mut child, Duration::from_secs(30))? {
             // The JVM reports the signal that ended it.
@@ -352,7 +352,7 @@ impl Node {
 
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
-        let mut child = self.child.take().context("the node does not run")?;
+        let mut child = self.child.take().context("the node is not running")?;
         child.kill().context("kill the node")?;
         child.wait().context("wait for the killed node")?;
         Ok(())
@@ -360,12 +360,12 @@ impl Node {
 
     /// Stops the process where it is (SIGSTOP), as a long pause of the machine would.
     pub fn pause(&self) -> Result<()> {
-        process::signal(self.child.as_ref().context("the node does not run")?.id(), Signal::STOP)
+        process::signal(self.child.as_ref().context("the node is not running")?.id(), Signal::STOP)
     }
 
     /// Resumes a paused process.
     pub fn resume(&self) -> Result<()> {
-        process::signal(self.child.as_ref().context("the node does not run")?.id(), Signal::CONT)
+        process::signal(self.child.as_ref().context("the node is not running")?.id(), Signal::CONT)
     }
 
     /// Whether there is a process; one that has ended by itself counts as stopped from then on.
@@ -378,12 +378,12 @@ impl Node {
 
     /// The disk to be broken.
     pub fn disk(&self) -> Result<&Mount> {
-        self.mount.as_ref().context("the node's disk is a plain one")
+        self.mount.as_ref().context("the node has a plain disk, which supports no faults")
     }
 
     /// Resident memory of the process in KiB.
     pub fn rss_kib(&self) -> Result<u64> {
-        let child = self.child.as_ref().context("the node does not run")?;
+        let child = self.child.as_ref().context("the node is not running")?;
         let status =
             fs::read_to_string(format!("/proc/{}/status", child.id())).context("read the node's status")?;
         let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("find VmRSS")?;

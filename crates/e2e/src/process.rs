@@ -51,14 +51,14 @@ pub fn output(mut command: Command, limit: Duration) -> Result<Output> {
         Ok(output) => output.with_context(|| format!("wait for {what:.300}")),
         Err(_) => {
             signal(pid, Signal::KILL)?;
-            bail!("no end after {} s: {what:.600}", limit.as_secs())
+            bail!("killed after a timeout of {} s: {what:.600}", limit.as_secs())
         }
     }
 }
 
 /// Sends a signal to a process this binary started.
 pub fn signal(pid: u32, signal: Signal) -> Result<()> {
-    let pid = Pid::from_raw(pid as i32).context("a pid is above zero")?;
+    let pid = Pid::from_raw(pid as i32).context("invalid process id")?;
     kill_process(pid, signal).with_context(|| format!("send {signal:?} to {pid:?}"))
 }
 

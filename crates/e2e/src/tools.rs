@@ -132,7 +132,7 @@ impl Runner {
         stdin: &[u8],
         limit: Duration,
     ) -> Result<Outcome> {
-        let class = class_of(script).with_context(|| format!("{script} is no known tool"))?;
+        let class = class_of(script).with_context(|| format!("unknown tool {script}"))?;
         self.call(jars, class, arguments, stdin, limit)
     }
 

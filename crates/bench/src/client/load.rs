@@ -19,7 +19,7 @@ pub const COMMAND: &str = "client-load";
 const LOOK_EVERY: usize = 1024;
 
 pub fn run(arguments: impl Iterator<Item = String>) -> Result<()> {
-    let load = Workload::parse(arguments).context("the arguments of a load")?;
+    let load = Workload::parse(arguments).context("parse the arguments of the load")?;
     let mut config = ClientConfig::new(&load.bootstrap);
     for (name, value) in &load.settings {
         config.set(name, value)?;
@@ -51,7 +51,7 @@ fn produce(load: &Workload, config: &ClientConfig) -> Result<()> {
         }
         block_on(producer.flush())?;
         take_acknowledged(&mut receipts)?;
-        anyhow::ensure!(receipts.is_empty(), "flushed, but {} are not acknowledged", receipts.len());
+        anyhow::ensure!(receipts.is_empty(), "{} records are unacknowledged after the flush", receipts.len());
         round.end();
     }
     Ok(block_on(producer.close(Duration::from_secs(10)))?)
@@ -94,7 +94,10 @@ fn consume(load: &Workload, config: &ClientConfig) -> Result<()> {
             }
         }
         round.end();
-        anyhow::ensure!(bytes == records * load.record_bytes, "{bytes} bytes in {records} records");
+        anyhow::ensure!(
+            bytes == records * load.record_bytes,
+            "unexpected size: {bytes} bytes in {records} records"
+        );
     }
     Ok(())
 }

@@ -41,8 +41,8 @@ pub fn arguments(
 
 /// Serves until killed, with its files in the current directory.
 pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
-    let address = arguments.next().context("an address")?;
-    let partitions = arguments.next().context("a number of partitions")?.parse()?;
+    let address = arguments.next().context("the address argument is missing")?;
+    let partitions = arguments.next().context("the number of partitions is missing")?.parse()?;
     let node = Arc::new(Node {
         logs: (0..partitions).map(Log::create).collect::<Result<_>>()?,
         followers: arguments.collect(),
@@ -117,7 +117,7 @@ fn checked_runs(received: &[u8]) -> Result<(Vec<Run>, usize)> {
     {
         std::hint::black_box(crc::crc32c(frame));
         let partition =
-            frame.get(PARTITION_AT..).and_then(<[u8]>::first_chunk).context("a produce request")?;
+            frame.get(PARTITION_AT..).and_then(<[u8]>::first_chunk).context("parse a produce request")?;
         let (partition, end) = (u32::from_be_bytes(*partition) as usize, start + length.len() + frame.len());
         match runs.last_mut() {
             Some((last, run)) if *last == partition => run.end = end,

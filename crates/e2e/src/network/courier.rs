@@ -92,11 +92,11 @@ fn carry(mut queue: Queue, delay: &Range<Duration>, ends: &AtomicBool) {
         {
             let mut message = first.remove();
             message.set_verdict(Verdict::Accept);
-            queue.verdict(message).expect("let a packet go");
+            queue.verdict(message).expect("release a packet");
         }
         if ending {
             // Closing would not do: nfq's socket is not closed on exec, so every process started since has it too.
-            return queue.unbind(QUEUE).expect("give up the queue");
+            return queue.unbind(QUEUE).expect("unbind the packet queue");
         }
         // The step of this clock (tidy: thread::sleep).
         std::thread::sleep(Duration::from_millis(1));

@@ -140,7 +140,11 @@ fn codecs_and_acks(node: &Node) -> Result<()> {
             consumer.assign(of(&name, 3))?;
             let deadline = Instant::now() + LIMIT / 3;
             while read.len() < COUNT {
-                ensure!(Instant::now() < deadline, "{codec}, acks={acks}: only {} records came", read.len());
+                ensure!(
+                    Instant::now() < deadline,
+                    "{codec}, acks={acks}: only {} records were received",
+                    read.len()
+                );
                 for record in &consumer.poll(Duration::from_millis(200))? {
                     let record = record.to_shared();
                     let text = |bytes: &Option<bytes::Bytes>| {
@@ -213,7 +217,7 @@ fn aborted_transactions() -> Result<()> {
         if transaction.transaction_state.as_str() == "CompleteCommit" {
             break transaction;
         }
-        ensure!(Instant::now() < deadline, "it stays {transaction:?}");
+        ensure!(Instant::now() < deadline, "the transaction does not complete: {transaction:?}");
         pause();
     };
     let listed = admin.list_transactions(&TransactionFilter::default())?;
@@ -269,12 +273,12 @@ fn reset_policies(node: &Node) -> Result<()> {
             // Only a fetch reveals that an offset is out of range. At the log end there is a position but no record.
             let deadline = Instant::now() + LIMIT;
             while first.is_none_or(|first| Some(first) == begin) {
-                ensure!(Instant::now() < deadline, "{policy} from {begin:?} begins nowhere");
+                ensure!(Instant::now() < deadline, "{policy} from {begin:?}: the position was not reset");
                 let records = consumer.poll(Duration::from_millis(200))?;
                 let record = records.iter().next().map(|record| record.offset());
                 first = Some(record.map_or_else(|| consumer.position(&partition), Ok)?);
             }
-            let first = first.context("a consumer begins somewhere")?;
+            let first = first.context("the consumer has no position")?;
             ensure!(first == Offset(expected), "{policy} from {begin:?} begins at {first}");
         }
     }
@@ -313,7 +317,7 @@ fn rejections(implementation: Implementation) -> Result<()> {
     let [first, large, last] = sent.map(|sent| sent.and_then(ottla_client::Receipt::wait));
     ensure!(
         (first?.offset, last?.offset) == (Offset(0), Offset(1)),
-        "the others are not where they should be"
+        "the accepted records have the wrong offsets"
     );
     rejected(large, ErrorCode::MessageTooLarge, "")?;
     for (topic, code) in [
@@ -351,7 +355,11 @@ fn rejections(implementation: Implementation) -> Result<()> {
 
 /// That it failed with this code, as itself or as the reason of the time that passed.
 fn rejected<T>(outcome: ottla_client::Result<T>, code: ErrorCode, about: &str) -> Result<()> {
-    let error = outcome.err().with_context(|| format!("{code} is no error"))?.to_string();
-    ensure!(error.contains(code.name()) && error.contains(about), "{error:?} instead of {code} of {about:?}");
+    let error =
+        outcome.err().with_context(|| format!("the call succeeded, but {code} was expected"))?.to_string();
+    ensure!(
+        error.contains(code.name()) && error.contains(about),
+        "expected {code} about {about:?}, but got {error:?}"
+    );
     Ok(())
 }

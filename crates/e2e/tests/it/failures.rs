@@ -74,7 +74,7 @@ fn lose_directory(cluster: &mut Cluster) -> Result<()> {
     );
     load.await_progress(300)?;
     load.check_group(&committed)?;
-    ensure!(cluster.node_mut(victim).runs(), "node {victim} ended, and had another directory");
+    ensure!(cluster.node_mut(victim).runs(), "node {victim} exited although it had another log directory");
     mend_directory(cluster, victim, &lost, load)?;
     verify_replicas(cluster, TOPIC)
 }
@@ -258,7 +258,7 @@ fn kill_leader(cluster: &mut Cluster) -> Result<()> {
     cluster.await_in_sync()?;
     let took = quickest(9.0, || time_without_leader(cluster))?;
     // A heartbeat may have come just before: silence alone would take 13 seconds at least.
-    ensure!(took < 9.0, "others lead after {took:.1} s");
+    ensure!(took < 9.0, "the failover took {took:.1} s, which is too long");
     Ok(())
 }
 
@@ -284,7 +284,7 @@ fn time_without_leader(cluster: &mut Cluster) -> Result<f64> {
     await_all(cluster, |(topic, _), state| topic != TOPIC || state.leader >= 0 && state.leader != victim)?;
     let took = begun.elapsed().as_secs_f64();
     eprintln!("e2e: others lead after {took:.1} s");
-    ensure!(took >= 5.0, "others lead after {took:.1} s already");
+    ensure!(took >= 5.0, "the failover took only {took:.1} s");
     cluster.launch(&[victim])?;
     cluster.await_in_sync()?;
     Ok(took)
@@ -329,7 +329,7 @@ fn restart_each(cluster: &mut Cluster) -> Result<()> {
         };
         let restarted = (1..=3).try_for_each(|id| {
             let waited = quickest(1000.0, || restart(id))?;
-            ensure!(waited < 1000.0, "writing waited {waited} ms while node {id} was restarted");
+            ensure!(waited < 1000.0, "the producer was blocked for {waited} ms while node {id} restarted");
             Ok(())
         });
         ends.store(true, Ordering::Release);

@@ -151,7 +151,7 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
     let only = std::env::var("E2E_ONLY").unwrap_or_default();
     let full: Vec<Fault> =
         deck.iter().copied().filter(|fault| format!("{fault:?}").contains(&only)).collect();
-    ensure!(!full.is_empty(), "E2E_ONLY={only} names no fault");
+    ensure!(!full.is_empty(), "E2E_ONLY={only} matches no fault");
     let mut chance = Chance(seed | 1);
     let mut cluster = Cluster::start(&shape)?;
     cluster.create_topic(TOPIC, 3, 3)?;
@@ -171,7 +171,7 @@ fn nemesis(shape: Shape, deck: &[Fault], sample: usize) -> Result<()> {
         let mut step = || -> Result<()> {
             strike(&mut cluster, fault, &mut chance, &mut load).context("strike")?;
             let healed = Instant::now();
-            cluster.await_in_sync().context("come back in sync")?;
+            cluster.await_in_sync().context("wait for all replicas to rejoin the ISR")?;
             let whole = healed.elapsed();
             load.await_progress(100)?;
             load.check_group(&committed)?;
@@ -386,7 +386,7 @@ fn deposed_leader() -> Result<()> {
     cluster.create_topic(TOPIC, 3, 3)?;
     let leader = cluster.active_controller()?;
     let ours = cluster.metadata()?.partitions.into_iter().find(|(_, state)| state.leader == leader);
-    let ((_, partition), _) = ours.context("each node leads a partition")?;
+    let ((_, partition), _) = ours.context("the node leads no partition")?;
     let (address, others) = (cluster.node(leader).address(), cluster.others(leader));
     let query =
         || anyhow::Ok(Connection::open(address, Duration::from_secs(5))?.fetch(TOPIC, partition, 1000)?.0);

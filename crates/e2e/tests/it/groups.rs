@@ -78,7 +78,7 @@ fn written_by(node: &Node) -> Result<Vec<String>> {
             let mut records = Vec::new();
             for record in batch.records()? {
                 let record = record?;
-                let key = GroupRecordKey::decode(record.key.context("a record has a key")?)?;
+                let key = GroupRecordKey::decode(record.key.context("the record has no key")?)?;
                 let value = match record.value {
                     None => "tombstone".to_owned(),
                     Some(value) => {
@@ -138,7 +138,7 @@ impl Client {
         let mut decoder = Decoder::new(payload.into());
         ensure!(decoder.i32()? == self.correlation, "the response has the wrong correlation id");
         if R::FLEXIBLE.contains(version) {
-            ensure!(decoder.i8()? == 0, "tags in the header");
+            ensure!(decoder.i8()? == 0, "the response header has tagged fields");
         }
         let response = R::Response::decode(&mut decoder, version)?;
         decoder.finish()?;

@@ -99,7 +99,7 @@ fn another_cluster(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     let implementation = cluster.node(3).implementation();
     cluster.node_mut(3).spawn_as(implementation)?;
     await_logged(cluster, 3, &["INCONSISTENT_CLUSTER_ID", "cluster id", "clusterId"])?;
-    ensure!(!cluster.metadata()?.brokers.contains_key(&3), "a node of another cluster was let in");
+    ensure!(!cluster.metadata()?.brokers.contains_key(&3), "a node of another cluster was registered");
     load.await_progress(50)?;
     if cluster.node_mut(3).runs() {
         cluster.kill(&[3])?;
@@ -118,7 +118,11 @@ fn duplicate_node(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     while second.implementation() == Implementation::Ottla
         && !second.logged().contains("another process has this broker's id")
     {
-        ensure!(Instant::now() < deadline, "the second node 3 says nothing:\n{}", second.log_tail());
+        ensure!(
+            Instant::now() < deadline,
+            "the second node 3 does not log the conflict:\n{}",
+            second.log_tail()
+        );
         pause();
     }
     // More than a session.
@@ -148,10 +152,10 @@ fn another_directory(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
         leader = rest.iter().find_map(|address| Some(query(*address).ok()?.leader));
     }
     cluster.resume(active)?;
-    ensure!(leader.is_none(), "{leader:?} leads the quorum by the vote of a directory that is no voter's");
+    ensure!(leader.is_none(), "{leader:?} was elected with the vote of a directory that is not a voter");
     let says_so = other.implementation() != Implementation::Ottla
         || other.logged().contains("this controller has no vote");
-    ensure!(says_so, "the node without a vote does not say so:\n{}", other.log_tail());
+    ensure!(says_so, "the node does not log that it is not a voter:\n{}", other.log_tail());
     await_brokers(cluster, &[1, 2, 3])?;
     drop(other);
     // Its session is over: what comes back is not taken for it.
@@ -186,7 +190,7 @@ fn corrupt_fetch(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     await_logged(cluster, 3, &["corrupt", "Corrupt", "CRC", "crc", "checksum", "invalid messages"])?;
     let (_, after) = cluster.compare_logs(&format!("{TOPIC}-0"), &[3])?;
     ensure!(before == after, "the follower took a corrupt batch: it ended at {before:?}, now at {after:?}");
-    file.write_all_at(&byte, position).context("put the byte back")
+    file.write_all_at(&byte, position).context("restore the byte")
 }
 
 /// The newest snapshot is truncated. The node may fail to start or ignore the snapshot, but must not serve wrong
@@ -196,14 +200,17 @@ fn truncated_snapshot(cluster: &mut Cluster, load: &mut Load) -> Result<()> {
     let dir = cluster.node(3).data().join("__cluster_metadata-0");
     let snapshot = artifacts::sorted(&dir, "checkpoint")?.pop().context("find a snapshot")?;
     let bytes = fs::read(&snapshot).context("read a snapshot")?;
-    ensure!(bytes.len() > 500, "{} is too short to be cut", snapshot.display());
-    fs::write(&snapshot, &bytes[..bytes.len() / 2]).context("cut a snapshot")?;
+    ensure!(bytes.len() > 500, "{} is too short to be truncated", snapshot.display());
+    fs::write(&snapshot, &bytes[..bytes.len() / 2]).context("truncate a snapshot")?;
     let outcome = cluster.launch(&[3]);
     if let Err(error) = outcome {
         ensure!(!cluster.node_mut(3).runs(), "the node neither failed nor started: {error:#}");
         let said = cluster.node(3).log_tail();
-        ensure!(said.contains("checkpoint") || said.contains("snapshot"), "no word of the snapshot:\n{said}");
-        fs::write(&snapshot, &bytes).context("put the snapshot back")?;
+        ensure!(
+            said.contains("checkpoint") || said.contains("snapshot"),
+            "the log does not mention the snapshot:\n{said}"
+        );
+        fs::write(&snapshot, &bytes).context("restore the snapshot")?;
         cluster.launch(&[3])?;
     }
     load.await_progress(50)
@@ -231,7 +238,7 @@ fn await_logged(cluster: &mut Cluster, id: i32, words: &[&str]) -> Result<()> {
             return Ok(());
         }
         if Instant::now() > deadline {
-            bail!("node {id} says none of {words:?}:\n{}", cluster.node(id).log_tail());
+            bail!("node {id} logs none of {words:?}:\n{}", cluster.node(id).log_tail());
         }
         pause();
     }

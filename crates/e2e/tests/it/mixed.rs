@@ -113,7 +113,10 @@ fn compare_offers(cluster: &Cluster, active: i32) -> Result<()> {
         if outcome.as_ref().is_ok_and(|(ours, theirs)| ours == theirs) {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "under {active} the offers differ: {outcome:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "with {active} as the active controller, the offered API versions differ: {outcome:?}"
+        );
         pause();
     }
 }
@@ -231,7 +234,7 @@ fn read_metadata(cluster: &Cluster, id: i32, snapshot: &Path) -> Result<()> {
     // The shell needs the directory's lock, so it gets a copy. It never exits on a snapshot, from any implementation.
     let copy = cluster.node(id).home().join("copy");
     std::fs::create_dir_all(&copy).context("create a directory for a segment")?;
-    let file = copy.join(log.file_name().context("a segment has a name")?);
+    let file = copy.join(log.file_name().context("the segment has no file name")?);
     std::fs::copy(&log, &file).context("copy a segment")?;
     let arguments = ["--snapshot", &file.display().to_string(), "ls", "/image/topics/byName"];
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -264,7 +267,7 @@ pub fn verify_replicas(cluster: &Cluster, topic: &str) -> Result<()> {
             break Ok(());
         }
         if Instant::now() > deadline || !matches!(child.try_wait(), Ok(None)) {
-            break Err(anyhow::anyhow!("kafka-replica-verification finds no end of lag:\n{text}"));
+            break Err(anyhow::anyhow!("kafka-replica-verification never reports zero lag:\n{text}"));
         }
         pause();
     };
@@ -339,7 +342,7 @@ fn end_transaction(cluster: &mut Cluster) -> Result<()> {
         if committed.get(&partition).is_some_and(|committed| committed.offset.0 == 5) {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "the group has {committed:?}");
+        ensure!(Instant::now() < deadline, "unexpected committed offsets of the group: {committed:?}");
         pause();
     }
 }

@@ -22,8 +22,9 @@ fn examples() -> Result<()> {
     let readme =
         fs::read_to_string(artifacts::crate_dir().join("../../README.md")).context("read README.md")?;
     let example = |language: &str| -> Result<String> {
-        let block = code_below(&readme, language).with_context(|| format!("README.md has no {language}"))?;
-        ensure!(block.contains("127.0.0.1:9092"), "the address in {block}");
+        let block =
+            code_below(&readme, language).with_context(|| format!("README.md has no {language} example"))?;
+        ensure!(block.contains("127.0.0.1:9092"), "the example does not use 127.0.0.1:9092:\n{block}");
         Ok(block.replace("127.0.0.1:9092", &node.bootstrap()))
     };
     let home = node.home().join("readme");

@@ -78,7 +78,7 @@ fn takeover(implementations: [Implementation; 3], end: End) -> Result<()> {
             load.check_group(&committed)?;
             estate(&node, end, "check", round - 1)?;
             let now = description(&node)?;
-            ensure!(now == before, "what the directory says changed:\n{}", differing(&before, &now));
+            ensure!(now == before, "the topics or configs changed:\n{}", differing(&before, &now));
             estate(&node, end, "write", round)?;
             estate(&node, end, "check", round)
         };

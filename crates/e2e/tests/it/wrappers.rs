@@ -54,7 +54,7 @@ sys.stdin.read()";
     test.env("TMPDIR", files.path());
     let mut test = process::spawn(test)?;
     let mut address = String::new();
-    BufReader::new(test.stdout.take().context("its output is piped")?).read_line(&mut address)?;
+    BufReader::new(test.stdout.take().context("take the test's stdout")?).read_line(&mut address)?;
     let has_data = || {
         let entries = std::fs::read_dir(files.path());
         entries.is_ok_and(|mut entries| {
@@ -63,7 +63,7 @@ sys.stdin.read()";
             })
         })
     };
-    ensure!(TcpStream::connect(address.trim()).is_ok() && has_data(), "{address} is no broker");
+    ensure!(TcpStream::connect(address.trim()).is_ok() && has_data(), "no broker is running at {address}");
     test.kill()?;
     test.wait()?;
     let deadline = Instant::now() + Duration::from_secs(20);
@@ -83,7 +83,7 @@ fn run(wrapper: &str, program: &str, arguments: &[&str], said: &str) -> Result<(
     let output = process::output(command, LIMIT)?;
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "{program} ended with {}:\n{out}{err}", output.status);
-    ensure!(out.contains(said), "{program} did not say {said:?}:\n{out}{err}");
+    ensure!(out.contains(said), "{program} did not print {said:?}:\n{out}{err}");
     Ok(())
 }
 

@@ -36,7 +36,7 @@ impl ProducerContext for Acknowledged {
 }
 
 fn main() {
-    let load = Workload::parse(std::env::args().skip(1)).expect("the arguments of a load");
+    let load = Workload::parse(std::env::args().skip(1)).expect("parse the arguments of the load");
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &load.bootstrap);
     for (name, value) in &load.settings {
@@ -129,7 +129,7 @@ fn latency(load: &Workload, config: &ClientConfig) {
                 latencies.see(record.expect("a record").payload().unwrap_or_default());
             }
         }
-        sender.join().expect("the sender");
+        sender.join().expect("the sender thread does not panic");
         latencies.print();
     }
 }

@@ -77,7 +77,7 @@ fn variable<T: std::str::FromStr<Err: std::error::Error + Send + Sync + 'static>
     otherwise: T,
 ) -> Result<T> {
     match std::env::var(name) {
-        Ok(value) => value.parse().with_context(|| format!("{name}={value} is no number")),
+        Ok(value) => value.parse().with_context(|| format!("{name}={value} is not a number")),
         Err(_) => Ok(otherwise),
     }
 }
@@ -163,12 +163,12 @@ fn read_in_group(config: &ClientConfig, sent: &OnceLock<usize>) -> Result<Ledger
         for record in &consumer.poll(Duration::from_millis(100))? {
             let (partition, offset) = (record.partition(), record.offset().0);
             let done = committed.get(&partition).copied().unwrap_or(0);
-            ensure!(offset >= done, "{partition}@{offset} comes again, and {done} was committed");
+            ensure!(offset >= done, "{partition}@{offset} was read again after {done} was committed");
             read.insert((partition, offset), number(record.value())?);
             next.insert(partition, offset + 1);
             heard = Instant::now();
         }
-        ensure!(heard.elapsed() < LIMIT, "the group reads no more after {} records", read.len());
+        ensure!(heard.elapsed() < LIMIT, "the group stopped reading after {} records", read.len());
         if consumer.commit().is_ok() {
             committed.clone_from(&next);
         }
@@ -221,16 +221,16 @@ fn audit(config: &ClientConfig, ledger: &Ledger) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(120);
     for partition in &partitions {
         while consumer.position(partition)? < ends[partition] {
-            ensure!(Instant::now() < deadline, "{partition} is not read to its end");
+            ensure!(Instant::now() < deadline, "{partition} was not read to its end");
             for record in &consumer.poll(Duration::from_millis(500))? {
                 let number = number(record.value())?;
                 let before = last.insert(record.partition(), number);
-                ensure!(before.is_none_or(|before| before < number), "{number} comes behind {before:?}");
+                ensure!(before.is_none_or(|before| before < number), "{number} is stored after {before:?}");
                 read.insert((record.partition(), record.offset().0), number);
             }
         }
     }
-    ensure!(read.len() == ledger.len(), "{} records are there, {} were sent", read.len(), ledger.len());
+    ensure!(read.len() == ledger.len(), "the log has {} records, but {} were sent", read.len(), ledger.len());
     ensure!(read == *ledger, "records are not at the acknowledged offsets");
     Ok(())
 }

@@ -60,7 +60,7 @@ pub fn calls(node: &Node) -> Result<()> {
     let mut consumer = Consumer::new(&config)?;
     consumer.assign([partition.clone()])?;
     let found = block_on(consumer.offsets_for_times(&[(partition.clone(), Millis(begun + 1))]))?;
-    let found = found.get(&partition).context("a record is young enough")?;
+    let found = found.get(&partition).context("no record was found for the timestamp")?;
     ensure!((found.offset, found.timestamp) == (Offset(1), Millis(begun + 10)), "found {found:?}");
     consumer.seek(&partition, Position { offset: found.offset, epoch: found.leader_epoch })?;
     let mut stream = consumer.into_stream();
@@ -72,7 +72,9 @@ pub fn calls(node: &Node) -> Result<()> {
     ensure!(consumer.assignment().is_empty(), "{:?} is still assigned", consumer.assignment());
 
     let known = Admin::new(&config)?.describe_producers(std::slice::from_ref(&partition))?;
-    let [producer] = &known[&partition][..] else { anyhow::bail!("one has written, but {known:?}") };
+    let [producer] = &known[&partition][..] else {
+        anyhow::bail!("expected one producer, but got {known:?}")
+    };
     ensure!((producer.epoch, producer.last_sequence) == (0, 2), "{producer:?}");
     ensure!(producer.transaction_start.is_none(), "{producer:?}");
     Ok(())

@@ -33,7 +33,7 @@ pub fn assignors(node: &Node) -> Result<()> {
     for (assignor, clients) in ASSIGNORS {
         for leader in [clients[0], clients[clients.len() - 1]] {
             share(node, assignor, clients, leader)
-                .with_context(|| format!("a group through {assignor}, led by {leader}"))?;
+                .with_context(|| format!("group with assignor {assignor}, led by {leader}"))?;
         }
     }
     Ok(())
@@ -79,7 +79,8 @@ fn share(node: &Node, assignor: &str, clients: &[&str], leader: &str) -> Result<
 
 fn seen(lines: &str) -> Result<Vec<(i32, i64)>> {
     let pair = |line: &str| {
-        let (partition, offset) = line.split_once(' ').with_context(|| format!("{line:?} is no record"))?;
+        let (partition, offset) =
+            line.split_once(' ').with_context(|| format!("cannot parse {line:?} as a record"))?;
         Ok((partition.parse()?, offset.parse()?))
     };
     lines.lines().map(pair).collect()
@@ -105,7 +106,11 @@ fn our_member(bootstrap: &str, topic: &str, assignor: &str) -> Result<Vec<(i32, 
     let mut read = Vec::new();
     let deadline = Instant::now() + LIMIT;
     loop {
-        ensure!(Instant::now() < deadline, "no end of the records of {topic}; {} were read", read.len());
+        ensure!(
+            Instant::now() < deadline,
+            "the end markers of {topic} did not arrive; {} records were read",
+            read.len()
+        );
         for record in &consumer.poll(Duration::from_millis(100))? {
             if record.value() != Some(b"stop") {
                 read.push((record.partition(), record.offset().0));
@@ -150,7 +155,7 @@ fn await_shares(bootstrap: &str, group: &str, members: usize) -> Result<()> {
         {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "no equal shares: {described:?}");
+        ensure!(Instant::now() < deadline, "the assignment is not balanced: {described:?}");
         ottla_e2e::cluster::pause();
     }
 }
@@ -184,7 +189,7 @@ pub fn static_membership(node: &Node) -> Result<()> {
     first.set_listener(CallbackLog(sender));
     let deadline = Instant::now() + LIMIT;
     while first.assignment().len() != 2 || second.assignment().len() != 2 {
-        ensure!(Instant::now() < deadline, "no equal shares");
+        ensure!(Instant::now() < deadline, "the assignment is not balanced");
         first.poll(Duration::from_millis(50))?;
         second.poll(Duration::from_millis(50))?;
     }
@@ -193,7 +198,7 @@ pub fn static_membership(node: &Node) -> Result<()> {
     second.close()?;
     let mut second = member("two")?;
     while second.assignment().is_empty() {
-        ensure!(Instant::now() < deadline, "the member that came back got nothing");
+        ensure!(Instant::now() < deadline, "the restarted member got no partitions");
         first.poll(Duration::from_millis(50))?;
         second.poll(Duration::from_millis(50))?;
     }

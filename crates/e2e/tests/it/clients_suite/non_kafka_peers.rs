@@ -33,7 +33,7 @@ pub fn are_identified() -> Result<()> {
         server.args(arguments).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut server = process::spawn(server)?;
         let mut port = String::new();
-        BufReader::new(server.stdout.take().context("its output is piped")?).read_line(&mut port)?;
+        BufReader::new(server.stdout.take().context("take the server's stdout")?).read_line(&mut port)?;
         let error = error_at(&format!("127.0.0.1:{}", port.trim()));
         server.kill()?;
         server.wait()?;
@@ -62,5 +62,5 @@ fn error_at(bootstrap: &str) -> Result<String> {
         .with("max.block.ms", 3000)?
         .with("socket.connection.setup.timeout.ms", 1000)?;
     let sent = Producer::new(&config)?.send(Record::to("t").value("v"));
-    Ok(sent.err().context("a record was taken")?.to_string())
+    Ok(sent.err().context("the producer accepted a record")?.to_string())
 }

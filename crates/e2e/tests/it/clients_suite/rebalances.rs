@@ -44,14 +44,14 @@ pub fn handover(node: &Node) -> Result<()> {
     let (mut second, _) = member(&config, name)?;
     let deadline = Instant::now() + LIMIT;
     while first.assignment().len() != 1 || second.assignment().len() != 1 {
-        ensure!(Instant::now() < deadline, "no equal shares");
+        ensure!(Instant::now() < deadline, "the assignment is not balanced");
         for member in [&mut first, &mut second] {
             let again = member.poll(Duration::from_millis(50))?;
             ensure!(again.is_empty(), "{} records are read again", again.len());
         }
     }
     for member in [&mut first, &mut second] {
-        let partition = member.assignment().pop_first().context("a member has a partition")?;
+        let partition = member.assignment().pop_first().context("the member has no partition")?;
         let position = member.position(&partition)?;
         ensure!(position == Offset(RECORDS as i64), "{partition} resumes at {position}");
     }
@@ -78,11 +78,11 @@ pub fn absence(node: &Node) -> Result<()> {
     let left = Instant::now();
     let admin = Admin::new(&ClientConfig::new(&node.bootstrap()))?;
     while admin.describe_group(name)?.state != "Empty" {
-        ensure!(left.elapsed() < Duration::from_secs(5), "the member stays without polling");
+        ensure!(left.elapsed() < Duration::from_secs(5), "the member stayed in the group without polling");
         pause();
     }
     let late = block_on(consumer.commit_async());
-    ensure!(late.is_err(), "a member that has left commits");
+    ensure!(late.is_err(), "a commit succeeded after the member had left");
     let again = read(&mut consumer, 1)?;
     ensure!(again == uncommitted, "{again:?} was read after the absence, {uncommitted:?} before");
     expect_callbacks(&receiver, &[("assigned", 1), ("lost", 1), ("assigned", 1)])?;
@@ -115,7 +115,7 @@ fn member(config: &ClientConfig, topic: &str) -> Result<(Consumer, Receiver<(&'s
 fn read(consumer: &mut Consumer, count: usize) -> Result<Vec<i64>> {
     let (mut offsets, deadline) = (Vec::new(), Instant::now() + LIMIT);
     while offsets.len() < count {
-        ensure!(Instant::now() < deadline, "only {offsets:?} came");
+        ensure!(Instant::now() < deadline, "only the offsets {offsets:?} were received");
         offsets.extend(consumer.poll(Duration::from_millis(100))?.iter().map(|record| record.offset().0));
     }
     Ok(offsets)

@@ -75,7 +75,7 @@ fn first(consumer: &mut Consumer) -> Result<Vec<usize>> {
         if !values.is_empty() {
             return Ok(values);
         }
-        ensure!(Instant::now() < deadline, "no record comes");
+        ensure!(Instant::now() < deadline, "no record was received");
     }
 }
 

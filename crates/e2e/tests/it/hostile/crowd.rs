@@ -58,7 +58,7 @@ fn latencies(node: &Node) -> Result<Vec<Duration>> {
     for _ in 0..300 {
         let begun = Instant::now();
         connection.query(&produce)?;
-        ensure!(connection.metadata()?.brokers.len() == 1, "the node lost itself");
+        ensure!(connection.metadata()?.brokers.len() == 1, "the node does not list itself in Metadata");
         times.push(begun.elapsed());
     }
     times.sort_unstable();

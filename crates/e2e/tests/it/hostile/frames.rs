@@ -357,7 +357,7 @@ pub fn mutations() -> Result<()> {
             connection.read();
             ensure!(
                 watcher.metadata().context("query the metadata between mutations")?.brokers.len() == 1,
-                "the node lost itself"
+                "the node does not list itself in Metadata"
             );
         }
     }
