@@ -76,6 +76,8 @@ fn librdkafka(arguments: &[&str]) -> Result<String> {
     let output = process::output(command, LIMIT)?;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{arguments:?} ended with {}: {errors}", output.status);
+    // A rejected commit is printed there, and explains records that are read twice.
+    eprint!("{errors}");
     Ok(String::from_utf8(output.stdout)?)
 }
 

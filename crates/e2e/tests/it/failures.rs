@@ -283,7 +283,7 @@ fn time_without_leader(cluster: &mut Cluster) -> Result<f64> {
     cluster.kill(&[victim])?;
     await_all(cluster, |(topic, _), state| topic != TOPIC || state.leader >= 0 && state.leader != victim)?;
     let took = begun.elapsed().as_secs_f64();
-    eprintln!("e2e: others lead after {took:.1} s");
+    eprintln!("e2e: the failover took {took:.1} s");
     ensure!(took >= 5.0, "the failover took only {took:.1} s");
     cluster.launch(&[victim])?;
     cluster.await_in_sync()?;

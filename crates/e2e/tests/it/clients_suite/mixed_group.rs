@@ -69,12 +69,17 @@ fn share(node: &Node, assignor: &str, clients: &[&str], leader: &str) -> Result<
     let different: BTreeSet<_> = all.iter().collect();
     ensure!(
         all.len() == different.len(),
-        "{} records were read, {} of them different",
+        "{} records were read, {} of them different; records by partition for each member, leader first: {:?}",
         all.len(),
-        different.len()
+        different.len(),
+        read.iter().map(|records| by_partition(records)).collect::<Vec<_>>()
     );
     ensure!(all.len() == RECORDS as usize, "{} of {RECORDS} records were read", all.len());
     Ok(())
+}
+
+fn by_partition(records: &[(i32, i64)]) -> [usize; PARTITIONS as usize] {
+    std::array::from_fn(|index| records.iter().filter(|(partition, _)| *partition as usize == index).count())
 }
 
 fn seen(lines: &str) -> Result<Vec<(i32, i64)>> {
