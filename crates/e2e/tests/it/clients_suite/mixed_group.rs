@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use ottla_client::blocking::{Admin, Consumer, Producer};
-use ottla_client::model::TopicPartition;
+use ottla_client::model::{Offset, TopicPartition};
 use ottla_client::{ClientConfig, Record};
 use ottla_e2e::node::Node;
 
@@ -42,6 +42,10 @@ pub fn assignors(node: &Node) -> Result<()> {
 fn share(node: &Node, assignor: &str, clients: &[&str], leader: &str) -> Result<()> {
     let (name, bootstrap) = (format!("suite-{assignor}-{leader}"), node.bootstrap());
     topic(node, &name, PARTITIONS)?;
+    // With committed offsets no member has to reset its position. If a rebalance interrupts such a reset, librdkafka
+    // 2.16 repeats it later, even after OffsetFetch has returned an offset, and reads the partition again.
+    let start = of(&name, PARTITIONS).into_iter().map(|partition| (partition, Offset(0).into())).collect();
+    Admin::new(&ClientConfig::new(&bootstrap))?.commit_offsets(&name, &start)?;
     let arguments = ["member", &bootstrap, &name, &name, assignor, &END.to_string()];
     let member = |client: &str| match client {
         "ottla-client" => our_member(&bootstrap, &name, assignor),
