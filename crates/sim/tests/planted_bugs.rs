@@ -22,7 +22,7 @@ fn simulator_finds_every_planted_bug_of_quorums() {
         let symptoms: &[&str] = match planted_bug {
             PlantedBug::ForgetSync => &["cannot start", "believes", "lost", "another id"],
             PlantedBug::ForgetNames | PlantedBug::ForgetVote => &["two leaders", "already leads", "believes"],
-            PlantedBug::GrantEveryVote => &["two leaders", "believes", "below what is committed"],
+            PlantedBug::GrantEveryVote => &["two leaders", "believes", "below the high watermark"],
             PlantedBug::SkipEpochOfLog => &["believes", "knows something else"],
             PlantedBug::AnswerEarly => &["were acknowledged"],
             PlantedBug::RepeatAnswers => &["given out twice"],
