@@ -207,10 +207,10 @@ impl RequestHook for Faults {
             Some(action) => Some(match action {
                 Action::Delay(delay) => Intervention::Delay(delay),
                 Action::Close => Intervention::Close,
-                Action::LoseAnswer => Intervention::LoseAnswer,
+                Action::LoseAnswer => Intervention::DropResponse,
                 Action::Error(code) => decoded
                     .and_then(|decoded| decoded.error_response(request.correlation_id, code))
-                    .map_or(Intervention::Close, Intervention::Answer),
+                    .map_or(Intervention::Close, Intervention::Respond),
                 Action::Kill => {
                     if let Some(broker) = state.broker.as_ref().and_then(mpsc::WeakUnboundedSender::upgrade) {
                         let _ = broker.send(Command::Kill);
@@ -227,7 +227,7 @@ impl RequestHook for Faults {
                             fault.filter.key == ApiKey::Fetch && fault.filter.partition.is_some()
                         }) =>
                 {
-                    Some(Intervention::Answer(fetch.session_not_found(request.correlation_id)))
+                    Some(Intervention::Respond(fetch.session_not_found(request.correlation_id)))
                 }
                 _ => None,
             },

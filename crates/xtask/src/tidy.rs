@@ -82,16 +82,16 @@ const LINES_MAX: usize = 800;
 const COMMENT_WIDTH_MAX: usize = 120;
 
 pub fn run() -> Result<()> {
-    let root = root();
+    let root = crate::command::root();
     let mut faults = Vec::new();
-    check_dependencies(&root, &mut faults)?;
+    check_dependencies(root, &mut faults)?;
     for name in purity::PURE_CRATES {
-        faults.extend(purity::check(&modules::of_crate(&root, name)?));
+        faults.extend(purity::check(&modules::of_crate(root, name)?));
     }
-    faults.extend(imports::check(&modules::of_crate(&root, "server")?, imports::SERVER_ORDER));
-    for path in tracked(&root)? {
+    faults.extend(imports::check(&modules::of_crate(root, "server")?, imports::SERVER_ORDER));
+    for path in tracked(root)? {
         let Ok(text) = fs::read_to_string(root.join(&path)) else { continue };
-        check_text(&root, &path, &text, &mut faults);
+        check_text(root, &path, &text, &mut faults);
         if path.extension().is_some_and(|extension| extension == "rs") {
             check_source(&path, &text, &mut faults);
         }
@@ -101,10 +101,6 @@ pub fn run() -> Result<()> {
     }
     println!("tidy: no problems found");
     Ok(())
-}
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("crates/xtask is two levels deep").into()
 }
 
 fn tracked(root: &Path) -> Result<Vec<PathBuf>> {

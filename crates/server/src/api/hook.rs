@@ -16,11 +16,11 @@ pub enum Intervention {
     /// Closes the connection without handling the request.
     Close,
     /// Handles the request, then closes the connection without sending the response.
-    LoseAnswer,
+    DropResponse,
     /// Handles this request body instead, with the same API version.
     Replace(Bytes),
     /// Sends this response without handling the request. It consists of header and body, without the frame length.
-    Answer(Bytes),
+    Respond(Bytes),
 }
 
 /// An interceptor that sees every request before its handler does.

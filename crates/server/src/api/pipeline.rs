@@ -180,9 +180,9 @@ async fn run_all_stages(
         None => {}
         Some(Intervention::Delay(delay)) => tokio::time::sleep(delay).await,
         Some(Intervention::Close) => return Err(Rejected::DroppedByHook),
-        Some(Intervention::LoseAnswer) => drop_response = true,
+        Some(Intervention::DropResponse) => drop_response = true,
         Some(Intervention::Replace(other)) => body = Decoder::new(other),
-        Some(Intervention::Answer(response)) => return Ok(EncodedResponse::from_bytes(response)),
+        Some(Intervention::Respond(response)) => return Ok(EncodedResponse::from_bytes(response)),
     }
     let admission = admit(listener, &context)?;
     let response = Box::pin(handle(listener, admission, context, body)).await?;

@@ -88,7 +88,9 @@ macro_rules! api_table {
         ) -> Result<EncodedResponse, Rejected> {
             match (context.api_key, kind) {
                 $(
-                    $((ApiKey::$key, Listener::Broker) => api_table!(@call $broker $on_broker, listener, context, body),)?
+                    $((ApiKey::$key, Listener::Broker) => {
+                        api_table!(@call $broker $on_broker, listener, context, body)
+                    })?
                     $((ApiKey::$key, Listener::Controller) => {
                         api_table!(@call $controller $on_controller, listener, context, body)
                     })?

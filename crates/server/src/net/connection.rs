@@ -217,12 +217,12 @@ impl Session {
                         self.connection.flush().await?;
                         return Err(closed_by_hook());
                     }
-                    Intervention::LoseAnswer => {
+                    Intervention::DropResponse => {
                         self.connection.flush().await?;
                         drop_response = true;
                     }
                     Intervention::Replace(other) => body = Decoder::new(other),
-                    Intervention::Answer(response) => {
+                    Intervention::Respond(response) => {
                         self.queue(EncodedResponse::from_bytes(response));
                         continue;
                     }

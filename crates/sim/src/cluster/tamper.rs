@@ -225,7 +225,7 @@ fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Interven
     let (key, version) = (context.api_key, context.api_version);
     let segments = encode_response(key, version, context.correlation_id, response).ok()?;
     // Without the frame's length.
-    Some(Intervention::Answer(joined(segments).slice(4..)))
+    Some(Intervention::Respond(joined(segments).slice(4..)))
 }
 
 fn joined(segments: Vec<Segment>) -> Bytes {

@@ -20,7 +20,8 @@ pub async fn handle(
     let mut seen = HashSet::new();
     for group_id in request.groups.into_iter().filter(|id| seen.insert(id.clone())) {
         let request = Request::DescribeGroups(vec![group_id.clone()]);
-        let described = expect_response!(groups::request(broker, context, &group_id, request).await, DescribeGroups, error => {
+        let outcome = groups::request(broker, context, &group_id, request).await;
+        let described = expect_response!(outcome, DescribeGroups, error => {
             vec![DescribedGroup { group_id, error_code: error.code(), ..Default::default() }]
         });
         response.groups.extend(described);

@@ -23,7 +23,8 @@ pub async fn handle(
     }
     let group_id = request.group_id.clone();
     let request = Request::LeaveGroup(request);
-    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, LeaveGroup, error => {
+    let outcome = groups::request(broker, context, &group_id, request).await;
+    let mut response = expect_response!(outcome, LeaveGroup, error => {
         LeaveGroupResponse { error_code: error.code(), ..Default::default() }
     });
     if context.api_version < MEMBERS_VERSION

@@ -22,7 +22,8 @@ pub async fn handle(
     let unknown = reject_unknown_topics(broker, &mut request);
     let group_id = request.group_id.clone();
     let request = Request::OffsetDelete(request);
-    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, OffsetDelete, error => {
+    let outcome = groups::request(broker, context, &group_id, request).await;
+    let mut response = expect_response!(outcome, OffsetDelete, error => {
         OffsetDeleteResponse { error_code: error.code(), ..Default::default() }
     });
     if response.error_code == 0 {

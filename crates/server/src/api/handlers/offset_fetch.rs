@@ -86,7 +86,8 @@ async fn fetch(
     }
     let group_id = group.group_id.clone();
     let request = Request::OffsetFetch { group, require_stable };
-    let mut response = expect_response!(groups::request(broker, context, &group_id, request).await, OffsetFetch, error => {
+    let outcome = groups::request(broker, context, &group_id, request).await;
+    let mut response = expect_response!(outcome, OffsetFetch, error => {
         OffsetFetchResponseGroup { group_id, error_code: error.code(), ..Default::default() }
     });
     if by_id && response.error_code == 0 {

@@ -315,8 +315,8 @@ impl LogDirMoves {
             None => {
                 info!(partition = %handle.name, dir = %dir.path().display(), "log directory move completed")
             }
-            // The log was appended to or truncated in the meantime. There is no event to wait for (tidy:
-            // thread::sleep).
+            // The log was appended to or truncated in the meantime. There is no event to wait for
+            // (tidy: thread::sleep).
             Some(_) => std::thread::sleep(BEHIND_PAUSE),
         }
         Ok(behind)
