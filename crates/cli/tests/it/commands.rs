@@ -13,6 +13,7 @@ use ottla_protocol::records::group::{
     GroupRecordKey, GroupRecordValue, ShareGroupMetadataKey, ShareGroupMetadataValue,
 };
 use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
 use crate::{stderr, stdout};
@@ -56,8 +57,7 @@ fn file(text: &str) -> NamedTempFile {
 }
 
 fn terminate(child: Child) -> Output {
-    let killed = Command::new("kill").arg("-TERM").arg(child.id().to_string()).status();
-    assert!(killed.expect("start kill").success());
+    kill_process(Pid::from_child(&child), Signal::TERM).expect("signal a command");
     child.wait_with_output().expect("wait for a command")
 }
 

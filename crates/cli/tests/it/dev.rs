@@ -4,6 +4,8 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use crate::node::{Home, Node};
 use crate::{ottla, stderr};
 
@@ -22,7 +24,7 @@ fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
     let data = node.log.split_whitespace().find(|word| word.contains("ottla-dev-")).map(PathBuf::from);
     let data = data.expect("the log names the directory");
     assert!(data.exists());
-    assert!(node.stop("-TERM").success(), "{}", node.log);
+    assert!(node.stop(Signal::TERM).success(), "{}", node.log);
     assert!(!ready.exists());
     assert!(!data.exists(), "the data is removed");
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0, "nothing is written where it was started");
@@ -44,5 +46,5 @@ fn node_keeps_running_when_its_log_cannot_be_written() {
     };
     let created = ottla(["topics", "create", "t", "-b", address.trim()]);
     assert!(created.status.success(), "{}", stderr(&created));
-    assert!(node.stop("-TERM").success());
+    assert!(node.stop(Signal::TERM).success());
 }

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// A temporary working directory for a node.
@@ -62,7 +63,7 @@ impl Home {
 
     /// Starts and stops a node, to leave a log directory that a test can corrupt.
     pub fn used(&self) -> &Self {
-        assert!(self.start(&[]).stop("-TERM").success());
+        assert!(self.start(&[]).stop(Signal::TERM).success());
         self
     }
 }
@@ -107,9 +108,8 @@ impl Node {
         self.child.try_wait().expect("check the node's status").is_some()
     }
 
-    pub fn signal(&self, signal: &str) {
-        let status = Command::new("kill").arg(signal).arg(self.child.id().to_string()).status();
-        assert!(status.expect("start kill").success());
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("signal the node");
     }
 
     /// Reads the rest of the log and waits for the node to exit.
@@ -118,7 +118,7 @@ impl Node {
         self.child.wait().expect("wait for the node")
     }
 
-    pub fn stop(&mut self, signal: &str) -> ExitStatus {
+    pub fn stop(&mut self, signal: Signal) -> ExitStatus {
         self.signal(signal);
         self.end()
     }

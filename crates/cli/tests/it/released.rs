@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use flate2::read::GzDecoder;
+use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
@@ -34,7 +35,7 @@ fn data_of_c0a9feb_is_served_and_accepts_writes_across_restarts() {
     durable["records"] = json!(old.len() + 1);
     durable["sha256"] = json!(digest(&records));
 
-    for (signal, is_clean) in [("-KILL", false), ("-TERM", true)] {
+    for (signal, is_clean) in [(Signal::KILL, false), (Signal::TERM, true)] {
         assert_eq!(node.stop(signal).success(), is_clean, "{}", node.log);
         assert!(!node.log.contains("ERROR"), "{}", node.log);
         node = start(&home);

@@ -6,6 +6,8 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use crate::node::{Home, Node, replace};
 use crate::{ottla, stderr, stdout};
 
@@ -26,7 +28,7 @@ fn first_start_formats_and_logs_a_short_summary() {
     assert!(!node.log.contains("WARN"), "{}", node.log);
     assert!(node.log.lines().count() <= 12 && node.log.lines().all(|line| line.len() <= 125), "{}", node.log);
     assert!(!node.log.contains('\x1b'), "colours are for terminals");
-    assert!(node.stop("-TERM").success());
+    assert!(node.stop(Signal::TERM).success());
     assert!(home.data().join(".kafka_cleanshutdown").exists());
 }
 
@@ -39,12 +41,12 @@ fn restart_keeps_the_cluster_id() {
     };
     let mut node = home.start(&[]);
     let first = cluster(&node.log);
-    assert!(node.stop("-INT").success());
+    assert!(node.stop(Signal::INT).success());
     let mut node = home.start(&[]);
     assert_eq!(cluster(&node.log), first);
     assert!(!home.data().join(".kafka_cleanshutdown").exists(), "it is not clean while it runs");
     // After a crash too.
-    node.signal("-KILL");
+    node.signal(Signal::KILL);
     assert!(!node.end().success());
     assert_eq!(cluster(&home.start(&[]).log), first);
 }
@@ -55,13 +57,13 @@ fn only_a_second_interrupt_does_not_wait_for_a_clean_stop() {
     let home = Home::new();
     let mut node = home.start(&[]);
     // Stopping the process first makes both signals pending at once.
-    for signal in ["-STOP", "-TERM", "-HUP", "-CONT"] {
+    for signal in [Signal::STOP, Signal::TERM, Signal::HUP, Signal::CONT] {
         node.signal(signal);
     }
     assert!(node.end().success());
     assert!(home.data().join(".kafka_cleanshutdown").exists());
     let mut node = home.start(&[]);
-    for signal in ["-STOP", "-TERM", "-INT", "-CONT"] {
+    for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
         node.signal(signal);
     }
     assert_eq!(node.end().code(), Some(1));
@@ -78,10 +80,10 @@ fn signal_ignored_at_startup_does_not_stop_the_node() {
     deaf.arg(usual.get_program()).args(usual.get_args()).current_dir(home.path());
     let mut node = Node::spawn(&mut deaf);
     node.wait_for("(CONTROLLER)");
-    node.signal("-HUP");
+    node.signal(Signal::HUP);
     let created = ottla(["topics", "create", "t", "-b", node.address()]);
     assert!(created.status.success(), "{}", stderr(&created));
-    assert!(node.stop("-TERM").success());
+    assert!(node.stop(Signal::TERM).success());
     assert!(node.log.contains("SIGTERM: stopping") && !node.log.contains("SIGHUP"), "{}", node.log);
 }
 
@@ -101,7 +103,7 @@ fn connections_leave_descriptors_for_the_logs() {
     assert!(created.status.success(), "{}", stderr(&created));
     let more = connect(20);
     assert_eq!((&more[19]).read(&mut [0]).unwrap(), 0, "it is closed at once");
-    assert!(node.stop("-TERM").success());
+    assert!(node.stop(Signal::TERM).success());
     assert!(!node.log.contains("ERROR"), "{}", node.log);
 }
 
