@@ -2,7 +2,7 @@
 //!
 //! Tracks the partitions of each session and the offsets last sent for them. A partition that changes adds itself to
 //! the [`ReadyList`] of each of its sessions. A fetch therefore reads only the changed partitions and those that it
-//! names, regardless of the session's size. This module does not access logs; `api/replica_fetch` reads them.
+//! names, regardless of the session's size. This module does not access logs; the Fetch handler reads them.
 //!
 //! A new high watermark is sent with the partition's next records. To deliver it when no records follow, the session
 //! tracks the partitions whose follower may have a stale high watermark, and checks them together periodically.
