@@ -39,7 +39,7 @@ fn data_of_c0a9feb_is_served_and_accepts_writes_across_restarts() {
         assert_eq!(node.stop(signal).success(), is_clean, "{}", node.log);
         assert!(!node.log.contains("ERROR"), "{}", node.log);
         node = start(&home);
-        assert_eq!(state(&node), expected, "after {signal}: {}", node.log);
+        assert_eq!(state(&node), expected, "after {signal:?}: {}", node.log);
     }
 }
 
