@@ -42,6 +42,9 @@ pub struct Options {
     /// Only cells whose name contains one of these, such as `produce-16k-1p`; repeat or separate by commas
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Leave out the cells whose name contains one of these
+    #[arg(long, value_delimiter = ',')]
+    skip: Vec<String>,
     /// Print the names of the cells
     #[arg(long)]
     list: bool,
@@ -73,7 +76,8 @@ pub struct Options {
 
 impl Options {
     fn wants(&self, cell: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|part| cell.contains(part.as_str()))
+        let matches = |parts: &[String]| parts.iter().any(|part| cell.contains(part.as_str()));
+        (self.only.is_empty() || matches(&self.only)) && !matches(&self.skip)
     }
 
     /// Scales an amount of load.
