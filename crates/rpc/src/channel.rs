@@ -3,10 +3,12 @@
 //! Frames are slices of the receive buffer, so their contents are not copied.
 
 use std::io;
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use ottla_transport::{Connection, FrameError, Received};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::diagnosis;
 
@@ -15,17 +17,42 @@ use crate::diagnosis;
 pub(crate) struct Channel {
     socket: Connection,
     queued_bytes: u64,
+    pause: Option<Pause>,
+}
+
+/// A period in which newly queued bytes are withheld from the socket.
+#[derive(Debug)]
+struct Pause {
+    end: Pin<Box<Sleep>>,
+    held: Vec<Bytes>,
+    held_bytes: u64,
 }
 
 impl Channel {
     pub fn new(socket: Connection) -> Self {
-        Self { socket, queued_bytes: 0 }
+        Self { socket, queued_bytes: 0, pause: None }
     }
 
     /// Queues part of a request. The next [`Self::poll_flush`] or [`Self::poll_frame`] sends it.
     pub fn push(&mut self, bytes: Bytes) {
         self.queued_bytes += bytes.len() as u64;
-        self.socket.outgoing().push_bytes(bytes);
+        match &mut self.pause {
+            None => self.socket.outgoing().push_bytes(bytes),
+            Some(pause) => {
+                pause.held_bytes += bytes.len() as u64;
+                pause.held.push(bytes);
+            }
+        }
+    }
+
+    /// Withholds the bytes that are queued from now on until `end`. Bytes that were queued earlier are still sent.
+    pub fn pause_until(&mut self, end: Instant) {
+        match &mut self.pause {
+            Some(pause) => pause.end.as_mut().reset(end),
+            None => {
+                self.pause = Some(Pause { end: Box::pin(sleep_until(end)), held: Vec::new(), held_bytes: 0 })
+            }
+        }
     }
 
     /// Returns the number of bytes ever queued, whether sent or not.
@@ -35,11 +62,20 @@ impl Channel {
 
     /// Returns the number of bytes ever written to the socket.
     pub fn sent_bytes(&mut self) -> u64 {
-        self.queued_bytes - self.socket.outgoing().len()
+        self.queued_bytes - self.socket.outgoing().len() - self.held_bytes()
     }
 
+    fn held_bytes(&self) -> u64 {
+        self.pause.as_ref().map_or(0, |pause| pause.held_bytes)
+    }
+
+    /// Writes queued bytes to the socket. Ready when all are written, including those that a pause has withheld.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.socket.poll_flush(cx)
+        if let Some(ended) = self.pause.take_if(|pause| pause.end.as_mut().poll(cx).is_ready()) {
+            ended.held.into_iter().for_each(|bytes| self.socket.outgoing().push_bytes(bytes));
+        }
+        ready!(self.socket.poll_flush(cx))?;
+        if self.held_bytes() == 0 { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// Sends queued bytes and returns the next frame, without its length prefix. Fails with `UnexpectedEof` if the peer

@@ -1,7 +1,10 @@
 //! The core of a connection: correlation ids and the queue of in-flight requests.
 //!
-//! Requests are pipelined in the order in which they are pushed, and the peer responds in that order. No method blocks
-//! or reads a clock, so any thread with access to the connection may send on it. Timeouts are the owner's job.
+//! Requests are pipelined in the order in which they are pushed, and the peer responds in that order. No method blocks,
+//! so any thread with access to the connection may send on it. Timeouts are the owner's job.
+//!
+//! After a response with a throttle time, new requests stay queued until that time has passed (KIP-219). The peer does
+//! not read the requests in flight either, so a timeout must not start before [`Connection::throttled_until`].
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,9 +14,11 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_protocol::{ApiKey, Decoder, EncodeError, Segment, Str, Versions};
+use tokio::time::Instant;
 
 use crate::channel::Channel;
 use crate::error::RpcError;
+use crate::throttle;
 use crate::versions::common_version;
 
 /// An open connection, created by [`connect`](crate::connect).
@@ -28,6 +33,7 @@ pub struct Connection<T> {
     correlation_id: i32,
     /// Oldest first.
     in_flight: VecDeque<InFlight<T>>,
+    throttled_until: Option<Instant>,
 }
 
 /// Whether the peer responds to a request.
@@ -55,6 +61,7 @@ pub struct Completed<T> {
 struct InFlight<T> {
     attachment: T,
     correlation_id: i32,
+    key: ApiKey,
     version: i16,
     expect: Expect,
     /// The request occupies `begin..end` of all bytes queued on the channel.
@@ -71,14 +78,16 @@ impl<T> InFlight<T> {
 impl Connection<()> {
     /// Creates a connection for the handshake. The peer's versions are not known yet.
     pub(crate) fn new(channel: Channel, client_id: Str) -> Self {
-        Self { channel, client_id, peer: Arc::default(), correlation_id: 0, in_flight: VecDeque::new() }
+        let (peer, in_flight) = Default::default();
+        Self { channel, client_id, peer, correlation_id: 0, in_flight, throttled_until: None }
     }
 
     /// Ends the handshake and makes the connection ready for the owner's requests.
     pub(crate) fn established<T>(self, peer: ApiVersionsResponse) -> Connection<T> {
-        let Self { channel, client_id, correlation_id, in_flight, .. } = self;
+        let Self { channel, client_id, correlation_id, in_flight, throttled_until, .. } = self;
         assert!(in_flight.is_empty(), "the handshake left a request in flight");
-        Connection { channel, client_id, peer: Arc::new(peer), correlation_id, in_flight: VecDeque::new() }
+        let (peer, in_flight) = (Arc::new(peer), VecDeque::new());
+        Connection { channel, client_id, peer, correlation_id, in_flight, throttled_until }
     }
 }
 
@@ -98,6 +107,17 @@ impl<T> Connection<T> {
         self.in_flight.iter().map(|request| &request.attachment)
     }
 
+    /// Returns the end of the latest pause that the peer has demanded, which may be in the past. Returns `None` if the
+    /// peer has never throttled this connection.
+    pub fn throttled_until(&self) -> Option<Instant> {
+        self.throttled_until
+    }
+
+    /// Returns whether the peer is throttling this connection now.
+    pub fn is_throttled(&self) -> bool {
+        self.throttled_until.is_some_and(|until| Instant::now() < until)
+    }
+
     /// Queues a request. The next [`Self::poll_flush`] or [`Self::poll_response`] sends it.
     ///
     /// `encode` receives the attachment, the correlation id and the client id, and returns the request's frame in
@@ -105,6 +125,7 @@ impl<T> Connection<T> {
     pub fn push(
         &mut self,
         attachment: T,
+        key: ApiKey,
         version: i16,
         expect: Expect,
         encode: impl FnOnce(&T, i32, Str) -> Result<Vec<Segment>, EncodeError>,
@@ -123,16 +144,17 @@ impl<T> Connection<T> {
             }
         }
         let end = self.channel.queued_bytes();
-        self.in_flight.push_back(InFlight { attachment, correlation_id, version, expect, begin, end });
+        self.in_flight.push_back(InFlight { attachment, correlation_id, key, version, expect, begin, end });
         Ok(())
     }
 
-    /// Writes queued requests to the socket. Ready when all of them are written.
+    /// Writes queued requests to the socket. Ready when all of them are written, which a throttle delays.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.channel.poll_flush(cx)
     }
 
-    /// Writes queued requests to the socket and returns the next response with its request's attachment.
+    /// Writes queued requests to the socket and returns the next response with its request's attachment. Must
+    /// be polled inside a tokio runtime, which provides the timer for a throttle.
     pub fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<Completed<T>, RpcError>> {
         let frame = ready!(self.channel.poll_frame(cx))?;
         // The correlation id is the first field in every version of the response header.
@@ -140,9 +162,15 @@ impl<T> Connection<T> {
         let next = self.in_flight.iter().position(|request| request.expect == Expect::Response);
         let expected = next.map_or(-1, |index| self.in_flight[index].correlation_id);
         let request = next.filter(|_| expected == found).and_then(|index| self.in_flight.remove(index));
-        Poll::Ready(
-            request.map(|request| request.complete(frame)).ok_or(RpcError::Correlation { expected, found }),
-        )
+        let request = request.ok_or(RpcError::Correlation { expected, found })?;
+        if let Some(pause) = throttle::pause_after(request.key, request.version, &frame) {
+            let until = Instant::now() + pause;
+            if self.throttled_until < Some(until) {
+                self.throttled_until = Some(until);
+                self.channel.pause_until(until);
+            }
+        }
+        Poll::Ready(Ok(request.complete(frame)))
     }
 
     /// Reports how far the in-flight requests have been written. Call it after polling.
@@ -177,14 +205,18 @@ mod tests {
     use ottla_protocol::encode_request;
 
     use super::*;
-    use crate::mock_peer::Listener;
+    use crate::mock_peer::{Listener, VERSION_MAX, throttling};
 
     type Named = Connection<&'static str>;
 
     fn push(connection: &mut Named, name: &'static str, expect: Expect) {
-        let encode =
-            |_: &_, id, client_id| encode_request(&ApiVersionsRequest::default(), 0, id, Some(client_id));
-        connection.push(name, 0, expect, encode).unwrap();
+        push_version(connection, name, 0, expect);
+    }
+
+    fn push_version(connection: &mut Named, name: &'static str, version: i16, expect: Expect) {
+        let request = ApiVersionsRequest::default();
+        let encode = |_: &_, id, client_id| encode_request(&request, version, id, Some(client_id));
+        connection.push(name, ApiKey::ApiVersions, version, expect, encode).unwrap();
     }
 
     async fn response(connection: &mut Named) -> Result<&'static str, RpcError> {
@@ -240,6 +272,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn new_requests_are_withheld_until_the_last_throttle_ends() {
+        let (mut connection, mut peer) = Listener::established().await;
+        for name in ["first", "second", "third"] {
+            push_version(&mut connection, name, VERSION_MAX, Expect::Response);
+        }
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        for throttle_time_ms in [60_000, 90_000, 10_000] {
+            peer.respond(VERSION_MAX, &throttling(throttle_time_ms)).await;
+        }
+        assert_eq!(connection.throttled_until(), None);
+        assert_eq!(response(&mut connection).await.unwrap(), "first");
+        push(&mut connection, "held", Expect::NoResponse);
+        let before = Instant::now();
+        for name in ["second", "third"] {
+            assert_eq!(response(&mut connection).await.unwrap(), name);
+        }
+        assert!(connection.is_throttled());
+        assert_eq!(track_sent(&mut connection).1, [""; 0]);
+
+        tokio::time::pause();
+        poll_fn(|cx| connection.poll_flush(cx)).await.unwrap();
+        assert_eq!(before.elapsed().as_secs() / 30, 3, "the longest pause applies");
+        assert!(!connection.is_throttled());
+        assert_eq!(track_sent(&mut connection).1, ["held"]);
+        assert_eq!(peer.read_request().await.correlation_id, 5);
+    }
+
+    #[tokio::test]
     async fn correlation_id_wraps_to_zero() {
         let (mut connection, mut peer) = Listener::established().await;
         connection.correlation_id = i32::MAX;
@@ -254,7 +314,10 @@ mod tests {
         let queued_bytes = connection.channel.queued_bytes();
         let too_long = Str::from("x".repeat(40_000).as_str());
         let encode = |_: &_, id, _| encode_request(&ApiVersionsRequest::default(), 0, id, Some(too_long));
-        assert_eq!(connection.push("bad", 0, Expect::Response, encode).unwrap_err().0, "bad");
+        assert_eq!(
+            connection.push("bad", ApiKey::ApiVersions, 0, Expect::Response, encode).unwrap_err().0,
+            "bad"
+        );
         assert_eq!((connection.in_flight().len(), connection.channel.queued_bytes()), (0, queued_bytes));
     }
 }

@@ -70,7 +70,8 @@ pub async fn connect<T>(
 }
 
 /// Sends ApiVersions in the newest version. A peer that does not support it returns UNSUPPORTED_VERSION in version 0
-/// with the versions that it does support (KIP-511), and the request is repeated in the highest of those.
+/// with the versions that it does support (KIP-511), and the request is repeated in the highest of those. A broker
+/// before Apache Kafka 2.4 lists none, and is sent version 0.
 async fn negotiate(
     connection: &mut Connection<()>,
     setup: SetupTimeout,
@@ -80,7 +81,9 @@ async fn negotiate(
     let mut version = ApiKey::ApiVersions.stable_versions().max;
     loop {
         let encode = |_: &(), id, client_id| encode_request(&request, version, id, Some(client_id));
-        connection.push((), version, Expect::Response, encode).map_err(|((), error)| error)?;
+        connection
+            .push((), ApiKey::ApiVersions, version, Expect::Response, encode)
+            .map_err(|((), error)| error)?;
         let response = timeout(setup.remaining(began), poll_fn(|cx| connection.poll_response(cx))).await;
         let frame = response.map_err(|_| RpcError::HandshakeTimedOut(setup.limit()))??.frame;
         if let Ok((_, response)) = decode_response::<ApiVersionsRequest>(frame.clone(), version)
@@ -90,9 +93,11 @@ async fn negotiate(
         }
         let (_, rejection) = decode_response::<ApiVersionsRequest>(frame, 0)?;
         let code = ErrorCode::from_code(rejection.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        version = common_version(&rejection.api_keys, ApiKey::ApiVersions, Versions::new(0, version - 1))
-            .filter(|_| code == ErrorCode::UnsupportedVersion)
-            .ok_or(RpcError::Refused(code))?;
+        let older = match &rejection.api_keys[..] {
+            [] => (version > 0).then_some(0),
+            listed => common_version(listed, ApiKey::ApiVersions, Versions::new(0, version - 1)),
+        };
+        version = older.filter(|_| code == ErrorCode::UnsupportedVersion).ok_or(RpcError::Refused(code))?;
     }
 }
 
@@ -126,6 +131,26 @@ mod tests {
         let (connection, versions) = tokio::join!(listener.connect::<()>(), peer);
         assert_eq!(versions, [ApiKey::ApiVersions.stable_versions().max, 2]);
         assert_eq!(connection.unwrap().version_of(ApiKey::Vote, Versions::ALL), Some(1));
+    }
+
+    #[tokio::test]
+    async fn handshake_tries_version_0_once_when_the_peer_lists_no_versions() {
+        let empty =
+            ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), ..Default::default() };
+        for (second, expected) in [(supporting(ApiKey::Vote, 1), Some(1)), (empty.clone(), None)] {
+            let listener = Listener::bind().await;
+            let peer = async {
+                let mut peer = listener.accept().await;
+                peer.respond(0, &empty).await;
+                peer.respond(0, &second).await.version
+            };
+            let (connection, version) = tokio::join!(listener.connect::<()>(), peer);
+            assert_eq!(version, 0);
+            match connection {
+                Ok(connection) => assert_eq!(connection.version_of(ApiKey::Vote, Versions::ALL), expected),
+                Err(error) => assert!(expected.is_none() && matches!(error, RpcError::Refused(_)), "{error}"),
+            }
+        }
     }
 
     #[tokio::test]

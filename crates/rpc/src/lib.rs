@@ -1,7 +1,8 @@
 //! The outbound Kafka connection, used by nodes to reach each other and by the client to reach brokers.
 //!
-//! [`Connection`] is the poll-based core. It connects, negotiates API versions, assigns correlation ids and matches
-//! responses to requests. [`NodeClient`] is a thin async layer on it for a task that owns its connection.
+//! [`Connection`] is the poll-based core. It connects, negotiates API versions, assigns correlation ids, matches
+//! responses to requests and pauses when the peer throttles it. [`NodeClient`] is a thin async layer on it for a task
+//! that owns its connection.
 //!
 //! This crate knows how requests are framed, not what they mean. Retries and reconnects are the caller's decision. It
 //! reads only tokio's clock and uses no randomness, so it is deterministic in the simulator.
@@ -17,6 +18,7 @@ mod handshake;
 mod mock_peer;
 mod network;
 mod node_client;
+mod throttle;
 mod versions;
 
 pub use connection::{Completed, Connection, Expect};

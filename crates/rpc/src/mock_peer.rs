@@ -80,6 +80,11 @@ impl Peer {
     }
 }
 
+/// Returns a response that only has a throttle time.
+pub fn throttling(throttle_time_ms: i32) -> ApiVersionsResponse {
+    ApiVersionsResponse { throttle_time_ms, ..Default::default() }
+}
+
 /// Returns a response that lists only `key`, from version 0 to `max_version`.
 pub fn supporting(key: ApiKey, max_version: i16) -> ApiVersionsResponse {
     let api_keys = vec![ApiVersion { api_key: key as i16, min_version: 0, max_version }];

@@ -7,7 +7,7 @@ use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_protocol::{
     AnyMessage, ApiKey, Request, decode_any_response, decode_response, encode_any_request, encode_request,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::connection::{Completed, Connection, Expect};
 use crate::error::RpcError;
@@ -23,7 +23,7 @@ pub struct NodeClient {
 
 impl NodeClient {
     /// Connects and negotiates API versions. `request_timeout` limits opening the socket and each wait for a response,
-    /// during the handshake and after it.
+    /// during the handshake and after it. Time in which the peer throttles the connection does not count.
     pub async fn connect(
         network: &RpcNetwork,
         address: &NodeAddress,
@@ -45,6 +45,11 @@ impl NodeClient {
         self.connection.version_of(key, key.stable_versions())
     }
 
+    /// Returns whether the peer is throttling this connection, so that a new request would wait.
+    pub fn is_throttled(&self) -> bool {
+        self.connection.is_throttled()
+    }
+
     /// Queues a request in the highest common version. Responses arrive in request order.
     pub fn send<R: Request>(&mut self, request: &R) -> Result<(), RpcError> {
         let version = self.version_of(R::KEY).ok_or(RpcError::UnsupportedVersion(R::KEY))?;
@@ -54,7 +59,9 @@ impl NodeClient {
     /// Queues a request in the given version.
     pub fn send_version<R: Request>(&mut self, request: &R, version: i16) -> Result<(), RpcError> {
         let encode = |_: &(), id, client_id| encode_request(request, version, id, Some(client_id));
-        self.connection.push((), version, Expect::Response, encode).map_err(|((), error)| error.into())
+        self.connection
+            .push((), R::KEY, version, Expect::Response, encode)
+            .map_err(|((), error)| error.into())
     }
 
     /// Returns the number of requests whose responses have not been received.
@@ -88,7 +95,7 @@ impl NodeClient {
         let key = request.schema().api_key.and_then(ApiKey::from_i16).expect("the message is a request");
         let version = self.version_of(key).ok_or(RpcError::UnsupportedVersion(key))?;
         let encode = |_: &(), id, client_id| encode_any_request(key, request, version, id, Some(client_id));
-        self.connection.push((), version, Expect::Response, encode).map_err(|((), error)| error)?;
+        self.connection.push((), key, version, Expect::Response, encode).map_err(|((), error)| error)?;
         self.discard_earlier_responses().await?;
         Ok(decode_any_response(key, self.next_response().await?.frame, version)?.1)
     }
@@ -101,7 +108,9 @@ impl NodeClient {
     }
 
     async fn next_response(&mut self) -> Result<Completed<()>, RpcError> {
-        let response = timeout(self.request_timeout, poll_fn(|cx| self.connection.poll_response(cx))).await;
+        let pause = self.connection.throttled_until().map_or(Duration::ZERO, |until| until - Instant::now());
+        let limit = self.request_timeout.saturating_add(pause);
+        let response = timeout(limit, poll_fn(|cx| self.connection.poll_response(cx))).await;
         response.map_err(|_| RpcError::TimedOut(self.request_timeout))?
     }
 }
@@ -112,7 +121,7 @@ mod tests {
     use ottla_protocol::api::metadata::MetadataRequest;
 
     use super::*;
-    use crate::mock_peer::{Listener, Peer, TIMEOUT, VERSION_MAX};
+    use crate::mock_peer::{Listener, Peer, TIMEOUT, VERSION_MAX, throttling};
 
     async fn client(request_timeout: Duration) -> (NodeClient, Peer) {
         let (connection, peer) = Listener::established().await;
@@ -126,12 +135,32 @@ mod tests {
         client.send(&request).unwrap();
         let peer = async {
             for throttle_time_ms in [1, 2] {
-                let response = ApiVersionsResponse { throttle_time_ms, ..Default::default() };
-                assert_eq!(peer.respond(VERSION_MAX, &response).await.version, VERSION_MAX);
+                assert_eq!(
+                    peer.respond(VERSION_MAX, &throttling(throttle_time_ms)).await.version,
+                    VERSION_MAX
+                );
             }
         };
         assert_eq!(tokio::join!(client.call(&request), peer).0.unwrap().throttle_time_ms, 2);
         assert_eq!(client.in_flight(), 0);
+    }
+
+    #[tokio::test]
+    async fn timeout_of_a_pipelined_request_starts_when_the_throttle_ends() {
+        let (mut client, mut peer) = client(TIMEOUT).await;
+        let request = ApiVersionsRequest::default();
+        client.send(&request).unwrap();
+        client.send(&request).unwrap();
+        client.flush().await.unwrap();
+        peer.respond(VERSION_MAX, &throttling(600_000)).await;
+        client.receive::<ApiVersionsRequest>().await.unwrap();
+        assert!(client.is_throttled());
+
+        tokio::time::pause();
+        let error = client.receive::<ApiVersionsRequest>().await.unwrap_err();
+        assert!(matches!(error, RpcError::TimedOut(TIMEOUT)), "{error}");
+        let since_pause = client.connection.throttled_until().unwrap().elapsed();
+        assert_eq!(since_pause.as_secs(), TIMEOUT.as_secs());
     }
 
     #[tokio::test]

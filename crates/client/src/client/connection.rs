@@ -31,9 +31,11 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    /// Returns `None` if the timeout has not started or is too long to represent.
-    fn deadline(&self) -> Option<Instant> {
-        self.started_at?.checked_add(self.request.timeout())
+    /// Returns `None` if the timeout has not started or is too long to represent. It starts again when a throttle ends,
+    /// because the broker reads no request until then.
+    fn deadline(&self, throttled_until: Option<Instant>) -> Option<Instant> {
+        let started_at = self.started_at?;
+        throttled_until.map_or(started_at, |until| until.max(started_at)).checked_add(self.request.timeout())
     }
 }
 
@@ -51,9 +53,18 @@ impl Connection {
         self.rpc.in_flight().len()
     }
 
+    /// Returns whether the broker is throttling this connection, so that a new request would wait.
+    pub fn is_throttled(&self) -> bool {
+        self.rpc.is_throttled()
+    }
+
+    fn throttled_until(&self) -> Option<Instant> {
+        self.rpc.throttled_until().map(Into::into)
+    }
+
     /// Returns the earliest deadline of the in-flight requests.
     pub fn deadline(&self) -> Option<Instant> {
-        self.rpc.in_flight().filter_map(InFlight::deadline).min()
+        self.rpc.in_flight().filter_map(|sent| sent.deadline(self.throttled_until())).min()
     }
 
     /// Returns whether the task would sleep past `deadline`.
@@ -63,7 +74,8 @@ impl Connection {
 
     /// Returns the error that closes the connection if a request has timed out.
     pub fn overdue(&self, now: Instant) -> Option<Error> {
-        let due = self.rpc.in_flight().find(|sent| sent.deadline().is_some_and(|at| at <= now))?;
+        let is_due = |sent: &&InFlight| sent.deadline(self.throttled_until()).is_some_and(|at| at <= now);
+        let due = self.rpc.in_flight().find(is_due)?;
         let missing = if due.request.expects_response() { "no response" } else { "not sent" };
         let waited = due.request.timeout().as_millis();
         Some(disconnected(&self.address, format_args!("{missing} within {waited} ms")))
@@ -82,7 +94,7 @@ impl Connection {
         let expect = if request.expects_response() { Expect::Response } else { Expect::NoResponse };
         let encode = |sent: &InFlight, id, client_id| sent.request.encode(version, id, client_id);
         if let Err((unsent, error)) =
-            self.rpc.push(InFlight { request, started_at: None }, version, expect, encode)
+            self.rpc.push(InFlight { request, started_at: None }, key, version, expect, encode)
         {
             unsent.request.complete(Err(unencodable(key, error)), 0, &self.address);
         }

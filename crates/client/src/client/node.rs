@@ -7,7 +7,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -53,6 +53,8 @@ pub(crate) struct NodeState {
     failure: Mutex<Option<Failure>>,
     /// The number of in-flight requests, including one that is waiting for the connection to open.
     in_flight: AtomicUsize,
+    /// Whether the broker is throttling the open connection.
+    is_throttled: AtomicBool,
     /// `Some` while the connection is open.
     connection: Mutex<Option<Connection>>,
 }
@@ -98,11 +100,16 @@ impl Node {
     }
 
     /// Returns the sort key for choosing among nodes; the lowest is best. Nodes with fewer in-flight requests come
-    /// first. Nodes that failed recently and have not reconnected come last, the oldest failure first.
-    pub fn rank(&self) -> (Option<Instant>, usize) {
+    /// first, then throttled ones. Nodes that failed recently and have not reconnected come last, the oldest failure
+    /// first.
+    pub fn rank(&self) -> (Option<Instant>, bool, usize) {
         let failed = self.state.failure.lock().as_ref().map(|failure| failure.retry_at);
         let failed = failed.filter(|retry_at| retry_at.elapsed() < FAILURE_EXPIRY);
-        (failed, self.state.in_flight.load(Ordering::Relaxed))
+        (
+            failed,
+            self.state.is_throttled.load(Ordering::Relaxed),
+            self.state.in_flight.load(Ordering::Relaxed),
+        )
     }
 
     /// Returns the latest failure while its reconnect backoff lasts.
@@ -211,6 +218,7 @@ impl NodeTask {
             Poll::Ready((result, open.take()))
         })
         .await;
+        state.is_throttled.store(false, Ordering::Relaxed);
         if let (Err(error), Some(connection)) = (&result, connection) {
             self.failed(error, 0);
             connection.fail(error);
@@ -235,6 +243,7 @@ impl NodeTask {
             return Poll::Ready(Err(error));
         }
         self.state.in_flight.store(connection.in_flight(), Ordering::Relaxed);
+        self.state.is_throttled.store(connection.is_throttled(), Ordering::Relaxed);
         let deadline = match (connection.in_flight(), is_wanted) {
             (0, false) => return Poll::Ready(Ok(())),
             (_, false) => {
