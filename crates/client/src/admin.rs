@@ -19,9 +19,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
-use ottla_protocol::Request;
 
-use crate::client::{CallOptions, Client, Interest, Target};
+use crate::client::{Client, Interest, Portable, Target};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::state::metadata::Metadata;
@@ -47,6 +46,7 @@ pub type PartitionResults = BTreeMap<TopicPartition, Result<()>>;
 /// Methods retry retriable errors for up to `default.api.timeout.ms` (default 60 seconds) and then return
 /// [`Error::TimedOut`]. A method that sends several requests applies the timeout to each. Other error codes in a
 /// response are returned as [`Error::Broker`], and an API that the broker does not support as [`Error::Unsupported`].
+/// An option that the broker is too old for fails with UNSUPPORTED_VERSION.
 ///
 /// # Cancel safety
 /// Dropping a method's future stops the retries. A request that was already sent may still take effect.
@@ -97,25 +97,14 @@ impl Admin {
     }
 
     /// Sends a request and retries retriable errors. `check` extracts the error from a response.
-    async fn request<R: Request>(
+    async fn request<R: Portable>(
         &self,
         target: Target,
         request: R,
-        check: impl Fn(&R::Response) -> Result<()>,
-    ) -> Result<R::Response> {
-        self.request_with(target, request, CallOptions::default(), check).await
-    }
-
-    /// Like [`Self::request`], with call options.
-    async fn request_with<R: Request>(
-        &self,
-        target: Target,
-        request: R,
-        options: CallOptions,
         check: impl Fn(&R::Response) -> Result<()>,
     ) -> Result<R::Response> {
         let attempt = async |_| {
-            let response = self.client.call_with(target.clone(), request.clone(), options).await;
+            let response = self.client.request(target.clone(), request.clone()).await;
             let checked = response.and_then(|response| check(&response).map(|()| response));
             if let (Err(error), Target::Coordinator(key)) = (&checked, &target)
                 && error.is_retriable()
@@ -147,7 +136,7 @@ impl Admin {
 
     /// Sends a request to the partition's current leader. Fails immediately if the partition does not exist or has no
     /// leader.
-    async fn request_leader<R: Request>(
+    async fn request_leader<R: Portable>(
         &self,
         partition: &TopicPartition,
         request: R,
@@ -164,26 +153,27 @@ impl Admin {
                 Err(error) => return Ok(Err(error)),
                 Ok(leader) => leader,
             };
-            let response = self.client.call(Target::Node(leader), request.clone()).await?;
+            let response = self.client.request(Target::Node(leader), request.clone()).await?;
             check(&response).map(|()| Ok(response))
         };
         self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await?
     }
 
-    /// Sends a request to every broker. Starts over if a broker leaves the cluster meanwhile, because other brokers
-    /// have taken over its state.
-    async fn request_all<R: Request>(
+    /// Sends a request to every broker, and returns the responses by broker id. Starts over if a broker leaves the
+    /// cluster meanwhile, because other brokers have taken over its state.
+    async fn request_all<R: Portable>(
         &self,
         request: R,
         check: impl Fn(&R::Response) -> Result<()>,
-    ) -> Result<Vec<R::Response>> {
+    ) -> Result<BTreeMap<NodeId, R::Response>> {
         'all: loop {
-            let mut responses = Vec::new();
+            let mut responses = BTreeMap::new();
             for broker in self.metadata().await?.brokers.keys() {
-                responses.push(tokio::select! {
+                let response = tokio::select! {
                     response = self.request(Target::Node(*broker), request.clone(), &check) => response?,
                     () = self.has_left(*broker) => continue 'all,
-                });
+                };
+                responses.insert(*broker, response);
             }
             return Ok(responses);
         }

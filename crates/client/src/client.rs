@@ -7,6 +7,7 @@
 mod connection;
 mod io_thread;
 mod node;
+mod portable;
 mod refresh;
 mod request;
 mod sockets;
@@ -32,9 +33,10 @@ use tokio::sync::{oneshot, watch};
 
 use self::io_thread::IoThread;
 use self::node::{Node, Shared};
+pub(crate) use self::portable::{Feature, Portable};
 pub use self::refresh::Interest;
 use self::refresh::Refresh;
-use self::request::Call;
+use self::request::{Call, Conversion};
 pub(crate) use self::request::{Outgoing, decode};
 use self::sockets::Sockets;
 use self::timers::Timers;
@@ -97,7 +99,8 @@ pub(crate) enum Writer {
 pub struct CallOptions {
     /// The connection to use. Defaults to [`Lane::Main`].
     pub lane: Lane,
-    /// How long to wait for the response once the request is being sent. Defaults to `request.timeout.ms`.
+    /// How long to wait for the response once the request is being sent. Defaults to `request.timeout.ms`. Time in
+    /// which the broker throttles the connection does not count.
     pub timeout: Option<Duration>,
     /// The highest API version to use. Defaults to the highest stable version that both sides support.
     pub version_max: Option<i16>,
@@ -211,7 +214,8 @@ impl Client {
 
     /// Sends a request in the highest version that both sides support and returns the response.
     ///
-    /// The request is not retried; see [`Self::retry`]. The caller must check the error codes in the response.
+    /// The request is not retried; see [`Self::retry`]. The caller must check the error codes in the response. The
+    /// request is sent as it is, so its fields must suit the version; see [`Self::version_of`].
     ///
     /// # Errors
     ///
@@ -233,24 +237,43 @@ impl Client {
         request: R,
         options: CallOptions,
     ) -> Result<R::Response> {
-        let node = match target {
-            Target::Coordinator(key) => {
-                let id = self.coordinator(&key).await?;
-                self.inner.node(id, options.lane)?
-            }
-            Target::Node(id) => self.inner.node(id, options.lane)?,
-            Target::Any => self.inner.any_node(options.lane),
+        let node = self.route(target, options.lane).await?;
+        self.inner.call(&node, request, Conversion::NONE, options).await
+    }
+
+    /// Sends a request like [`Self::call`], but converts it from the newest version and the response back to that.
+    /// Fails with UNSUPPORTED_VERSION if the broker lacks a feature that the request uses.
+    pub(crate) async fn request<R: Portable>(&self, target: Target, request: R) -> Result<R::Response> {
+        self.request_with(target, request, CallOptions::default()).await
+    }
+
+    /// Sends a request like [`Self::request`], with the options of [`Self::call_with`].
+    pub(crate) async fn request_with<R: Portable>(
+        &self,
+        target: Target,
+        request: R,
+        options: CallOptions,
+    ) -> Result<R::Response> {
+        let node = self.route(target, options.lane).await?;
+        self.inner.call(&node, request, Conversion::PORTABLE, options).await
+    }
+
+    /// Returns the connection to a target, which may have to be looked up first.
+    async fn route(&self, target: Target, lane: Lane) -> Result<Node> {
+        match target {
+            Target::Coordinator(key) => self.inner.node(self.coordinator(&key).await?, lane),
+            Target::Node(id) => self.inner.node(id, lane),
+            Target::Any => Ok(self.inner.any_node(lane)),
             Target::Controller => {
                 if self.metadata().controller.is_none() {
                     self.updated_metadata().await?;
                 }
                 match self.metadata().controller {
-                    Some(id) => self.inner.node(id, options.lane)?,
-                    None => self.inner.any_node(options.lane),
+                    Some(id) => self.inner.node(id, lane),
+                    None => Ok(self.inner.any_node(lane)),
                 }
             }
-        };
-        self.inner.call(&node, request, options).await
+        }
     }
 
     /// Returns the highest version of an API that both this client and the broker support, or `None` if there is none.
@@ -259,7 +282,7 @@ impl Client {
     pub async fn version_of(&self, node: NodeId, key: ApiKey) -> Result<Option<i16>> {
         let node = self.inner.node(node, Lane::Main)?;
         if node.peer().is_none() {
-            self.inner.call(&node, probe(), CallOptions::default()).await?;
+            self.inner.call(&node, probe(), Conversion::NONE, CallOptions::default()).await?;
         }
         Ok(node.peer().and_then(|peer| common_version(&peer.api_keys, key, key.stable_versions())))
     }
@@ -293,8 +316,7 @@ impl Client {
             CoordinatorKey::Transaction(name) => (1, name.clone()),
         };
         let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![name], ..Default::default() };
-        let any = self.inner.any_node(Lane::Main);
-        let response = self.inner.call(&any, request, CallOptions::default()).await?;
+        let response = self.inner.request_any_node(request).await?;
         let Some(found) = response.coordinators.first() else {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         };
@@ -427,7 +449,8 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::TimedOut`], with the last failure, if no request succeeds within `default.api.timeout.ms`.
-    /// [`Error::Closed`] if the client is closed.
+    /// [`Error::Closed`] if the client is closed. Fails immediately if the request cannot be encoded or the node does
+    /// not support it.
     pub async fn updated_metadata(&self) -> Result<Arc<Metadata>> {
         self.updated_metadata_within(self.inner.api_timeout).await
     }
@@ -438,8 +461,8 @@ impl Client {
             return Err(Error::Closed);
         }
         match self.timeout(timeout, self.inner.refresh.updated()).await {
-            Some(()) if self.is_closed() => Err(Error::Closed),
-            Some(()) => Ok(self.metadata()),
+            Some(_) if self.is_closed() => Err(Error::Closed),
+            Some(updated) => updated.map(|()| self.metadata()),
             None => {
                 Err(self.inner.timed_out("fetching metadata", timeout, self.inner.refresh.failure().as_ref()))
             }
@@ -514,13 +537,23 @@ impl Inner {
         })
     }
 
-    async fn call<R: Request>(&self, node: &Node, request: R, options: CallOptions) -> Result<R::Response> {
+    async fn request_any_node<R: Portable>(&self, request: R) -> Result<R::Response> {
+        self.call(&self.any_node(Lane::Main), request, Conversion::PORTABLE, CallOptions::default()).await
+    }
+
+    async fn call<R: Request>(
+        &self,
+        node: &Node,
+        request: R,
+        conversion: Conversion<R>,
+        options: CallOptions,
+    ) -> Result<R::Response> {
         if self.closed.load(Ordering::Acquire) {
             return Err(Error::Closed);
         }
         let (reply, response) = oneshot::channel();
         let timeout = options.timeout.unwrap_or(self.shared.request_timeout);
-        node.send(Box::new(Call { request, version_max: options.version_max, timeout, reply }));
+        node.send(Box::new(Call { request, conversion, version_max: options.version_max, timeout, reply }));
         // The sender is dropped unused only when the I/O thread stops.
         response.await.unwrap_or(Err(Error::Closed))
     }

@@ -139,6 +139,12 @@ impl Error {
         }
     }
 
+    /// Returns whether the broker lacks the API ([`Error::Unsupported`]) or the feature (UNSUPPORTED_VERSION) that the
+    /// call needs, usually because it is too old.
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Unsupported { .. }) || self.code() == Some(ErrorCode::UnsupportedVersion)
+    }
+
     /// Returns whether the same call may succeed later: a lost connection, a timeout, a full buffer, or an error code
     /// that Kafka defines as retriable.
     pub fn is_retriable(&self) -> bool {

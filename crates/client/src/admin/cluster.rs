@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use ottla_model::{NodeId, Uuid};
 use ottla_protocol::api::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse, Listener};
-use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+use ottla_protocol::api::describe_cluster::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
+};
 use ottla_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_protocol::api::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
     DescribeQuorumResponse, DescribeQuorumResponsePartitionData, Listener as QuorumListener,
 };
+use ottla_protocol::api::metadata::{MetadataRequest, MetadataResponse};
 use ottla_protocol::api::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
@@ -35,8 +38,8 @@ pub struct VoterEndpoint {
 pub type LogDir = ottla_protocol::api::describe_log_dirs::DescribeLogDirsResult;
 
 impl Admin {
-    /// Returns the controller id and the brokers, including fenced ones. With `bootstrap.controllers`, returns the
-    /// controllers instead of the brokers.
+    /// Returns the controller id and the brokers, which include the fenced ones from Apache Kafka 4.0 on. With
+    /// `bootstrap.controllers`, returns the controllers instead of the brokers.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         let (endpoint_type, include_fenced_brokers) = match self.client.peers() {
             Peers::Brokers => (1, true),
@@ -46,7 +49,32 @@ impl Admin {
         let check = |response: &DescribeClusterResponse| {
             Error::check(response.error_code, response.error_message.as_deref())
         };
-        self.request(Target::Any, request, check).await
+        match self.request(Target::Any, request, check).await {
+            Err(error) if error.is_unsupported() && self.client.peers() == Peers::Brokers => {
+                self.describe_cluster_from_metadata().await
+            }
+            described => described,
+        }
+    }
+
+    /// Describes a cluster whose brokers predate DescribeCluster, which came with Apache Kafka 2.8.
+    async fn describe_cluster_from_metadata(&self) -> Result<ClusterDescription> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let check = |response: &MetadataResponse| checked(response.error_code);
+        let response = self.request(Target::Any, request, check).await?;
+        let brokers = response.brokers.into_iter().map(|broker| DescribeClusterBroker {
+            broker_id: broker.node_id,
+            host: broker.host,
+            port: broker.port,
+            rack: broker.rack,
+            is_fenced: false,
+        });
+        Ok(ClusterDescription {
+            cluster_id: response.cluster_id.unwrap_or_default(),
+            controller_id: response.controller_id,
+            brokers: brokers.collect(),
+            ..Default::default()
+        })
     }
 
     /// Returns the leader, voters and observers of the metadata quorum.
@@ -55,7 +83,8 @@ impl Admin {
         response.topics.into_iter().flat_map(|topic| topic.partitions).next().map_or_else(missing, Ok)
     }
 
-    /// Returns the controller listeners of each quorum node, as far as the quorum leader knows them.
+    /// Returns the controller listeners of each quorum node, as far as the quorum leader knows them. Controllers before
+    /// Apache Kafka 3.9 report none.
     pub async fn describe_quorum_endpoints(&self) -> Result<BTreeMap<NodeId, Vec<VoterEndpoint>>> {
         let endpoints = |listeners: Vec<QuorumListener>| {
             let endpoint = |listener: QuorumListener| VoterEndpoint {

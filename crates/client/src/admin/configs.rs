@@ -1,6 +1,7 @@
 //! Configs of topics, brokers and groups.
 
-use ottla_model::{ConfigResourceType, NodeId};
+use ottla_model::{ConfigResourceType, ErrorCode, NodeId};
+use ottla_protocol::ApiKey;
 use ottla_protocol::api::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
@@ -10,7 +11,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 use ottla_protocol::api::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::{Admin, checked, missing};
-use crate::client::{Peers, Target};
+use crate::client::{Feature, Peers, Portable, Target};
 use crate::error::{Error, Result};
 
 /// A resource that has configs.
@@ -79,7 +80,7 @@ impl Admin {
             let Some(result) = response.results.first() else { return missing() };
             Error::check(result.error_code, result.error_message.as_deref())
         };
-        let response = self.request(self.configs_of(resource), request, check).await?;
+        let response = self.request_configs(resource, request, check).await?;
         let configs = response.results.into_iter().flat_map(|result| result.configs);
         let text = |text: ottla_protocol::Str| text.as_str().to_owned();
         let mut entries: Vec<_> = configs
@@ -101,7 +102,7 @@ impl Admin {
     }
 
     /// Lists the resources of the given types, or of all types if `kinds` is empty. Topics, brokers and groups are
-    /// listed even if they have no config overrides.
+    /// listed even if they have no config overrides. Brokers before 4.1 can list only client metrics subscriptions.
     pub async fn list_config_resources(&self, kinds: &[ConfigResourceType]) -> Result<Vec<Resource>> {
         let resource_types = kinds.iter().map(|kind| *kind as i8).collect();
         let check = |response: &ListConfigResourcesResponse| checked(response.error_code);
@@ -133,7 +134,34 @@ impl Admin {
             let Some(result) = response.responses.first() else { return missing() };
             Error::check(result.error_code, result.error_message.as_deref())
         };
-        self.request(self.configs_of(resource), request, check).await.map(drop)
+        self.request_configs(resource, request, check).await.map(drop)
+    }
+
+    /// Sends a config request. No API version says which resource types a broker knows, and it rejects the others as
+    /// invalid. That error is replaced if the broker also lacks an API version of the release that added the type.
+    async fn request_configs<R: Portable>(
+        &self,
+        resource: &Resource,
+        request: R,
+        check: impl Fn(&R::Response) -> Result<()>,
+    ) -> Result<R::Response> {
+        let result = self.request(self.configs_of(resource), request, check).await;
+        let (name, release, key, version) = match resource.kind {
+            ConfigResourceType::BrokerLogger => ("broker loggers", "2.4", ApiKey::OffsetDelete, 0),
+            ConfigResourceType::ClientMetrics => {
+                ("client metrics subscriptions", "3.7", ApiKey::ListConfigResources, 0)
+            }
+            ConfigResourceType::Group => ("group configs", "4.0", ApiKey::DescribeCluster, 2),
+            ConfigResourceType::Topic | ConfigResourceType::Broker => return result,
+        };
+        if self.client.peers() == Peers::Brokers
+            && result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidRequest))
+            && let Some(broker) = self.metadata().await?.brokers.values().next()
+            && self.client.version_of(broker.id, key).await? < Some(version)
+        {
+            return Err(Feature { name, release }.missing_at(&format!("{}:{}", broker.host, broker.port)));
+        }
+        result
     }
 
     /// Chooses the node for a config request. A node serves its own configs. Brokers forward other changes to the

@@ -63,7 +63,7 @@ impl Admin {
     }
 
     /// Changes feature levels, either all of them or none. With `validate_only`, checks the updates without applying
-    /// them.
+    /// them. Controllers before Apache Kafka 4.0 may apply some updates and reject others.
     pub async fn update_features(&self, updates: &[FeatureUpdate], validate_only: bool) -> Result<()> {
         let updates = updates.iter().map(|update| FeatureUpdateKey {
             feature: update.feature.as_str().into(),

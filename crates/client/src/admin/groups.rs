@@ -9,7 +9,7 @@ use ottla_protocol::api::consumer_group_describe::{
 };
 use ottla_protocol::api::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::api::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
-use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
+use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
 };
@@ -19,13 +19,10 @@ use ottla_protocol::api::offset_delete::{
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
 use super::{Admin, PartitionResults, by_topic, checked, missing};
-use crate::client::{CallOptions, CoordinatorKey, Lane, Target};
+use crate::client::{CoordinatorKey, Target};
 use crate::consumer::Committed;
 use crate::error::{Error, Result};
 use crate::state::assignors::decode_assignment;
-
-/// Limits OffsetCommit and OffsetFetch to the last version that identifies topics by name.
-const WITH_NAMES: CallOptions = CallOptions { lane: Lane::Main, timeout: None, version_max: Some(9) };
 
 /// A group as returned by [`Admin::list_groups`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +33,8 @@ pub struct GroupListing {
     pub kind: String,
     /// The protocol type of the members, such as `consumer`.
     pub protocol: String,
-    /// The group state, by its Kafka name: `Stable`, `Empty`, `PreparingRebalance` and so on.
+    /// The group state, by its Kafka name: `Stable`, `Empty`, `PreparingRebalance` and so on. `Unknown` if a
+    /// broker before 2.6 lists the group but does not describe it.
     pub state: String,
 }
 
@@ -85,8 +83,13 @@ impl Admin {
     /// Lists the groups of all brokers, sorted by group id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
         let check = |response: &ListGroupsResponse| checked(response.error_code);
-        let responses = self.request_all(ListGroupsRequest::default(), check).await?;
-        let listed = responses.iter().flat_map(|response| &response.groups).map(|group| GroupListing {
+        let mut responses = self.request_all(ListGroupsRequest::default(), check).await?;
+        for (broker, response) in &mut responses {
+            if response.groups.iter().any(|group| group.group_state.is_empty()) {
+                self.add_states(*broker, &mut response.groups).await?;
+            }
+        }
+        let listed = responses.values().flat_map(|response| &response.groups).map(|group| GroupListing {
             id: group.group_id.as_str().to_owned(),
             kind: group.group_type.as_str().to_owned(),
             protocol: group.protocol_type.as_str().to_owned(),
@@ -96,6 +99,24 @@ impl Admin {
         groups.sort();
         groups.dedup_by(|a, b| a.id == b.id);
         Ok(groups)
+    }
+
+    /// Adds the states to the groups that a broker before 2.6 has listed, and removes those deleted in the meantime.
+    async fn add_states(&self, broker: NodeId, groups: &mut Vec<ListedGroup>) -> Result<()> {
+        let ids = groups.iter().map(|group| group.group_id.clone()).collect();
+        let request = DescribeGroupsRequest { groups: ids, ..Default::default() };
+        let response = self.request(Target::Node(broker), request, |_| Ok(())).await?;
+        let described: BTreeMap<_, _> =
+            response.groups.iter().map(|group| (&group.group_id, group)).collect();
+        groups.retain_mut(|group| {
+            group.group_state = match described.get(&group.group_id) {
+                Some(found) if found.error_code == 0 => found.group_state.clone(),
+                Some(found) if found.error_code == ErrorCode::GroupIdNotFound.code() => return false,
+                _ => "Unknown".into(),
+            };
+            true
+        });
+        Ok(())
     }
 
     /// Describes a classic or consumer-protocol group and its members.
@@ -108,13 +129,11 @@ impl Admin {
             let Some(group) = response.groups.first() else { return missing() };
             Error::check(group.error_code, group.error_message.as_deref())
         };
-        let is_of_another = |error: &Error| match error {
-            Error::Unsupported { .. } => true,
-            error => matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)),
-        };
         let response = match self.request(coordinator(id), request, check).await {
             // If the group exists, it uses the classic protocol.
-            Err(error) if is_of_another(&error) => return self.describe_classic_group(id).await,
+            Err(error) if error.is_unsupported() || error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                return self.describe_classic_group(id).await;
+            }
             response => response?,
         };
         let node = self.client.coordinator(&CoordinatorKey::Group(id.into())).await?;
@@ -162,7 +181,7 @@ impl Admin {
             let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.try_for_each(|partition| checked(partition.error_code))
         };
-        let response = self.request_with(coordinator(group), request, WITH_NAMES, check).await?;
+        let response = self.request(coordinator(group), request, check).await?;
         let mut offsets = BTreeMap::new();
         for topic in response.groups.into_iter().flat_map(|group| group.topics) {
             for partition in topic.partitions {
@@ -204,7 +223,7 @@ impl Admin {
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.try_for_each(|partition| checked(partition.error_code))
         };
-        self.request_with(coordinator(group), request, WITH_NAMES, check).await.map(drop)
+        self.request(coordinator(group), request, check).await.map(drop)
     }
 
     /// Deletes a group's committed offsets for the given partitions.

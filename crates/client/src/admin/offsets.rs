@@ -29,7 +29,8 @@ impl Admin {
     /// # Errors
     /// Each partition has its own result, and one failure does not affect the others. A partition that does not exist
     /// fails immediately with UNKNOWN_TOPIC_OR_PARTITION. A partition whose leader does not respond within
-    /// `default.api.timeout.ms` fails with [`Error::TimedOut`].
+    /// `default.api.timeout.ms` fails with [`Error::TimedOut`], and one whose leader is too old for `spec` with
+    /// UNSUPPORTED_VERSION.
     pub async fn list_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -104,7 +105,7 @@ impl Admin {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        let response: ListOffsetsResponse = self.client.call(Target::Node(leader), request).await?;
+        let response: ListOffsetsResponse = self.client.request(Target::Node(leader), request).await?;
         let mut found = BTreeMap::new();
         for topic in response.topics {
             for partition in topic.partitions {

@@ -18,9 +18,9 @@ use crate::error::{Error, Result};
 pub struct NewTopic {
     /// The topic name: at most 249 ASCII letters, digits, dots, underscores and hyphens.
     pub name: String,
-    /// The number of partitions. `None` uses the broker's `num.partitions`.
+    /// The number of partitions. `None` uses the broker's `num.partitions`, from Apache Kafka 2.4 on.
     pub partitions: Option<i32>,
-    /// The replication factor. `None` uses the broker's `default.replication.factor`.
+    /// The replication factor. `None` uses the broker's `default.replication.factor`, from Apache Kafka 2.4 on.
     pub replication_factor: Option<i16>,
     /// The broker ids of each partition's replicas, in partition order. If not empty, `partitions` and
     /// `replication_factor` are ignored.

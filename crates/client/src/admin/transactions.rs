@@ -111,7 +111,7 @@ impl Admin {
             None => checked(response.error_code),
         };
         let responses = self.request_all(request, check).await?;
-        let transactions = responses.iter().flat_map(|response| &response.transaction_states);
+        let transactions = responses.values().flat_map(|response| &response.transaction_states);
         let listed = transactions.map(|transaction| TransactionListing {
             transactional_id: transaction.transactional_id.as_str().to_owned(),
             producer_id: ProducerId(transaction.producer_id),

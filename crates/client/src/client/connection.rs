@@ -82,7 +82,7 @@ impl Connection {
     }
 
     /// Queues a request in the highest common version, or completes it with the reason why it cannot be sent.
-    pub fn push(&mut self, request: Box<dyn Outgoing>) {
+    pub fn push(&mut self, mut request: Box<dyn Outgoing>) {
         if request.is_cancelled() {
             return;
         }
@@ -91,6 +91,9 @@ impl Connection {
             let error = Error::Unsupported { key, node: Arc::clone(&self.address) };
             return request.complete(Err(error), 0, &self.address);
         };
+        if let Err(feature) = request.downgrade(version) {
+            return request.complete(Err(feature.missing_at(&self.address)), 0, &self.address);
+        }
         let expect = if request.expects_response() { Expect::Response } else { Expect::NoResponse };
         let encode = |sent: &InFlight, id, client_id| sent.request.encode(version, id, client_id);
         if let Err((unsent, error)) =

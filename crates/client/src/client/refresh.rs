@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use hashbrown::{HashMap, HashSet};
 use ottla_model::{ErrorCode, Uuid};
+use ottla_protocol::Str;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
-use ottla_protocol::{Request, Str};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{CallOptions, Inner, Lane, Peers, random};
+use super::{Inner, Peers, random};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
@@ -26,6 +26,8 @@ pub(super) struct Refresh {
     wake: Notify,
     /// The number of the last fetch that succeeded.
     fetched: watch::Sender<u64>,
+    /// The number and the error of the last fetch that failed in a way that retrying does not fix.
+    rejected: watch::Sender<Option<(u64, Error)>>,
     max_age: Duration,
     rebootstrap_after: Duration,
     backoff: Backoff,
@@ -160,6 +162,7 @@ impl Refresh {
             state: Mutex::default(),
             wake: Notify::new(),
             fetched: watch::Sender::new(0),
+            rejected: watch::Sender::new(None),
             max_age: config.millis("metadata.max.age.ms"),
             rebootstrap_after: config.millis("metadata.recovery.rebootstrap.trigger.ms"),
             backoff: Backoff::new(config.millis("retry.backoff.ms"), config.millis("retry.backoff.max.ms")),
@@ -190,11 +193,18 @@ impl Refresh {
         self.wake.notify_one();
     }
 
-    /// Waits for a fetch that began after this call.
-    pub async fn updated(&self) {
+    /// Waits until a fetch that began after this call succeeds, or fails in a way that retrying does not fix.
+    pub async fn updated(&self) -> Result<()> {
+        let (mut fetched, mut rejected) = (self.fetched.subscribe(), self.rejected.subscribe());
         let number = self.request();
-        // The sender lives as long as the client.
-        let _ = self.fetched.subscribe().wait_for(|fetched| *fetched >= number).await;
+        // The senders live as long as the client.
+        tokio::select! {
+            biased;
+            _ = fetched.wait_for(|fetched| *fetched >= number) => Ok(()),
+            last = rejected.wait_for(|last| last.as_ref().is_some_and(|(rejected, _)| *rejected >= number)) => {
+                Err(last.ok().and_then(|last| last.clone()).map_or(Error::Closed, |(_, error)| error))
+            }
+        }
     }
 
     pub fn failure(&self) -> Option<Error> {
@@ -236,6 +246,9 @@ pub(super) async fn run(inner: Arc<Inner>) {
                 {
                     failing_since = None;
                     inner.forget_brokers();
+                }
+                if error.is_unsupported() || matches!(error, Error::Invalid(_)) {
+                    refresh.rejected.send_replace(Some((number, error.clone())));
                 }
                 {
                     let mut state = refresh.state.lock();
@@ -290,9 +303,9 @@ async fn describe(
     let topic =
         |name: &Arc<str>| MetadataRequestTopic { name: Some(Str::from(&**name)), topic_id: Uuid::ZERO };
     let topics = names.map(|names| names.iter().map(topic).collect());
-    let response =
-        call_any_node(inner, MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() })
-            .await?;
+    let response = inner
+        .request_any_node(MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() })
+        .await?;
     Error::check(response.error_code, None::<&str>)?;
     Ok(response)
 }
@@ -336,18 +349,10 @@ async fn fetch(inner: &Inner, mut wanted: Wanted) -> Result<()> {
 /// Fetches the only metadata that controllers serve: their addresses and the id of the active one.
 async fn fetch_controllers(inner: &Inner) -> Result<()> {
     let response =
-        call_any_node(inner, DescribeClusterRequest { endpoint_type: 2, ..Default::default() }).await?;
+        inner.request_any_node(DescribeClusterRequest { endpoint_type: 2, ..Default::default() }).await?;
     Error::check(response.error_code, response.error_message.as_deref())?;
     inner.change_metadata(|_| Some(Metadata::of_controllers(&response)));
     Ok(())
-}
-
-async fn call_any_node<R: Request>(inner: &Inner, request: R) -> Result<R::Response> {
-    let node = inner.any_node(Lane::Main);
-    let call = inner.call(&node, request, CallOptions::default());
-    // The connection times out a node that does not respond. This limit covers a node that never connects.
-    let limit = inner.shared.setup.max() + inner.shared.request_timeout;
-    timeout(limit, call).await.map_err(|_| inner.timed_out("a metadata request", limit, None))?
 }
 
 impl Inner {

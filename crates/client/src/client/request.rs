@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ottla_protocol::{ApiKey, EncodeError, Request, Segment, Str, Versions, decode_response, encode_request};
 use tokio::sync::oneshot;
 
+use super::portable::{Feature, Portable};
 use crate::error::{Error, Result};
 
 /// A request of any API, with the callback for its response.
@@ -22,6 +23,11 @@ pub(crate) trait Outgoing: Send {
     fn is_cancelled(&self) -> bool {
         false
     }
+    /// Rewrites the request for the chosen version, once and before [`Self::encode`]. Fails with a feature that the
+    /// request uses and this version lacks.
+    fn downgrade(&mut self, _version: i16) -> Result<(), Feature> {
+        Ok(())
+    }
     fn encode(&self, version: i16, correlation_id: i32, client_id: Str) -> Result<Vec<Segment>, EncodeError>;
     /// Receives the response frame or the error. Called at most once, usually on the I/O thread. `version` is 0 if the
     /// request was never queued on a connection.
@@ -31,9 +37,28 @@ pub(crate) trait Outgoing: Send {
 /// A request whose response is passed to a waiting caller.
 pub(crate) struct Call<R: Request> {
     pub request: R,
+    pub conversion: Conversion<R>,
     pub version_max: Option<i16>,
     pub timeout: Duration,
     pub reply: oneshot::Sender<Result<R::Response>>,
+}
+
+/// The changes that a request and its response undergo for the chosen version. See [`Portable`].
+pub(crate) struct Conversion<R: Request> {
+    version_max: i16,
+    downgrade: fn(&mut R, i16) -> Result<(), Feature>,
+    upgrade: fn(&mut R::Response, i16),
+}
+
+impl<R: Request> Conversion<R> {
+    /// Changes nothing. For the requests that an application builds itself.
+    pub const NONE: Self = Self { version_max: i16::MAX, downgrade: |_, _| Ok(()), upgrade: |_, _| {} };
+}
+
+impl<R: Portable> Conversion<R> {
+    /// Converts from and to the newest version. For the requests that this crate builds.
+    pub const PORTABLE: Self =
+        Self { version_max: R::VERSION_MAX, downgrade: R::downgrade, upgrade: R::upgrade };
 }
 
 impl<R: Request> Outgoing for Call<R> {
@@ -42,11 +67,8 @@ impl<R: Request> Outgoing for Call<R> {
     }
 
     fn versions(&self) -> Versions {
-        let stable = R::KEY.stable_versions();
-        match self.version_max {
-            Some(max) => stable.intersect(Versions::new(0, max)),
-            None => stable,
-        }
+        let max = self.version_max.unwrap_or(i16::MAX).min(self.conversion.version_max);
+        R::KEY.stable_versions().intersect(Versions::new(0, max))
     }
 
     fn timeout(&self) -> Duration {
@@ -57,13 +79,21 @@ impl<R: Request> Outgoing for Call<R> {
         self.reply.is_closed()
     }
 
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        (self.conversion.downgrade)(&mut self.request, version)
+    }
+
     fn encode(&self, version: i16, correlation_id: i32, client_id: Str) -> Result<Vec<Segment>, EncodeError> {
         encode_request(&self.request, version, correlation_id, Some(client_id))
     }
 
     fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str) {
+        let mut response = response.and_then(|frame| decode::<R>(frame, version, node));
+        if let Ok(response) = &mut response {
+            (self.conversion.upgrade)(response, version);
+        }
         // The caller may have given up meanwhile.
-        let _ = self.reply.send(response.and_then(|frame| decode::<R>(frame, version, node)));
+        let _ = self.reply.send(response);
     }
 }
 

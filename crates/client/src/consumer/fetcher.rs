@@ -3,7 +3,8 @@
 //!
 //! A request may wait at the log end for `fetch.max.wait.ms`. In the Java client, partitions that are sought, resumed
 //! or assigned meanwhile wait with it. Here they are fetched by extra requests until it completes, as are partitions
-//! that had no buffer space when it was sent.
+//! that had no buffer space when it was sent. A throttled fetcher sends no extra requests: the broker would throttle
+//! their connection too, which also carries heartbeats and commits.
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -76,6 +77,7 @@ impl Fetcher {
         let shared = Arc::clone(&self.shared);
         let mut session = FetchSession::default();
         let mut recheck = pin!(tokio::time::sleep(RECHECK_INTERVAL));
+        let mut is_throttled = false;
         while !shared.is_closed() {
             let mut room = pin!(shared.fetch.notified());
             let mut moved = pin!(shared.moved.notified());
@@ -98,11 +100,11 @@ impl Fetcher {
                 tokio::select! {
                     biased;
                     response = &mut response => break response,
-                    () = &mut moved => {
+                    () = &mut moved, if !is_throttled => {
                         moved.set(shared.moved.notified());
                         self.fetch_extra(&requested, &mut extra);
                     }
-                    () = &mut takes_long, if !all_have_room && !waits => {
+                    () = &mut takes_long, if !is_throttled && !all_have_room && !waits => {
                         waits = true;
                         self.fetch_extra(&requested, &mut extra);
                     }
@@ -112,11 +114,15 @@ impl Fetcher {
                     }
                 }
             };
+            is_throttled = response.as_ref().is_ok_and(|response| response.throttle_time_ms > 0);
             match response {
                 Ok(response) => self.on_response(&mut session, response, &requested),
                 Err(error) => {
-                    tracing::debug!(node = %self.node, %error, "fetch request failed; retrying");
+                    tracing::debug!(node = %self.node, %error, "fetch request failed");
                     session.failed();
+                    if !error.is_retriable() {
+                        self.report(&error, &requested);
+                    }
                     // The preferred read replica may be down, so fetch from the leaders again.
                     shared.core.lock().positions.prefer_leaders(requested.keys());
                     shared.client.refresh_metadata();
@@ -131,6 +137,14 @@ impl Fetcher {
         shared.resolve.notify_one();
     }
 
+    /// Passes an error that retrying does not fix to the application.
+    fn report(&self, error: &Error, requested: &HashMap<TopicPartition, Requested>) {
+        for (partition, requested) in requested {
+            self.shared.core.lock().push_error(partition.clone(), requested.run, error.clone());
+        }
+        self.shared.ready.notify_one();
+    }
+
     fn own_lane(&self) -> Lane {
         Lane::Fetch(self.shared.interest.user())
     }
@@ -142,7 +156,7 @@ impl Fetcher {
         let request = FetchRequest { session_id, session_epoch, ..Default::default() };
         let options =
             CallOptions { lane: self.own_lane(), timeout: Some(CLOSE_TIMEOUT), ..Default::default() };
-        if let Err(error) = self.shared.client.call_with(Target::Node(self.node), request, options).await {
+        if let Err(error) = self.shared.client.request_with(Target::Node(self.node), request, options).await {
             tracing::debug!(node = %self.node, %error, "failed to close the fetch session");
         }
     }
@@ -246,7 +260,7 @@ impl Fetcher {
             timeout: Some(config.request_timeout + wait),
             version_max: part.lacks_ids.then_some(NAMES_MAX),
         };
-        self.shared.client.call_with(Target::Node(self.node), request, options).await
+        self.shared.client.request_with(Target::Node(self.node), request, options).await
     }
 
     fn on_response(

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Millis, NodeId};
-use ottla_protocol::Request;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use tokio::sync::{mpsc, oneshot};
 
 use super::shared::{Identity, Notice, Shared};
-use crate::client::{CallOptions, CoordinatorKey, Interest, Lane, Target};
+use crate::client::{CallOptions, CoordinatorKey, Interest, Lane, Portable, Target};
 use crate::error::{Error, Result};
 use crate::state::assignors::Topics;
 use crate::state::membership::{Action, Event, Membership};
@@ -29,7 +28,8 @@ pub(super) enum Command {
     Polled,
     /// The error that a request of this generation failed with.
     CoordinatorError(i32, ErrorCode),
-    Response(Box<Event>),
+    /// The result of a request, and the error if it has no response.
+    Response(Box<Event>, Option<Error>),
     /// Leaves the group, then signals the sender.
     Close(oneshot::Sender<()>),
 }
@@ -54,6 +54,7 @@ pub(super) async fn run(
     loop {
         let deadline = group.membership.next_deadline();
         let wait = Duration::from_millis((deadline - shared.now()).clamp(0, 3_600_000) as u64);
+        let mut cause = None;
         let event = tokio::select! {
             command = commands.recv() => match command {
                 Some(Command::Close(closed)) => {
@@ -68,7 +69,10 @@ pub(super) async fn run(
                     Event::Tick
                 }
                 Some(Command::CoordinatorError(generation, code)) => Event::CoordinatorError(generation, code),
-                Some(Command::Response(event)) => *event,
+                Some(Command::Response(event, error)) => {
+                    cause = error;
+                    *event
+                }
                 None => return,
             },
             changed = metadata.changed() => match changed {
@@ -77,7 +81,7 @@ pub(super) async fn run(
             },
             () = tokio::time::sleep(wait) => Event::Tick,
         };
-        group.step(event);
+        group.step(event, cause.as_ref());
     }
 }
 
@@ -93,7 +97,8 @@ struct GroupTask {
 }
 
 impl GroupTask {
-    fn step(&mut self, event: Event) {
+    /// Passes an event to the membership. `cause` is the error behind the event's error code, if there is one.
+    fn step(&mut self, event: Event, cause: Option<&Error>) {
         let now = self.shared.now();
         let polls = self.shared.poll.begun();
         if let Some(at) = self.shared.poll.last_poll(now) {
@@ -108,7 +113,7 @@ impl GroupTask {
             Identity { generation, member_id: member_id.clone() }
         };
         for action in actions {
-            self.perform(action);
+            self.perform(action, cause);
         }
         if self.membership.watched().is_empty() {
             self.watched = None;
@@ -118,7 +123,7 @@ impl GroupTask {
         }
     }
 
-    fn perform(&mut self, action: Action) {
+    fn perform(&mut self, action: Action, cause: Option<&Error>) {
         let own = Lane::Coordinator(self.shared.interest.user());
         match action {
             Action::FindCoordinator => self.find_coordinator(),
@@ -145,12 +150,12 @@ impl GroupTask {
                 let owned = self.membership.owned().clone();
                 self.shared.notify(Notice::Assign(added, owned));
             }
-            Action::Fail(code) => self.shared.fail(code.into()),
+            Action::Fail(code) => self.shared.fail(cause.cloned().unwrap_or_else(|| code.into())),
         }
     }
 
     /// Sends a request to the coordinator and delivers the response as an event.
-    fn send<R: Request>(
+    fn send<R: Portable>(
         &self,
         request: R,
         lane: Lane,
@@ -161,8 +166,8 @@ impl GroupTask {
         let shared = Arc::clone(&self.shared);
         self.shared.client.spawn(async move {
             let options = CallOptions { lane, timeout, ..Default::default() };
-            let response = shared.client.call_with(Target::Node(node), request, options).await;
-            shared.send_event(event(response.map_err(|error| code_of(&error))));
+            let response = shared.client.request_with(Target::Node(node), request, options).await;
+            shared.send_result(response, event);
         });
     }
 
@@ -174,8 +179,7 @@ impl GroupTask {
         }
         let (shared, key) = (Arc::clone(&self.shared), self.key.clone());
         self.shared.client.spawn(async move {
-            let found = shared.client.coordinator(&key).await;
-            shared.send_event(Event::Coordinator(found.map_err(|error| code_of(&error))));
+            shared.send_result(shared.client.coordinator(&key).await, Event::Coordinator);
         });
     }
 
@@ -205,7 +209,7 @@ impl GroupTask {
                 // Topics that cannot be described in time are assigned in a later rebalance.
                 shared.client.updated_metadata().await.unwrap_or(known)
             };
-            shared.send_event(Event::Topics(partitions_of(&metadata, &topics)));
+            shared.send_event(Event::Topics(partitions_of(&metadata, &topics)), None);
         });
     }
 
@@ -213,7 +217,7 @@ impl GroupTask {
         let (client, node) = (self.shared.client.clone(), self.membership.coordinator());
         async move {
             let Some(node) = node else { return };
-            if let Err(error) = client.call(Target::Node(node), request).await {
+            if let Err(error) = client.request(Target::Node(node), request).await {
                 tracing::debug!(%error, "failed to leave the group");
             }
         }
@@ -230,20 +234,28 @@ impl GroupTask {
 }
 
 impl Shared {
-    fn send_event(&self, event: Event) {
+    /// Passes the result of a request to the group task. The membership sees only the code of an error.
+    fn send_result<T>(&self, result: Result<T>, event: impl FnOnce(Result<T, ErrorCode>) -> Event) {
+        let cause = result.as_ref().err().cloned();
+        self.send_event(event(result.map_err(|error| code_of(&error))), cause);
+    }
+
+    fn send_event(&self, event: Event, cause: Option<Error>) {
         if let Some(group) = &self.group {
             // The task ends with the consumer.
-            let _ = group.send(Command::Response(Box::new(event)));
+            let _ = group.send(Command::Response(Box::new(event), cause));
         }
     }
 }
 
-/// Maps a failed call to the error code that the membership sees. Anything unspecific is a network error.
-pub(super) fn code_of(error: &Error) -> ErrorCode {
+/// Maps a failed call to the error code that the membership sees. The code is retriable if the error is.
+fn code_of(error: &Error) -> ErrorCode {
     match error {
         Error::Broker { code, .. } => *code,
-        Error::Unsupported { .. } => ErrorCode::UnsupportedVersion,
-        _ => ErrorCode::NetworkException,
+        // The task is about to end with the client.
+        Error::Closed => ErrorCode::NetworkException,
+        error if error.is_retriable() => ErrorCode::NetworkException,
+        _ => ErrorCode::UnknownServerError,
     }
 }
 

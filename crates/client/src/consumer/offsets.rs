@@ -24,14 +24,10 @@ use tokio::task::unconstrained;
 
 use super::fetcher::start_fetchers;
 use super::shared::Shared;
-use crate::client::{CallOptions, CoordinatorKey, Target};
+use crate::client::{CoordinatorKey, Target};
 use crate::error::{Error, Result};
 use crate::state::positions::{Due, Position, PositionError};
 use crate::state::reset_policy::OffsetSpec;
-
-/// The last version of OffsetCommit and OffsetFetch that identifies topics by name. Later ones differ only in using
-/// ids.
-const NAMES_MAX: i16 = 9;
 
 /// A committed offset with its leader epoch and metadata.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -105,7 +101,10 @@ fn resolve(shared: &Arc<Shared>) {
     let group = shared.config.group.is_some();
     let due = shared.core.lock().positions.due(shared.now(), Shared::wall_clock(), group);
     let mut committed = Vec::new();
-    let mut offsets: BTreeMap<NodeId, Vec<(TopicPartition, u64, OffsetSpec)>> = BTreeMap::new();
+    // Each special timestamp has its own request, so that a broker that lacks it does not fail the other lookups.
+    let special =
+        |spec: OffsetSpec| Some(spec.timestamp()).filter(|time| *time < OffsetSpec::Earliest.timestamp());
+    let mut offsets: BTreeMap<_, Vec<(TopicPartition, u64, OffsetSpec)>> = BTreeMap::new();
     let mut validations: BTreeMap<NodeId, Vec<(TopicPartition, u64, LeaderEpoch, LeaderEpoch)>> =
         BTreeMap::new();
     let metadata = shared.client.metadata();
@@ -115,9 +114,16 @@ fn resolve(shared: &Arc<Shared>) {
             Due::Offset(spec) => {
                 let known = metadata.partition(&partition.topic, partition.partition);
                 match known.and_then(|known| known.leader) {
-                    Some(leader) => offsets.entry(leader).or_default().push((partition, run, spec)),
+                    Some(leader) => {
+                        offsets.entry((leader, special(spec))).or_default().push((partition, run, spec))
+                    }
                     None => shared.retry_later(&partition, run),
                 }
+            }
+            // Brokers before 2.4 report no usable leader epochs.
+            Due::Validate { leader, .. } if !leader.epoch.is_some() => {
+                shared.core.lock().positions.skip_validation(&partition, run);
+                shared.positions_changed();
             }
             Due::Validate { leader, epoch } => {
                 validations.entry(leader.node).or_default().push((partition, run, leader.epoch, epoch));
@@ -133,7 +139,7 @@ fn resolve(shared: &Arc<Shared>) {
         let task = Arc::clone(shared);
         shared.client.spawn(async move { task.resolve_committed(committed).await });
     }
-    for (node, requested) in offsets {
+    for ((node, _), requested) in offsets {
         let task = Arc::clone(shared);
         shared.client.spawn(async move { task.resolve_offsets(node, requested).await });
     }
@@ -201,6 +207,9 @@ impl Shared {
                     let error = Error::broker(*code, Some(partition.to_string()));
                     self.core.lock().push_error(partition, run, error);
                 }
+                Err(error) if !error.is_retriable() => {
+                    self.core.lock().push_error(partition, run, error.clone())
+                }
                 _ => self.retry_later(&partition, run),
             }
         }
@@ -208,6 +217,8 @@ impl Shared {
         self.ready.notify_one();
     }
 
+    /// Checks with the leader whether the log was truncated below the positions (KIP-320). Positions are accepted
+    /// unchecked if the broker is too old for that.
     async fn validate(&self, node: NodeId, requested: Vec<(TopicPartition, u64, LeaderEpoch, LeaderEpoch)>) {
         let topics = requested.iter().map(|(partition, _, current, epoch)| OffsetForLeaderTopic {
             topic: (&*partition.topic).into(),
@@ -218,27 +229,30 @@ impl Shared {
             }],
         });
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() };
-        let response = self.client.call_with(Target::Node(node), request, CallOptions::default()).await;
-        let ends: BTreeMap<(Str, i32), _> = match &response {
-            Ok(response) => response
-                .topics
-                .iter()
-                .flat_map(|topic| {
-                    topic.partitions.iter().map(|end| ((topic.topic.clone(), end.partition), end))
-                })
-                .collect(),
-            Err(_) => BTreeMap::new(),
-        };
+        let response = self.client.request(Target::Node(node), request).await;
+        let topics = response.iter().flat_map(|response| &response.topics);
+        let ends: BTreeMap<(Str, i32), _> = topics
+            .flat_map(|topic| topic.partitions.iter().map(|end| ((topic.topic.clone(), end.partition), end)))
+            .collect();
         for (partition, run, ..) in requested {
-            match ends.get(&(Str::from(&*partition.topic), partition.partition)) {
-                Some(end) if end.error_code == 0 => {
+            let end = match (&response, ends.get(&(Str::from(&*partition.topic), partition.partition))) {
+                (Err(error), _) => Err(error.clone()),
+                (_, Some(end)) => Error::check(end.error_code, Some(partition.to_string())).map(|()| end),
+                (_, None) => Err(ErrorCode::UnknownTopicOrPartition.into()),
+            };
+            match end {
+                Ok(end) => {
                     let known = end.end_offset >= 0 && end.leader_epoch >= 0;
                     let end =
                         Position { offset: Offset(end.end_offset), epoch: LeaderEpoch(end.leader_epoch) };
                     let mut core = self.core.lock();
                     core.positions.validated(&partition, run, known.then_some(end), Self::wall_clock());
                 }
-                _ => self.retry_later(&partition, run),
+                Err(error) if error.is_unsupported() => {
+                    self.core.lock().positions.skip_validation(&partition, run)
+                }
+                Err(error) if error.is_retriable() => self.retry_later(&partition, run),
+                Err(error) => self.core.lock().push_error(partition, run, error),
             }
         }
         self.drop_stale();
@@ -276,10 +290,9 @@ impl Shared {
             ..Default::default()
         };
         let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
-        let options = CallOptions { version_max: Some(NAMES_MAX), ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
         let node = self.client.coordinator(&key).await?;
-        let response = self.client.call_with(Target::Node(node), request, options).await;
+        let response = self.client.request(Target::Node(node), request).await;
         let response = response.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
         let Some(group) = response.groups.first() else { return Ok(BTreeMap::new()) };
         self.check_coordinator(&key, node, group.error_code)?;
@@ -379,12 +392,11 @@ impl Shared {
             topics,
             ..Default::default()
         };
-        let options = CallOptions { version_max: Some(NAMES_MAX), ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
         // Unconstrained, so that the first poll joins the queue even if the caller's task has used up its budget.
         let mut turn = Some(unconstrained(self.commit_turn.lock()).await);
         let node = self.client.coordinator(&key).await?;
-        let mut call = pin!(self.client.call_with(Target::Node(node), request, options));
+        let mut call = pin!(self.client.request(Target::Node(node), request));
         let response = poll_fn(|context| {
             let response = call.as_mut().poll(context);
             turn = None;
@@ -428,7 +440,7 @@ impl Shared {
             topics: topics.collect(),
             timeout_ms: self.config.request_timeout.as_millis() as i32,
         };
-        let response = self.client.call_with(Target::Node(node), request, CallOptions::default()).await?;
+        let response = self.client.request(Target::Node(node), request).await?;
         let mut found = BTreeMap::new();
         for topic in &response.topics {
             for partition in &topic.partitions {

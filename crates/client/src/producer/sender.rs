@@ -416,7 +416,7 @@ impl Sender {
             let producer_id = client.retry(Duration::MAX, "getting a producer id", |_| async {
                 let request =
                     InitProducerIdRequest { transaction_timeout_ms: i32::MAX, ..Default::default() };
-                let response = client.call(Target::Any, request).await?;
+                let response = client.request(Target::Any, request).await?;
                 Error::check(response.error_code, None::<&str>)?;
                 Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch)))
             });

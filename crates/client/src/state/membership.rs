@@ -44,7 +44,7 @@ pub struct MembershipConfig {
 }
 
 /// An input to the membership. A response carries the number of its attempt. `Err` means that there was no response:
-/// [`ErrorCode::NetworkException`], or an error from the codec.
+/// [`ErrorCode::NetworkException`], or a code that is not retriable if the request cannot be sent at all.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The topics that the application wants; none: it unsubscribed.
@@ -269,7 +269,12 @@ impl Membership {
                 if error.is_ok() || error == ErrorCode::RebalanceInProgress {
                     self.last_response = now;
                 }
-                self.on_error(now, error, actions);
+                // Brokers before 2.5 return this error until the leader has sent the assignment. If another rebalance
+                // has really started, the SyncGroup response says so.
+                let awaits_assignment = matches!(self.state, State::Leading(_) | State::Syncing);
+                if !(awaits_assignment && error == ErrorCode::RebalanceInProgress) {
+                    self.on_error(now, error, actions);
+                }
             }
             // The error is stale if it is for an earlier generation, or for one that the in-flight JoinGroup is ending.
             Event::CoordinatorError(generation, error)

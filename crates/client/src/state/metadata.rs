@@ -1,7 +1,7 @@
 //! Cluster metadata: brokers, topics and partition leaders. Each update produces a new immutable snapshot.
 //!
 //! For a given topic id, a partition's leader epoch never decreases, whichever broker responded (KIP-320, KIP-516,
-//! KIP-951).
+//! KIP-951). Brokers before 2.8 report no topic ids, so their latest response always applies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct TopicMetadata {
 pub struct PartitionMetadata {
     /// The leader, or `None` if the partition has none.
     pub leader: Option<NodeId>,
-    /// The leader epoch, which increases with each leader change.
+    /// The leader epoch, which increases with each leader change. [`LeaderEpoch::NONE`] from brokers before 2.4.
     pub leader_epoch: LeaderEpoch,
     /// All replicas. The first is the preferred leader.
     pub replicas: Vec<NodeId>,
@@ -180,8 +180,8 @@ fn clone_pair((name, topic): (&Arc<str>, &Arc<TopicMetadata>)) -> (Arc<str>, Arc
 
 fn merge(name: Arc<str>, known: Option<&TopicMetadata>, topic: &MetadataResponseTopic) -> TopicMetadata {
     let error = ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
-    // The epochs of a recreated topic start from the beginning.
-    let known = known.filter(|known| known.id == topic.topic_id);
+    // The epochs of a recreated topic start from the beginning. Without an id, any topic may have been recreated.
+    let known = known.filter(|known| known.id == topic.topic_id && !known.id.is_zero());
     let mut partitions: Vec<PartitionMetadata> = Vec::new();
     for partition in &topic.partitions {
         let Ok(index) = usize::try_from(partition.partition_index) else { continue };
@@ -258,6 +258,12 @@ mod tests {
         assert_eq!(leader(&metadata.updated(&response(7, 4, 2), None)), (1, 5));
         assert_eq!(leader(&metadata.updated(&response(7, 6, 2), None)), (2, 6));
         assert_eq!(leader(&metadata.updated(&response(8, 0, 2), None)), (2, 0));
+    }
+
+    #[test]
+    fn lower_epoch_applies_to_a_topic_without_an_id() {
+        let metadata = Metadata::default().updated(&response(0, 5, 1), None);
+        assert_eq!(leader(&metadata.updated(&response(0, 0, 2), None)), (2, 0));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - A position moves backwards only on a seek, a reset or a truncation detected by comparing epochs (KIP-320).
-//! - A partition is fetched only with a position that is valid in the leader's epoch.
+//! - A partition is fetched only with a position that is valid in the leader's epoch, if the leader can validate it.
 
 use std::collections::BTreeMap;
 
@@ -212,7 +212,8 @@ impl Positions {
             *state = Partition { leader, paused: state.paused, ..Partition::new(next_run) };
             return state.reset(self.policy, wall_clock, PositionError::NoOffset);
         }
-        if new.epoch < old.epoch || new == old {
+        // Without topic ids, a lower epoch may belong to a topic that was deleted and created again.
+        if (new.epoch < old.epoch && !new.topic.is_zero()) || new == old {
             return;
         }
         state.leader = leader;
@@ -359,6 +360,13 @@ impl Positions {
                 state.reset(policy, wall_clock, PositionError::NoOffset);
                 true
             }
+        }
+    }
+
+    /// Accepts a position that the leader is too old to validate.
+    pub fn skip_validation(&mut self, partition: &TopicPartition, run: u64) {
+        if let Some(state) = self.current(partition, run).filter(|state| state.state == State::Validating) {
+            (state.state, state.requested) = (State::Fetching, false);
         }
     }
 

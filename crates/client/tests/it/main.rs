@@ -5,7 +5,10 @@ mod bad_input;
 mod consumer;
 mod examples;
 mod foundation;
+mod old_brokers;
 mod producer;
+mod proxy;
+mod throttling;
 
 use ottla_client::ClientConfig;
 use ottla_client::blocking::block_on;

@@ -95,6 +95,15 @@ fn a_new_member_is_sent_back_for_its_id() {
 }
 
 #[test]
+fn member_does_not_rejoin_when_a_heartbeat_reports_the_rebalance_that_it_is_completing() {
+    let mut member = joining(config(&[Assignor::Range]));
+    let response = followed(&member, 5);
+    member.step(NOW, Event::Joined(member.attempt, Ok(response)));
+    assert_eq!(heartbeat(&mut member, NOW, ErrorCode::RebalanceInProgress), []);
+    assert_eq!(sync(&mut member, NOW, &[0]), [Action::Assign(partitions(&[0]))]);
+}
+
+#[test]
 fn the_leader_assigns_when_it_knows_the_topics_and_again_when_they_grow() {
     let mut member = joining(config(&[Assignor::Range]));
     let metadata =

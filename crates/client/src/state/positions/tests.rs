@@ -141,6 +141,19 @@ fn a_topic_that_was_created_again_is_read_as_a_new_one() {
 }
 
 #[test]
+fn lower_leader_epoch_is_accepted_only_without_topic_ids() {
+    for (topic, expected) in [(Uuid::ONE, 3), (Uuid::ZERO, 0)] {
+        let mut positions = Positions::new(ResetPolicy::Earliest);
+        positions.assign([&t(0)]);
+        positions.seek(&t(0), at(10, -1));
+        for epoch in [3, 0] {
+            positions.see_leader(&t(0), Some(Leader { topic, ..leader(1, epoch).unwrap() }), WALL);
+        }
+        assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().leader_epoch, LeaderEpoch(expected));
+    }
+}
+
+#[test]
 fn an_offset_out_of_range_is_reset_or_an_error() {
     for (policy, due) in [
         (ResetPolicy::Earliest, Due::Offset(OffsetSpec::Earliest)),
