@@ -69,9 +69,11 @@ pub async fn names(admin: &Admin, kind: Kind) -> Result<BTreeSet<String>> {
         Kind::Broker | Kind::BrokerLogger => {
             names.extend(admin.metadata().await?.brokers.keys().map(ToString::to_string));
         }
-        Kind::ClientMetrics | Kind::Group => {
-            names.extend(admin.list_config_resources(&[kind]).await?.into_iter().map(|found| found.name));
-        }
+        Kind::ClientMetrics | Kind::Group => match admin.list_config_resources(&[kind]).await {
+            // Brokers before 4.1 list only the groups that exist, not those that only have configs.
+            Err(error) if kind == Kind::Group && error.is_unsupported() => {}
+            listed => names.extend(listed?.into_iter().map(|found| found.name)),
+        },
     }
     if kind == Kind::Group {
         names.extend(admin.list_groups().await?.into_iter().map(|group| group.id));

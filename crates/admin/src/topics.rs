@@ -155,12 +155,15 @@ pub async fn describe(admin: &Admin, topics: &[&TopicMetadata], detail: Detail) 
     }
     if let Detail::Full { page_size } = detail {
         let mut described = match describe_partitions(admin, topics, page_size).await {
-            Err(ClientError::Unsupported { .. }) => BTreeMap::new(),
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => BTreeMap::new(),
+            Err(error) if error.is_unsupported() => BTreeMap::new(),
             described => described?,
         };
         let metadata = admin.metadata().await?;
-        let mut moving = admin.list_partition_reassignments(None).await?;
+        let mut moving = match admin.list_partition_reassignments(None).await {
+            // Brokers before 2.4 keep reassignments in ZooKeeper only.
+            Err(error) if error.is_unsupported() => BTreeMap::new(),
+            moving => moving?,
+        };
         for view in &mut views {
             if let Some(partitions) = described.remove(&view.name) {
                 view.partitions = partitions;
