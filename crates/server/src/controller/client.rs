@@ -215,7 +215,8 @@ impl ControllerClient {
                 response => response?,
             };
             let mut idle = inner.idle.lock();
-            if idle.len() < IDLE_CONNECTIONS_MAX {
+            // A throttled connection would delay its next request, which may be a heartbeat.
+            if idle.len() < IDLE_CONNECTIONS_MAX && !client.is_throttled() {
                 idle.push((address.clone(), client));
             }
             return Ok(response);
