@@ -505,7 +505,7 @@ fn loaded_classes(implementation: Implementation) -> Result<PathBuf> {
 }
 
 /// Ports that were free a moment ago; bound together so that they differ.
-fn free_ports<const N: usize>() -> Result<[SocketAddr; N]> {
+pub(crate) fn free_ports<const N: usize>() -> Result<[SocketAddr; N]> {
     let mut held = Vec::new();
     for _ in 0..N {
         held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a free port")?);
