@@ -18,6 +18,7 @@ pub mod load;
 pub mod mask;
 pub mod network;
 pub mod node;
+pub mod old_broker;
 pub mod process;
 pub mod recording;
 pub mod scenario;

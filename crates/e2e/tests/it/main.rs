@@ -14,6 +14,7 @@ mod hostile;
 mod intruders;
 mod mixed;
 mod needs;
+mod old_brokers;
 mod operations;
 mod readme;
 mod scripts;
@@ -42,6 +43,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("groups", groups::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
+    ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
     ("wrappers", wrappers::TESTS),
     ("takeover", takeover::TESTS),

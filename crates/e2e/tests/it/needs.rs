@@ -19,6 +19,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("clients_suite::same_rack_*", Root),
     ("clients_suite::kills_*", Root),
     ("clients_suite::cuts_*", Root),
+    ("old_brokers::*", ApacheKafka),
     ("takeover::*", ApacheKafka),
     ("faults::*", Root),
     ("faults::mixed_implementations", ApacheKafka),
