@@ -73,6 +73,8 @@ impl Cleanable {
 #[derive(Clone, Copy, Debug)]
 struct LastOfProducer {
     last_data_offset: Option<Offset>,
+    /// The producer may retry its batches from this offset on. Their headers must survive for a restart to find them.
+    first_retriable: Option<Offset>,
     epoch: ProducerEpoch,
 }
 
@@ -305,8 +307,10 @@ impl Log {
 
     /// A cleaning of what [`Self::cleanable`] found. One at a time per log.
     pub fn clean_job(&self, cleanable: Cleanable, limits: CleanerLimits, now: Millis) -> CleanJob {
+        let window_start = self.retry_window_start(now);
         let last = |state: &crate::producer_state::ProducerState| LastOfProducer {
             last_data_offset: state.last_batch().map(|batch| Offset(batch.last_offset)),
+            first_retriable: state.batches().first().map(|oldest| oldest.first_offset().max(window_start)),
             epoch: state.epoch,
         };
         CleanJob {

@@ -15,6 +15,7 @@ pub(crate) mod load;
 mod recover;
 mod replay;
 mod retention;
+mod retries;
 mod sync;
 mod truncate;
 
@@ -48,6 +49,7 @@ pub use append::{AppendInfo, Staged};
 pub(crate) use load::next_offset;
 pub use load::{LoadOptions, LoadReport};
 pub use retention::DeleteJob;
+use retries::RetryWindow;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
 
@@ -72,6 +74,7 @@ pub struct Log {
     /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
     leader_epoch: Option<LeaderEpoch>,
     producers: ProducerStates,
+    retry_window: RetryWindow,
     active: Active,
     staged: StagedBatches,
     /// Where the next batch goes: the log end plus what is staged.
@@ -248,6 +251,7 @@ impl Log {
             self.producers_checked_at = now;
             self.producers.remove_expired(now, expiration_ms);
         }
+        self.retry_window = self.retry_window_at(now);
         if now - self.last_append > IDLE_MS {
             self.shared.tail.lock().release_bytes();
         }
@@ -370,6 +374,10 @@ impl Log {
 
     pub(crate) fn segments(&self) -> &[Arc<Segment>] {
         &self.segments
+    }
+
+    fn is_base_offset(&self, offset: Offset) -> bool {
+        self.segments.binary_search_by_key(&offset, |segment| segment.base_offset).is_ok()
     }
 
     pub(crate) fn files(&self) -> &Arc<FileCache> {

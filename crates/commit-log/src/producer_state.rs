@@ -19,7 +19,7 @@ use crate::index::AbortedTxn;
 pub use snapshot::{SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot};
 
 /// How many batches of a producer are remembered to recognize duplicates.
-const BATCHES_REMEMBERED: usize = 5;
+pub(crate) const BATCHES_REMEMBERED: usize = 5;
 const NO_SEQUENCE: i32 = -1;
 
 /// Where a batch comes from; decides what is checked.
@@ -51,6 +51,15 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
+    fn of(header: &BatchHeader) -> Self {
+        Self {
+            last_sequence: header.last_sequence(),
+            last_offset: header.last_offset().0,
+            offset_delta: header.last_offset_delta,
+            timestamp: header.max_timestamp.0,
+        }
+    }
+
     pub fn first_offset(&self) -> Offset {
         Offset(self.last_offset - i64::from(self.offset_delta))
     }
@@ -72,6 +81,8 @@ pub struct ProducerState {
     pub current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_REMEMBERED],
     batch_count: u8,
+    /// Whether the log may hold earlier batches that belong in `batches`, because a snapshot stores only the last.
+    is_partial: bool,
 }
 
 impl ProducerState {
@@ -84,6 +95,7 @@ impl ProducerState {
             current_txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_REMEMBERED],
             batch_count: 0,
+            is_partial: false,
         }
     }
 
@@ -105,6 +117,7 @@ impl ProducerState {
         if self.epoch != epoch {
             self.epoch = epoch;
             self.batch_count = 0;
+            self.is_partial = false;
         }
     }
 
@@ -118,7 +131,45 @@ impl ProducerState {
         self.last_timestamp = Millis(batch.timestamp);
     }
 
-    fn duplicate_of(&self, header: &BatchHeader) -> Option<BatchMetadata> {
+    /// Returns the oldest remembered batch if earlier ones are missing.
+    fn oldest_if_partial(&self) -> Option<&BatchMetadata> {
+        self.batches().first().filter(|_| self.is_partial && self.batches().len() < BATCHES_REMEMBERED)
+    }
+
+    /// Returns the first offset of the oldest remembered batch, if `header` may repeat an earlier batch that the
+    /// snapshot left out.
+    pub(crate) fn unknown_before(&self, header: &BatchHeader) -> Option<Offset> {
+        let oldest = self.oldest_if_partial().filter(|_| header.producer_epoch == self.epoch)?;
+        // Sequences wrap, so the half of their range that precedes the oldest batch counts as earlier.
+        let distance = oldest.first_sequence().wrapping_sub(header.base_sequence) & i32::MAX;
+        (1..=i32::MAX / 2).contains(&distance).then(|| oldest.first_offset())
+    }
+
+    /// Adds the producer's data batch that precedes the remembered ones in the log.
+    pub(crate) fn recall(&mut self, header: &BatchHeader) {
+        self.is_partial &= header.producer_epoch == self.epoch;
+        if self.oldest_if_partial().is_some() {
+            self.batches.rotate_right(1);
+            self.batches[0] = BatchMetadata::of(header);
+            self.batch_count += 1;
+        }
+    }
+
+    /// Records that no earlier batches can be found.
+    pub(crate) fn end_recall(&mut self) {
+        self.is_partial = false;
+    }
+
+    /// Returns the first offset of the batches from `window_start` on that may be retried, other than the last one.
+    pub(crate) fn replay_start(&self, window_start: Offset) -> Option<Offset> {
+        let is_recent = |batch: &&BatchMetadata| batch.last_offset >= window_start.0;
+        if self.oldest_if_partial().filter(is_recent).is_some_and(|oldest| oldest.first_sequence() != 0) {
+            return Some(window_start);
+        }
+        self.batches().split_last()?.1.iter().find(is_recent).map(BatchMetadata::first_offset)
+    }
+
+    pub(crate) fn duplicate_of(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         if header.producer_epoch != self.epoch {
             return None;
         }
@@ -172,6 +223,7 @@ impl ProducerStates {
                     offset_delta: entry.offset_delta,
                     timestamp: entry.timestamp,
                 });
+                state.is_partial = true;
             }
             state.coordinator_epoch = entry.coordinator_epoch;
             state.last_timestamp = Millis(entry.timestamp);
@@ -205,6 +257,10 @@ impl ProducerStates {
 
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerState> {
         self.producers.get(&producer_id)
+    }
+
+    pub(crate) fn get_mut(&mut self, producer_id: ProducerId) -> Option<&mut ProducerState> {
+        self.producers.get_mut(&producer_id)
     }
 
     /// All producers, in no particular order (DescribeProducers).
@@ -311,13 +367,7 @@ impl ProducerStates {
     pub fn append_data(&mut self, header: &BatchHeader) {
         let state = self.state_mut(header.producer_id);
         state.set_epoch(header.producer_epoch);
-        let last_offset = header.last_offset();
-        state.push(BatchMetadata {
-            last_sequence: header.last_sequence(),
-            last_offset: last_offset.0,
-            offset_delta: header.last_offset_delta,
-            timestamp: header.max_timestamp.0,
-        });
+        state.push(BatchMetadata::of(header));
         if header.is_transactional() {
             if state.current_txn_first_offset.is_none() {
                 state.current_txn_first_offset = Some(header.base_offset);

@@ -181,7 +181,7 @@ impl LogView {
     }
 
     /// Returns `read`. A disk failure on a read takes the log offline, as it does on a write.
-    fn or_offline<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
+    pub(crate) fn or_offline<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &read
             && error.is_failed_disk()
         {

@@ -171,7 +171,11 @@ impl Pass<'_, '_> {
             Some(offset) => header.last_offset() == offset,
             None => header.is_control() && header.producer_epoch == last.epoch,
         });
-        if is_last || header.next_offset() == self.rules.upper_bound {
+        // A transaction ends only after all of its batches were acknowledged.
+        let first_retriable = last_of_producer.and_then(|last| last.first_retriable);
+        let is_retriable =
+            !header.is_transactional() && first_retriable.is_some_and(|first| header.base_offset >= first);
+        if is_last || is_retriable || header.next_offset() == self.rules.upper_bound {
             Retention::RetainEmpty
         } else if discard {
             Retention::Delete

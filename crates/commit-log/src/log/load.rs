@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use ottla_model::{Millis, Offset, TopicPartition};
 
 use super::replay::{load_snapshot, replay};
+use super::retries::RetryWindow;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
 use crate::checkpoint::{self, CheckpointError};
@@ -87,6 +88,7 @@ impl Log {
             epochs: EpochCache::default(),
             epochs_before: EpochCache::default(),
             producers: None,
+            retry_window_start: Offset::ZERO,
         };
         loader.load(partition)
     }
@@ -110,7 +112,7 @@ impl Log {
             && self.active.segment.is_closed()?;
         let finished = self.finish_files();
         self.or_offline(finished)?;
-        Ok(self.new_sync_job(super::SyncKind::Checkpoint, !untouched))
+        Ok(self.new_sync_job(super::SyncKind::Checkpoint, !untouched || self.replay_start().is_some()))
     }
 
     /// Closes the file descriptors.
@@ -128,6 +130,9 @@ impl Log {
             self.allocated_to = 0;
         }
         self.write_snapshot()?;
+        if let Some(start) = self.replay_start() {
+            self.ensure_snapshot_below(start)?;
+        }
         self.remove_stray_snapshots()
     }
 
@@ -155,6 +160,7 @@ pub(super) struct Loader {
     pub(super) epochs: EpochCache,
     pub(super) epochs_before: EpochCache,
     pub(super) producers: Option<ProducerStates>,
+    pub(super) retry_window_start: Offset,
 }
 
 impl Loader {
@@ -167,7 +173,11 @@ impl Loader {
     }
 
     fn load(mut self, partition: TopicPartition) -> Result<(Log, LoadReport), StorageError> {
-        let entries = self.finish_swaps(self.list()?)?;
+        let mut entries = self.list()?;
+        if self.restore_snapshots(&entries)? {
+            entries = self.list()?;
+        }
+        let entries = self.finish_swaps(entries)?;
         let epochs = self.read(names::LEADER_EPOCH_CHECKPOINT, checkpoint::parse_epochs)?;
         self.epochs = EpochCache::new(epochs.unwrap_or_default());
         self.epochs_before = self.epochs.clone();
@@ -233,6 +243,7 @@ impl Loader {
             epochs: self.epochs,
             leader_epoch: None,
             producers: ProducerStates::default(),
+            retry_window: RetryWindow::new(self.retry_window_start.min(end), end, options.now),
             active: Active {
                 segment: active.clone(),
                 size: 0,
@@ -404,11 +415,13 @@ impl Loader {
 }
 
 impl Log {
-    /// Removes the snapshots at which no segment begins, except the newest.
+    /// Removes the snapshots at which no segment begins, except the newest and the one for a rollback.
     fn remove_stray_snapshots(&mut self) -> Result<(), StorageError> {
         let Some(newest) = self.snapshots.last().copied() else { return Ok(()) };
         let bases: Vec<Offset> = self.segments.iter().map(|segment| segment.base_offset).collect();
-        let is_stray = |offset: Offset| offset != newest && bases.binary_search(&offset).is_err();
+        let kept = [Some(newest), self.rollback_snapshot()];
+        let is_stray =
+            |offset: Offset| !kept.contains(&Some(offset)) && bases.binary_search(&offset).is_err();
         if self.snapshots.iter().any(|offset| is_stray(*offset)) {
             self.drop_snapshots(is_stray)?;
         }

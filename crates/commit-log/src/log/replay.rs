@@ -45,34 +45,49 @@ pub(super) fn replay(
     to: Offset,
     producers: &mut ProducerStates,
 ) -> Result<(), StorageError> {
+    visit_batches(segments, from, to, |segment, batch| {
+        if batch.magic < 2 || !batch.header.has_producer_id() {
+            return Ok(());
+        }
+        if batch.header.is_control() && batch.bytes.len() < batch.size() {
+            let located = Located {
+                position: batch.position,
+                size: batch.size(),
+                base_offset: batch.header.base_offset,
+                last_offset: batch.header.last_offset(),
+                max_timestamp: batch.header.max_timestamp,
+            };
+            let batch = segment.read_batch(located)?;
+            replay_batch_parts(&batch.header, &batch.payload(), producers);
+        } else if batch.header.is_control() {
+            replay_batch(batch, producers);
+        } else {
+            producers.append_data(&batch.header);
+        }
+        Ok(())
+    })
+}
+
+/// Calls `visit` with the header of each batch whose base offset is in `[from, to)`.
+pub(super) fn visit_batches(
+    segments: &[Arc<Segment>],
+    from: Offset,
+    to: Offset,
+    mut visit: impl FnMut(&Segment, &BatchAt<'_>) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
     if from >= to {
         return Ok(());
     }
     let first = holder(segments, from);
     for segment in segments.iter().skip(first).take_while(|segment| segment.base_offset < to) {
-        // Damage ends the replay of this segment but does not prevent opening the log. Readers detect it.
+        // Damage ends the scan of this segment but does not prevent opening the log. Readers detect it.
         let mut scan = segment.scan_from(from, Walk::Headers)?.until_damage();
         while let Some(batch) = scan.next()? {
             if batch.header.base_offset >= to {
                 break;
             }
-            if batch.magic < 2 || !batch.header.has_producer_id() || batch.header.base_offset < from {
-                continue;
-            }
-            if batch.header.is_control() && batch.bytes.len() < batch.size() {
-                let located = Located {
-                    position: batch.position,
-                    size: batch.size(),
-                    base_offset: batch.header.base_offset,
-                    last_offset: batch.header.last_offset(),
-                    max_timestamp: batch.header.max_timestamp,
-                };
-                let batch = segment.read_batch(located)?;
-                replay_batch_parts(&batch.header, &batch.payload(), producers);
-            } else if batch.header.is_control() {
-                replay_batch(&batch, producers);
-            } else {
-                producers.append_data(&batch.header);
+            if batch.header.base_offset >= from {
+                visit(segment, &batch)?;
             }
         }
     }

@@ -83,6 +83,8 @@ pub struct SyncJob {
     snapshots_written: Vec<PathBuf>,
     /// Snapshots that the new one replaces.
     snapshots_replaced: Vec<PathBuf>,
+    /// Snapshots that a clean shutdown hides from Apache Kafka.
+    snapshots_hidden: Vec<PathBuf>,
     dirs: Vec<PathBuf>,
     /// Up to which change of names in the log's directory, and of its own, the directories are synced.
     names: [Option<u64>; 2],
@@ -256,6 +258,15 @@ impl SyncJob {
         for path in &self.snapshots_replaced {
             remove_if_there(disk, path)?;
         }
+        for path in &self.snapshots_hidden {
+            let mut hidden = path.clone().into_os_string();
+            hidden.push(names::DELETED);
+            match disk.rename(path, hidden.as_ref()) {
+                // A concurrent job has replaced the snapshot.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                renamed => renamed.during("rename", || path.clone())?,
+            }
+        }
         Ok(())
     }
 
@@ -304,6 +315,7 @@ impl Log {
             snapshot: None,
             snapshots_written: Vec::new(),
             snapshots_replaced: Vec::new(),
+            snapshots_hidden: Vec::new(),
             dirs: Vec::new(),
             names: [self.names.take(), self.own_name.take()],
             now: self.last_append,
@@ -319,7 +331,19 @@ impl Log {
             }
             self.checkpoint_snapshot(&mut job, from);
         }
+        if closing && let Some(start) = self.replay_start() {
+            self.hide_snapshots(&mut job, start);
+        }
         Some(job)
+    }
+
+    /// Makes `job` hide the snapshots after `start`, and sync the one that Apache Kafka loads instead.
+    fn hide_snapshots(&mut self, job: &mut SyncJob, start: Offset) {
+        let hidden = self.snapshots.split_off(self.snapshots.partition_point(|offset| *offset <= start));
+        let path = |offset: &Offset| self.path.join(names::offset_file(*offset, names::SNAPSHOT));
+        job.snapshots_hidden = hidden.iter().map(path).collect();
+        job.snapshots_written.extend(self.snapshots.last().map(path));
+        job.name_changed(&self.path);
     }
 
     /// A producer snapshot at the new recovery point, so that a restart replays nothing below it.
@@ -341,9 +365,11 @@ impl Log {
         if job.closing {
             job.name_changed(&self.path);
         }
-        let is_base = |offset: &Offset| self.segments.iter().any(|segment| segment.base_offset == *offset);
-        job.snapshots_replaced = self.snapshots.iter().filter(|offset| !is_base(offset)).map(path).collect();
-        self.snapshots.retain(is_base);
+        let rollback = self.rollback_snapshot();
+        let is_kept = |offset: &Offset| Some(*offset) == rollback || self.is_base_offset(*offset);
+        let (kept, replaced): (Vec<Offset>, Vec<Offset>) = self.snapshots.iter().copied().partition(is_kept);
+        job.snapshots_replaced = replaced.iter().map(path).collect();
+        self.snapshots = kept;
     }
 
     /// Applies the outcome of a sync job. After an error the log is offline: unsynced data may be lost, and a retry

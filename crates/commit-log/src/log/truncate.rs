@@ -109,6 +109,7 @@ impl Log {
     /// Lowers the recovery point on disk. This must happen before any bytes are removed.
     fn lower_recovery_point(&mut self, offset: Offset) -> Result<(), StorageError> {
         self.generation += 1;
+        self.retry_window.truncate_to(offset);
         self.synced_offset = self.synced_offset.min(offset);
         if offset < self.recovery_point() {
             self.shared.recovery_point.store(offset.0, Ordering::Release);

@@ -216,7 +216,9 @@ fn an_active_producers_last_batch_stays_even_empty() {
     for n in 0..40 {
         append(&mut log, keyed(&format!("f{}", n % 3), Some("x"), Codec::None));
     }
-    clean(&dir, &mut log, CleanerLimits::default(), NOW).unwrap();
+    // Until they are too old to be retried, the earlier batches stay too.
+    log.maintain(NOW + 600_000);
+    clean(&dir, &mut log, CleanerLimits::default(), NOW + 1_200_000).unwrap();
     let batches = read_all(&log.view(), Offset(0), 1000);
     let header = batches[0].header;
     assert_eq!((header.base_offset, header.record_count, header.size_bytes()), (Offset(1), 0, 61));

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ottla_commit_log::checkpoint::{self, MetaProperties};
-use ottla_commit_log::{LogConfig, LogDir, RealDisk, SyncKind};
+use ottla_commit_log::{Log, LogConfig, LogDir, RealDisk, SyncKind};
 use ottla_model::{BrokerEpoch, Millis, NodeId, Offset, ProducerId, TopicPartition};
 use ottla_record::Batch;
 use serde_json::Value;
@@ -119,6 +119,14 @@ fn assert_same_files(what: &str, expected: &BTreeMap<String, Vec<u8>>, found: &B
     }
 }
 
+/// Closes a log whose batches are too old to be retried, so that its last snapshot is at the log end.
+fn close_after_retries(log: &mut Log) {
+    log.set_high_watermark(log.log_end_offset());
+    log.maintain(NOW + 600_000);
+    log.maintain(NOW + 1_200_000);
+    log.close().unwrap();
+}
+
 #[test]
 fn after_a_clean_stop_logs_are_read_and_left_as_they_were() {
     for (path, config) in partitions() {
@@ -167,7 +175,7 @@ fn recovery_rebuilds_indexes_epochs_and_snapshots_to_the_byte() {
         let log_dir = open_dir(RealDisk, temp.path());
         let mut log = load_dir(&log_dir, &config).logs.pop().unwrap();
         assert_expected(path, &read_all(&log.view(), log.log_start_offset(), 1 << 20));
-        log.close().unwrap();
+        close_after_retries(&mut log);
         let mut expected = files(&golden().join(path));
         let mut found = files(&dir);
         if path.contains("txn-0") {
@@ -221,7 +229,7 @@ fn the_same_batches_written_again_give_the_same_files() {
         if path.contains("seg-0") {
             again.delete_records(Offset(31)).unwrap();
         }
-        again.close().unwrap();
+        close_after_retries(&mut again);
         let mut expected = golden_files;
         if path.contains("seg-0") {
             expected.remove("00000000000000000020.snapshot"); // Of batches that are gone.

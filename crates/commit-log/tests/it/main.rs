@@ -6,4 +6,5 @@ mod golden;
 mod invariants;
 mod life;
 mod model;
+mod retries;
 mod support;

@@ -1,14 +1,17 @@
 //! A log directory on some disk, and batches for it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_commit_log::disk::{CrashImage, read_file};
 use ottla_commit_log::{
     AppendOrigin, Disk, Disposition, FileCache, FirstBatch, LoadedDir, Log, LogConfig, LogContext, LogDir,
-    LogView, Staged, TailBudget,
+    LogView, OpenMode, SimDisk, Staged, SyncKind, TailBudget,
 };
-use ottla_model::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid};
+use ottla_model::{
+    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicPartition, Uuid,
+};
 use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::{Batch, BatchBuilder, Batches, ValidBatch};
 
@@ -38,6 +41,53 @@ pub fn config() -> LogConfig {
 
 pub fn create(dir: &LogDir, config: &LogConfig) -> Log {
     dir.create_log(&tp(), Uuid::from_u128(1 << 80), config.clone(), NOW).unwrap()
+}
+
+/// Returns an empty log on a new simulated disk.
+pub fn new_log(config: &LogConfig) -> (SimDisk, LogDir, Log) {
+    let disk = SimDisk::new();
+    disk.set_clock_ms(NOW.0);
+    let dir = open_dir(disk.clone(), DIR);
+    let log = create(&dir, config);
+    (disk, dir, log)
+}
+
+/// Advances the recovery point to the log end, on disk too.
+pub fn checkpoint(dir: &LogDir, log: &mut Log) {
+    let outcome = log.sync_job(SyncKind::Checkpoint).unwrap().run();
+    log.complete_sync(outcome).unwrap();
+    dir.checkpoint_recovery_points().unwrap();
+}
+
+/// Shuts the directory down cleanly.
+pub fn stop(dir: &LogDir, log: Log) {
+    dir.close_logs(vec![log]).unwrap();
+    dir.close_clean(BrokerEpoch(1)).unwrap();
+}
+
+/// Loads the only log from a copy of `disk`, as a new process would.
+pub fn restart(disk: &SimDisk, config: &LogConfig) -> (SimDisk, LogDir, Log) {
+    let disk = disk.crash(CrashImage::ProcessKilled);
+    let dir = open_dir(disk.clone(), DIR);
+    let log = load_dir(&dir, config).logs.pop().unwrap();
+    (disk, dir, log)
+}
+
+/// Returns the path of a file of the partition [`tp`].
+pub fn path_of(name: &str) -> PathBuf {
+    Path::new(DIR).join(tp().to_string()).join(name)
+}
+
+pub fn file_names(disk: &SimDisk) -> Vec<String> {
+    disk.list(&Path::new(DIR).join(tp().to_string())).unwrap().into_iter().map(|file| file.name).collect()
+}
+
+pub fn read(disk: &SimDisk, name: &str) -> Vec<u8> {
+    read_file(disk, &path_of(name)).unwrap()
+}
+
+pub fn write(disk: &SimDisk, name: &str, bytes: &[u8]) {
+    disk.open(&path_of(name), OpenMode::CreateEmpty).unwrap().write_all_at(bytes, 0).unwrap();
 }
 
 /// A batch of `count` records whose values are `size` bytes.
