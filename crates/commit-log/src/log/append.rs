@@ -59,7 +59,7 @@ impl Log {
         let header = batch.header();
         if matches!(origin, AppendOrigin::Client { .. })
             && header.has_producer_id()
-            && let Some(duplicate) = self.producers.duplicate_of(header)
+            && let Some(duplicate) = self.find_duplicate(header)?
         {
             return Ok(Staged {
                 base_offset: duplicate.first_offset(),
