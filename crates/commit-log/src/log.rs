@@ -10,6 +10,7 @@
 //! epochs.
 
 mod append;
+mod gaps;
 mod invariants;
 pub(crate) mod load;
 mod recover;
@@ -46,6 +47,7 @@ use crate::view::{LogShared, LogView};
 
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
+use gaps::RollMarker;
 pub(crate) use load::next_offset;
 pub use load::{LoadOptions, LoadReport};
 pub use retention::DeleteJob;
@@ -83,6 +85,10 @@ pub struct Log {
     synced_offset: Offset,
     /// Offsets of the `.snapshot` files there are, ascending.
     snapshots: Vec<Offset>,
+    /// The marker files of rolled segments that may not be durable.
+    roll_markers: Vec<RollMarker>,
+    /// See [`Self::lost_tail`].
+    lost_tail: Option<Offset>,
     /// Whether the epoch checkpoint file is out of date.
     epochs_dirty: bool,
     /// Changes to the file names in the log's directory.
@@ -207,6 +213,7 @@ impl Log {
     /// Notes that this node leads in `epoch` from the log end on. Called on becoming leader, before any append.
     pub fn become_leader(&mut self, epoch: LeaderEpoch) {
         self.leader_epoch = Some(epoch);
+        self.accept_gaps();
         self.assign_epoch(epoch, self.next_offset);
     }
 
@@ -334,6 +341,7 @@ impl Log {
             old.file()?.release().during("truncate", || old.log.path())?;
         }
         old.become_inactive()?;
+        self.mark_roll()?;
         self.write_snapshot()?;
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, base_offset, now)?);
         self.names.changed();
@@ -396,8 +404,6 @@ impl Log {
         cleaned: Segment,
         now: Millis,
     ) -> Result<(), StorageError> {
-        // The gap must be recorded even if the cleaning is later abandoned and the log is no longer compacted.
-        self.dir.note_gap(&self.shared.partition, self.log_start_offset())?;
         let replaced = self.swap_files(&sources, &cleaned, now);
         self.or_offline(replaced)?;
         let cleaned = Arc::new(cleaned);
@@ -421,6 +427,7 @@ impl Log {
         cleaned: &Segment,
         now: Millis,
     ) -> Result<(), StorageError> {
+        self.unmark(|base_offset| sources.iter().any(|source| source.base_offset == base_offset))?;
         cleaned.change_suffix(names::CLEANED, names::SWAP)?;
         for source in sources {
             self.schedule_removal(source.clone(), now)?;
@@ -467,6 +474,7 @@ fn new_view(
         high_watermark: log_start.0.into(),
         last_stable: log_start.0.into(),
         recovery_point: log_start.0.into(),
+        unconfirmed_gap: Offset::MAX.0.into(),
         dirty_bytes: 0.into(),
         offline: false.into(),
     };

@@ -470,7 +470,7 @@ impl LogDir {
 
     /// Up to where a compacted log is clean; `None` if it never was.
     pub fn cleaner_offset(&self, partition: &TopicPartition) -> Option<Offset> {
-        self.shared.cleaner_offsets.lock().get(partition).copied()
+        self.shared.cleaner_offset(partition)
     }
 
     /// Notes up to where a log is clean now and writes the checkpoint.
@@ -520,9 +520,9 @@ impl LogDir {
 }
 
 impl DirShared {
-    /// Whether the cleaner was ever at this log, here or where its records come from.
-    pub(crate) fn is_compacted(&self, partition: &TopicPartition) -> bool {
-        self.cleaner_offsets.lock().contains_key(partition)
+    /// See [`LogDir::cleaner_offset`].
+    pub(crate) fn cleaner_offset(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.cleaner_offsets.lock().get(partition).copied()
     }
 
     /// An offset of each log in here, as they have published it; of those that have it.
@@ -546,17 +546,6 @@ impl DirShared {
         self.write_offsets(RECOVERY_POINT_CHECKPOINT, &lowered)?;
         *on_disk = lowered;
         Ok(())
-    }
-
-    /// Records that a log has a gap between segments left by compaction, so that recovery does not treat it as data
-    /// loss.
-    pub(crate) fn note_gap(&self, partition: &TopicPartition, log_start: Offset) -> Result<(), StorageError> {
-        let mut offsets = self.cleaner_offsets.lock();
-        if offsets.contains_key(partition) {
-            return Ok(());
-        }
-        offsets.insert(partition.clone(), log_start);
-        self.write_offsets(CLEANER_CHECKPOINT, &offsets)
     }
 
     /// Lowers the cleaner offset to at most `offset`, because records written after a truncation are dirty.

@@ -10,6 +10,7 @@ pub const SNAPSHOT: &str = ".snapshot";
 pub const DELETED: &str = ".deleted";
 pub const CLEANED: &str = ".cleaned";
 pub const SWAP: &str = ".swap";
+pub const UNSYNCED: &str = ".unsynced";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 use ottla_record::legacy::LegacyEntry;
-use ottla_record::{Batch, BatchError, Record};
+use ottla_record::{Batch, BatchError, BatchHeader, Record};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFile};
@@ -192,6 +192,16 @@ impl Segment {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the header of the last batch, or of the last one before any damage near the end.
+    pub(crate) fn last_header(&self) -> Result<Option<BatchHeader>, StorageError> {
+        let mut scan = self.scan_from(Offset::MAX, Walk::Headers)?.until_damage();
+        let mut last = None;
+        while let Some(batch) = scan.next()? {
+            last = Some(batch.header);
+        }
+        Ok(last)
     }
 
     /// Returns the first record at or after `from` whose timestamp is at least `timestamp`.

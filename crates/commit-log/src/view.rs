@@ -32,6 +32,8 @@ pub(crate) struct LogShared {
     pub high_watermark: AtomicI64,
     pub last_stable: AtomicI64,
     pub recovery_point: AtomicI64,
+    /// [`Offset::MAX`] if there is none.
+    pub unconfirmed_gap: AtomicI64,
     pub dirty_bytes: AtomicU64,
     pub offline: AtomicBool,
     pub tail: Mutex<Tail>,
@@ -129,6 +131,23 @@ impl LogView {
     /// Below this offset everything is durable, indexes included.
     pub fn recovery_point(&self) -> Offset {
         self.shared.get(&self.shared.recovery_point)
+    }
+
+    /// Returns the start of the first gap between segments that may be data lost in a crash. A follower must truncate
+    /// there before it appends.
+    pub fn unconfirmed_gap(&self) -> Option<Offset> {
+        Some(self.shared.get(&self.shared.unconfirmed_gap)).filter(|gap| *gap != Offset::MAX)
+    }
+
+    /// Returns the offset from which a follower fetches, and the last leader epoch before it (-1 if unknown). This is
+    /// the log end offset, unless there is an [unconfirmed gap](Self::unconfirmed_gap).
+    pub fn fetch_position(&self) -> (Offset, LeaderEpoch) {
+        let epochs = self.shared.epochs.load();
+        let (offset, epoch) = match self.unconfirmed_gap() {
+            Some(gap) => (gap, epochs.epoch_of(gap + -1)),
+            None => (self.log_end_offset(), epochs.latest().map(|latest| latest.epoch)),
+        };
+        (offset, epoch.unwrap_or(LeaderEpoch::NONE))
     }
 
     /// Bytes written since the recovery point was last moved: about what a restart after a crash has to check.

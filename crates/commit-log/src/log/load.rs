@@ -5,12 +5,14 @@
 //! recovery point is checked first, and rebuilt from the whole segment if it is not plausible. Missing indexes are
 //! rebuilt.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_model::{Millis, Offset, TopicPartition};
 
+use super::gaps::{Gaps, RollMarker};
 use super::replay::{load_snapshot, replay};
 use super::retries::RetryWindow;
 use super::sync::NameChanges;
@@ -85,6 +87,7 @@ impl Log {
             report: LoadReport::default(),
             segments: Vec::new(),
             snapshots: Vec::new(),
+            roll_markers: Vec::new(),
             epochs: EpochCache::default(),
             epochs_before: EpochCache::default(),
             producers: None,
@@ -157,6 +160,7 @@ pub(super) struct Loader {
     pub(super) report: LoadReport,
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) snapshots: Vec<Offset>,
+    pub(super) roll_markers: Vec<RollMarker>,
     pub(super) epochs: EpochCache,
     pub(super) epochs_before: EpochCache,
     pub(super) producers: Option<ProducerStates>,
@@ -182,7 +186,7 @@ impl Loader {
         self.epochs = EpochCache::new(epochs.unwrap_or_default());
         self.epochs_before = self.epochs.clone();
         let without_index = self.open_segments(&entries)?;
-        self.recover(&without_index, &partition)?;
+        self.recover(&without_index)?;
         // A log that is damaged after a clean shutdown is not opened, because the broker has registered as having all
         // its data. The next start recovers it as after a crash.
         let mut end = match self.segments.last() {
@@ -211,8 +215,11 @@ impl Loader {
         let log_start = self.options.log_start.max(first_base);
         self.epochs.truncate_from_end(end);
         self.epochs.truncate_from_start(log_start);
-        self.remove_snapshots(|offset| offset > end)?;
-        self.into_log(partition, log_start, end)
+        let gaps = self.find_gaps(&partition, log_start)?;
+        // A snapshot after a lost tail would report the lost batches as duplicates.
+        let intact_end = gaps.lost_tail.unwrap_or(end);
+        self.remove_snapshots(|offset| offset > intact_end)?;
+        self.into_log(partition, log_start, end, gaps)
     }
 
     fn into_log(
@@ -220,6 +227,7 @@ impl Loader {
         partition: TopicPartition,
         log_start: Offset,
         end: Offset,
+        gaps: Gaps,
     ) -> Result<(Log, LoadReport), StorageError> {
         let report = self.report;
         let options = self.options;
@@ -257,6 +265,8 @@ impl Loader {
             next_offset: end,
             synced_offset: recovery_point,
             snapshots: self.snapshots,
+            roll_markers: self.roll_markers,
+            lost_tail: None,
             names: NameChanges::new(!self.options.clean),
             own_name: NameChanges::new(options.is_new),
             last_checkpoint: options.now,
@@ -270,16 +280,18 @@ impl Loader {
         log.activate(active, end)?;
         log.shared.dirty_bytes.store(report.bytes_scanned, Ordering::Relaxed);
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
+        log.set_gaps(gaps);
+        let is_unchanged = report.segments_recovered == 0 && gaps.lost_tail.is_none();
         match producers {
             Some(producers) => log.producers = producers,
             // A clean shutdown leaves a snapshot unless there never was a producer. If the indexes were deleted, the
             // snapshot may have been deleted too.
-            None if self.options.clean && log.snapshots.is_empty() && report.segments_recovered == 0 => {}
+            None if self.options.clean && log.snapshots.is_empty() && is_unchanged => {}
             None => log.rebuild_producers(self.options.now)?,
         }
         log.remove_stray_snapshots()?;
         log.shared.recovery_point.store(recovery_point.0, Ordering::Release);
-        let high_watermark = self.options.high_watermark.min(end).max(log_start);
+        let high_watermark = self.options.high_watermark.min(gaps.unconfirmed.unwrap_or(end)).max(log_start);
         log.shared.high_watermark.store(high_watermark.0, Ordering::Release);
         log.update_last_stable_offset();
         Ok((log, report))
@@ -358,6 +370,7 @@ impl Loader {
             if let Some(offset) = parse_offset_file(&entry.name, names::SNAPSHOT) {
                 self.snapshots.push(offset);
             }
+            self.roll_markers.extend(RollMarker::parse(&entry.name));
             for kind in &SEGMENT_KINDS[1..] {
                 let base = parse_offset_file(&entry.name, kind);
                 if base.is_some_and(|base| size_of(&offset_file(base, names::LOG)).is_none()) {
@@ -440,6 +453,19 @@ pub(crate) fn next_offset(segment: &Segment) -> Result<Offset, StorageError> {
     Ok(next)
 }
 
+/// Ignores a failure to write derived data to a full disk. The data stays in memory, or is derived again.
+pub(super) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
+    match &written {
+        Err(error @ StorageError::Io { source, .. })
+            if matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
+        {
+            tracing::warn!(%error, "the disk is full; continuing without the file");
+            Ok(())
+        }
+        _ => written,
+    }
+}
+
 /// A text file; `None` if it is not there.
 pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
     match read_file(disk, path) {
@@ -447,7 +473,7 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
             Ok(text) => Ok(Some(text)),
             Err(_) => Err(StorageError::corrupt(path, "not UTF-8")),
         },
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).during("read", || path.to_owned()),
     }
 }

@@ -8,7 +8,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ottla_model::{Millis, Offset, TopicPartition};
+use ottla_model::{Millis, Offset};
 
 use super::load::Loader;
 use super::replay::{load_snapshot, replay, replay_batch};
@@ -23,11 +23,7 @@ const PLAUSIBLE_BATCH_BYTES: u64 = 1 << 20;
 
 impl Loader {
     /// Checks the batches that may not have been synced, and rebuilds missing indexes.
-    pub(super) fn recover(
-        &mut self,
-        without_index: &[usize],
-        partition: &TopicPartition,
-    ) -> Result<(), StorageError> {
+    pub(super) fn recover(&mut self, without_index: &[usize]) -> Result<(), StorageError> {
         let recovery_point = self.options.recovery_point;
         let first = match self.options.clean {
             true => self.segments.len(),
@@ -59,14 +55,13 @@ impl Loader {
                 self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
             let complete = sound_bytes == segment.size_bytes();
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
-            // The end of a segment can be lost even though a later segment survived. A gap between segments is
-            // legitimate only in a compacted log or a follower's copy of one.
-            let hole = next_base.is_some_and(|next_base| next_base != end) && !self.may_have_gaps(partition);
-            if hole {
+            // A gap is no damage (see `gaps`), but an overlap is: a power failure has undone a truncation.
+            let overlaps = next_base.is_some_and(|next_base| next_base < end);
+            if overlaps {
                 tracing::warn!(path = %segment.log.path().display(), %end, ?next_base,
-                    "next segment does not start where this one ends; deleting the later segments");
+                    "next segment starts before this one ends; deleting the later segments");
             }
-            if !complete || hole {
+            if !complete || overlaps {
                 // Remove the later segments first, so that an interrupted recovery finds the damage again.
                 self.remove_segments_from(at + 1)?;
                 if !complete {
@@ -83,10 +78,6 @@ impl Loader {
         }
         self.producers = Some(producers);
         Ok(())
-    }
-
-    fn may_have_gaps(&self, partition: &TopicPartition) -> bool {
-        self.config.cleanup_compact || self.dir.is_compacted(partition)
     }
 
     /// The producers as they were at `offset`, up to which segment `at` is indexed.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 
 use super::Log;
+use super::gaps::RollMarker;
 use crate::checkpoint::format_epochs;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, StorageError};
@@ -85,6 +86,8 @@ pub struct SyncJob {
     snapshots_replaced: Vec<PathBuf>,
     /// Snapshots that a clean shutdown hides from Apache Kafka.
     snapshots_hidden: Vec<PathBuf>,
+    /// The markers of the rolled segments that this job syncs, with their paths.
+    roll_markers: Vec<(RollMarker, PathBuf)>,
     dirs: Vec<PathBuf>,
     /// Up to which change of names in the log's directory, and of its own, the directories are synced.
     names: [Option<u64>; 2],
@@ -100,6 +103,7 @@ pub struct SyncOutcome {
     up_to: Offset,
     bytes: u64,
     snapshot: bool,
+    roll_markers: Vec<(RollMarker, PathBuf)>,
     names: [Option<u64>; 2],
     now: Millis,
     result: Result<(), StorageError>,
@@ -179,6 +183,7 @@ impl SyncJob {
             up_to: self.up_to,
             bytes: self.bytes,
             snapshot: self.snapshot.is_some(),
+            roll_markers: self.roll_markers,
             names: self.names,
             now: self.now,
             result,
@@ -255,7 +260,7 @@ impl SyncJob {
         if let Some((path, _)) = &self.epochs {
             disk.rename(&temporary(path), path).during("rename", || path.clone())?;
         }
-        for path in &self.snapshots_replaced {
+        for path in self.snapshots_replaced.iter().chain(self.roll_markers.iter().map(|(_, path)| path)) {
             remove_if_there(disk, path)?;
         }
         for path in &self.snapshots_hidden {
@@ -303,6 +308,7 @@ impl Log {
         }
         // The segment that ends at `from` may have been truncated or received its closing index entry since.
         let first = holder(&self.segments, from + -1);
+        let markers = self.removable_markers().into_iter();
         let mut job = SyncJob {
             kind,
             closing,
@@ -316,12 +322,16 @@ impl Log {
             snapshots_written: Vec::new(),
             snapshots_replaced: Vec::new(),
             snapshots_hidden: Vec::new(),
+            roll_markers: markers.map(|marker| (marker, marker.path(&self.path))).collect(),
             dirs: Vec::new(),
             names: [self.names.take(), self.own_name.take()],
             now: self.last_append,
         };
         for (changed, dir) in job.names.iter().zip([&self.path, &self.dir.path]) {
             job.dirs.extend(changed.map(|_| dir.clone()));
+        }
+        if closing && !job.roll_markers.is_empty() {
+            job.name_changed(&self.path);
         }
         if kind == SyncKind::Checkpoint {
             if std::mem::take(&mut self.epochs_dirty) {
@@ -379,6 +389,7 @@ impl Log {
         let [names, own_name] = outcome.names;
         self.names.synced(names);
         self.own_name.synced(own_name);
+        self.roll_markers.retain(|marker| outcome.roll_markers.iter().all(|(removed, _)| removed != marker));
         if outcome.generation != self.generation {
             // The job may have written a snapshot of producers whose batches were truncated.
             let stale = outcome.snapshot && !self.snapshots.contains(&outcome.up_to);

@@ -76,7 +76,7 @@ impl Log {
         self.shared.log_start.fetch_min(offset.0, Ordering::AcqRel);
         self.set_high_watermark(self.high_watermark().min(offset));
         self.update_last_stable_offset();
-        Ok(())
+        self.forget_truncated_gaps()
     }
 
     fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
@@ -102,6 +102,7 @@ impl Log {
         self.shared.recovery_point.store(offset.0, Ordering::Release);
         self.synced_offset = offset;
         self.update_last_stable_offset();
+        self.forget_truncated_gaps()?;
         let path = self.path.clone();
         self.dir.context.files.disk().sync_dir(&path).during("sync", || path)
     }

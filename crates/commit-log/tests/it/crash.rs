@@ -121,6 +121,11 @@ fn check(disk: SimDisk, ledger: &Ledger, what: &str) {
         assert!(!ledger.created, "{what}: the log is missing");
         return;
     };
+    // Every gap that a crash leaves is known to be lost data.
+    assert_eq!(log.unconfirmed_gap(), log.lost_tail(), "{what}");
+    if let Some(offset) = log.lost_tail() {
+        log.truncate_to(offset, NOW).unwrap();
+    }
     let view = log.view();
     let batches = read_all(&view, log.log_start_offset(), 1000);
     for batch in &batches {

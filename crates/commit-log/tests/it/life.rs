@@ -507,7 +507,7 @@ fn directories_come_and_go() {
     dir.load_all(1, &|_, _| unreachable!(), NOW).unwrap_err();
 }
 
-/// The cleaner, a follower that meets its first gap and a deletion write the same files, each in its own thread.
+/// The cleaner, a truncation and a deletion write the same files, each in its own thread.
 #[test]
 fn several_threads_write_one_checkpoint() {
     let dir = open_dir(SimDisk::new(), DIR);

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod crash;
+mod gaps;
 mod golden;
 mod invariants;
 mod life;

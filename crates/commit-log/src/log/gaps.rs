@@ -1,0 +1,175 @@
+//! Gaps between segments: telling a lost segment tail from offsets that were removed on purpose.
+//!
+//! Compaction and operators leave gaps, and so does a power failure that loses the end of one segment but not the next
+//! segment. Loading a log never truncates at a gap. It reports what it knows, and the replica's role decides:
+//!
+//! - A gap after the recovery point is *unconfirmed*. A follower fetches from there again and truncates once its leader
+//!   responds. A leader serves the segments in place.
+//! - A roll leaves an empty marker file, named after the old segment and its size, until that segment is synced. A
+//!   segment that is shorter than its marker says has a *lost tail*, which a leader may truncate too.
+//!
+//! Markers also carry an unconfirmed gap across restarts.
+
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use ottla_model::{Offset, TopicPartition};
+
+use super::Log;
+use super::load::{Loader, unless_disk_full};
+use crate::disk::{Disk, OpenMode};
+use crate::error::{IoContext, StorageError};
+use crate::names::{self, offset_file, parse_offset_file};
+use crate::segment::{Segment, remove_if_there};
+
+/// The file `<base offset>.<size>.unsynced`: the segment had this size when it was rolled, and may not be durable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct RollMarker {
+    base_offset: Offset,
+    size_bytes: u64,
+}
+
+impl RollMarker {
+    fn of(segment: &Segment) -> Self {
+        Self { base_offset: segment.base_offset, size_bytes: segment.size_bytes() }
+    }
+
+    pub fn parse(name: &str) -> Option<Self> {
+        let (base_offset, size_bytes) = name.strip_suffix(names::UNSYNCED)?.split_once('.')?;
+        Some(Self { base_offset: parse_offset_file(base_offset, "")?, size_bytes: size_bytes.parse().ok()? })
+    }
+
+    pub fn path(&self, dir: &Path) -> PathBuf {
+        dir.join(offset_file(self.base_offset, &format!(".{}{}", self.size_bytes, names::UNSYNCED)))
+    }
+
+    /// Creates the file and adds the marker to `markers`, unless it is there.
+    fn create(self, disk: &dyn Disk, dir: &Path, markers: &mut Vec<Self>) -> Result<(), StorageError> {
+        if !markers.contains(&self) {
+            let path = self.path(dir);
+            disk.open(&path, OpenMode::Create).during("create", || path)?;
+            markers.push(self);
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the markers that match `should_remove`.
+fn remove_markers(
+    disk: &dyn Disk,
+    dir: &Path,
+    markers: &mut Vec<RollMarker>,
+    should_remove: impl Fn(&RollMarker) -> bool,
+) -> Result<(), StorageError> {
+    for marker in markers.iter().filter(|marker| should_remove(marker)) {
+        remove_if_there(disk, &marker.path(dir))?;
+    }
+    markers.retain(|marker| !should_remove(marker));
+    Ok(())
+}
+
+/// The gaps that loading a log has found, each as the offset at which it starts.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Gaps {
+    /// The first gap that may be lost data.
+    pub unconfirmed: Option<Offset>,
+    /// The first gap that is known to be lost data. It is never before `unconfirmed`.
+    pub lost_tail: Option<Offset>,
+}
+
+impl Loader {
+    /// Finds the gaps after the recovery point and after segments that have a marker.
+    pub(super) fn find_gaps(
+        &mut self,
+        partition: &TopicPartition,
+        log_start: Offset,
+    ) -> Result<Gaps, StorageError> {
+        let disk = self.dir.context.files.disk();
+        // A crash during a roll or a truncation can leave a marker for the active segment.
+        let active_base = self.segments[self.segments.len() - 1].base_offset;
+        remove_markers(disk, &self.path, &mut self.roll_markers, |marker| marker.base_offset >= active_base)?;
+        let cleaned_below = self.dir.cleaner_offset(partition).unwrap_or(Offset::ZERO);
+        let mut gaps = Gaps::default();
+        for pair in self.segments.windows(2) {
+            let (segment, next_base) = (&pair[0], pair[1].base_offset);
+            let markers = self.roll_markers.iter().filter(|marker| marker.base_offset == segment.base_offset);
+            let rolled_size = markers.map(|marker| marker.size_bytes).max();
+            let was_synced = self.options.clean || next_base <= self.options.recovery_point;
+            if next_base <= log_start.max(cleaned_below) || was_synced && rolled_size.is_none() {
+                continue;
+            }
+            let end = segment.last_header()?.map_or(segment.base_offset, |last| last.next_offset());
+            if end >= next_base {
+                continue;
+            }
+            let (end, path) = (end.max(log_start), segment.log.path());
+            if rolled_size.is_some_and(|size| size > segment.size_bytes()) {
+                tracing::warn!(path = %path.display(), from = %end, to = %next_base,
+                    "offsets are missing: the end of the segment was lost before it was synced");
+                gaps.lost_tail.get_or_insert(end);
+            } else {
+                tracing::warn!(path = %path.display(), from = %end, to = %next_base,
+                    "offsets are missing after the segment; keeping the segments that follow the gap");
+            }
+            if gaps.unconfirmed.is_none() {
+                gaps.unconfirmed = Some(end);
+                unless_disk_full(RollMarker::of(segment).create(disk, &self.path, &mut self.roll_markers))?;
+            }
+        }
+        Ok(gaps)
+    }
+}
+
+impl Log {
+    /// Returns the offset from which a segment is known to have lost its end, although later segments exist. The caller
+    /// may truncate there before it calls [`Self::become_leader`], which accepts the log as it is.
+    pub fn lost_tail(&self) -> Option<Offset> {
+        self.lost_tail
+    }
+
+    pub(super) fn set_gaps(&mut self, gaps: Gaps) {
+        self.lost_tail = gaps.lost_tail;
+        self.shared.unconfirmed_gap.store(gaps.unconfirmed.unwrap_or(Offset::MAX).0, Ordering::Release);
+    }
+
+    /// Accepts the gaps as part of the log, because this replica is the leader.
+    pub(super) fn accept_gaps(&mut self) {
+        if let Some(offset) = self.unconfirmed_gap() {
+            tracing::warn!(partition = %self.partition(), %offset, "becoming leader with a gap in the log");
+            self.set_gaps(Gaps::default());
+            // The next sync removes the markers.
+            self.names.changed();
+        }
+    }
+
+    /// Creates the marker of the active segment, which is about to be rolled, unless the segment is synced.
+    pub(super) fn mark_roll(&mut self) -> Result<(), StorageError> {
+        if self.synced_offset >= self.log_end_offset() {
+            return Ok(());
+        }
+        let disk = self.dir.context.files.disk();
+        RollMarker::of(&self.active.segment).create(disk, &self.path, &mut self.roll_markers)
+    }
+
+    /// Returns the markers that a sync of the whole log may remove.
+    pub(super) fn removable_markers(&self) -> Vec<RollMarker> {
+        if self.unconfirmed_gap().is_some() { Vec::new() } else { self.roll_markers.clone() }
+    }
+
+    /// Deletes the markers of the segments whose base offset matches `is_changed`, because their size changes on
+    /// purpose.
+    pub(super) fn unmark(&mut self, is_changed: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
+        let disk = self.dir.context.files.disk();
+        remove_markers(disk, &self.path, &mut self.roll_markers, |marker| is_changed(marker.base_offset))
+    }
+
+    /// Forgets the gaps and markers that a truncation has removed.
+    pub(super) fn forget_truncated_gaps(&mut self) -> Result<(), StorageError> {
+        let (start, end) = (self.segments[0].base_offset, self.log_end_offset());
+        let remains = |gap: &Offset| (start..end).contains(gap);
+        let unconfirmed = self.unconfirmed_gap().filter(remains);
+        self.set_gaps(Gaps { unconfirmed, lost_tail: self.lost_tail.filter(remains) });
+        let active_base = self.active.segment.base_offset;
+        self.unmark(|base_offset| !(start..active_base).contains(&base_offset))
+    }
+}
