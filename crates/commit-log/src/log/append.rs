@@ -265,7 +265,6 @@ impl Log {
     /// Rolls to a segment that begins at the next batch, which may be past the log end in a compacted log.
     fn roll_at(&mut self, base_offset: Offset, now: Millis) -> Result<(), StorageError> {
         if base_offset > self.next_offset {
-            self.dir.note_gap(&self.shared.partition, self.log_start_offset())?;
             self.next_offset = base_offset;
         }
         self.roll(now)

@@ -332,6 +332,9 @@ pub fn sync(log: &mut Log) -> Result<(), StorageError> {
 fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> {
     let (view, now) = (handle.view(), clock::now());
     let generation = || handle.run_blocking(|partition| partition.log.generation());
+    if let Some(gap) = future.unconfirmed_gap() {
+        future.truncate_to(gap, now)?;
+    }
     let (from, bytes) = loop {
         let known = generation();
         if future.log_end_offset() < view.log_start_offset() {

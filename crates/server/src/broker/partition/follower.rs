@@ -4,6 +4,7 @@ use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_record::Batch;
 use ottla_replication::{EpochEnd, truncation_offset};
+use ottla_runtime::clock;
 use tracing::{info, warn};
 
 use super::append::Durability;
@@ -59,19 +60,16 @@ impl Partition {
     }
 
     fn follower_log(&self) -> FollowerLog {
-        let (end, synced) = (self.log.log_end_offset(), self.log.synced_offset());
+        let ((end, last_epoch), synced) = (self.log.fetch_position(), self.log.synced_offset());
         let must_be_synced =
             self.durability == Durability::Fsync || end - synced >= self.log.config().flush_messages;
-        FollowerLog {
-            end,
-            is_durable: end <= synced || !must_be_synced,
-            last_epoch: self.log.latest_epoch().map_or(LeaderEpoch::NONE, |latest| latest.epoch),
-        }
+        FollowerLog { end, is_durable: end <= synced || !must_be_synced, last_epoch }
     }
 
     /// Appends the leader's batches unchanged, and adopts the leader's high watermark and log start offset.
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
+        self.truncate_at_gap(now)?;
         if !replicated.batches.is_empty() {
             self.log.append_as_follower(replicated.batches, now)?;
         }
@@ -98,6 +96,7 @@ impl Partition {
         now: Millis,
     ) -> Result<FollowerLog, FollowError> {
         self.check_follows(epoch)?;
+        self.truncate_at_gap(now)?;
         match correction {
             Correction::Diverged(leader, log_start) => {
                 let local = self.log.view().end_offset_for_epoch(leader.epoch);
@@ -118,6 +117,25 @@ impl Partition {
             }
         }
         Ok(self.follower_log())
+    }
+
+    /// Truncates the log at an unconfirmed gap, from which the follower has fetched. This waits for the leader's
+    /// response, so that segments are deleted only when they can be fetched again.
+    fn truncate_at_gap(&mut self, now: Millis) -> Result<(), StorageError> {
+        let Some(offset) = self.log.unconfirmed_gap() else { return Ok(()) };
+        warn!(partition = %self.handle.name, %offset, "truncating at a gap in the log to fetch it from the leader");
+        self.log.truncate_to(offset, now)
+    }
+
+    /// Truncates the log of a new leader at a lost segment tail, so that it neither replicates nor acknowledges records
+    /// across the hole. The only replica keeps its later segments if they may hold acknowledged records.
+    pub(super) fn truncate_lost_tail(&mut self, replica_count: usize) {
+        let is_only_copy = replica_count == 1 && self.durability != Durability::Fsync;
+        let Some(offset) = self.log.lost_tail().filter(|_| !is_only_copy) else { return };
+        warn!(partition = %self.handle.name, %offset, "truncating at a lost segment tail before becoming leader");
+        if let Err(error) = self.log.truncate_to(offset, clock::now()) {
+            warn!(partition = %self.handle.name, %error, "cannot truncate the log");
+        }
     }
 
     fn truncate(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {

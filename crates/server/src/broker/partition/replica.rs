@@ -359,6 +359,9 @@ impl Partition {
 
     /// Applies the role from the metadata log: leader, follower, or waiting for a leader.
     pub fn apply(&mut self, registration: &Registration, now: Millis) {
+        if registration.leader == self.context.node_id {
+            self.truncate_lost_tail(registration.replicas.len());
+        }
         let moved = match &mut self.role {
             Role::Leads(leader) if leader.leader_epoch() == registration.leader_epoch => {
                 leader.update(registration, now)

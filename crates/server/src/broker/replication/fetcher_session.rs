@@ -61,9 +61,8 @@ pub struct FetchLimits {
 impl FetchSession {
     pub fn follow(&mut self, handle: Arc<PartitionHandle>, epoch: LeaderEpoch) {
         let key = (handle.topic_id, handle.name.partition);
-        let view = handle.view();
-        let last_epoch = view.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
-        let state = FollowerState::new(epoch, view.log_end_offset(), last_epoch);
+        let (offset, last_epoch) = handle.view().fetch_position();
+        let state = FollowerState::new(epoch, offset, last_epoch);
         match self.partitions.get_mut(&key) {
             Some(known) => {
                 known.handle = handle;

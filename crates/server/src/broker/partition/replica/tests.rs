@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_commit_log::disk::{CrashImage, SimFault};
-use ottla_commit_log::{Disposition, FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
+use ottla_commit_log::{
+    Disk, Disposition, FileCache, LogConfig, LogContext, LogDir, OpenMode, SimDisk, TailBudget,
+};
 use ottla_model::PartitionEpoch;
 use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
@@ -228,4 +230,48 @@ async fn follower_truncated_inside_a_batch_restarts_with_that_batch() {
         partition.replicate(replicated(vec![batch]), Millis(1)).map(|log| log.end)
     });
     assert_eq!(end.await.unwrap(), Offset(8));
+}
+
+/// Returns a log with one record per segment at the offsets 0, 2 and 3. A power failure has lost offset 1.
+fn log_with_a_lost_tail() -> Log {
+    let config = LogConfig { segment_bytes: built().len() as u32, ..LogConfig::default() };
+    let disk = SimDisk::new();
+    let mut log = log_dir(&disk).create_log(&name(), Uuid::ONE, config.clone(), Millis(1)).unwrap();
+    log.append_as_follower([0, 1, 2, 3].map(|offset| stamped(offset, 0)), Millis(1)).unwrap();
+    disk.open(&log.path().join("00000000000000000001.log"), OpenMode::CreateEmpty).unwrap();
+    let after = log_dir(&disk.crash(CrashImage::ProcessKilled));
+    after.load_all(1, &|_, _| Disposition::Load(config.clone()), Millis(2)).unwrap().logs.remove(0)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn follower_truncates_at_a_gap_only_when_the_leader_responds() {
+    let (shard, slot) = durable_partition(&SimDisk::new()).await;
+    let ends = shard.run(move |state| {
+        let partition = state.partition(slot).unwrap();
+        partition.log = log_with_a_lost_tail();
+        partition.apply(&registration(NodeId(2)), Millis(1));
+        let position = partition.follower_position(LeaderEpoch(0)).unwrap().end;
+        let before = partition.log.log_end_offset();
+        let (batches, high_watermark, log_start) = (vec![stamped(1, 0)], Offset(4), Offset(0));
+        let replicated = Replicated { epoch: LeaderEpoch(0), batches, high_watermark, log_start };
+        [position, before, partition.replicate(replicated, Millis(1)).unwrap().end]
+    });
+    assert_eq!(ends.await, [Offset(1), Offset(4), Offset(2)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_truncates_a_lost_tail_unless_it_has_the_only_copy_of_acknowledged_records() {
+    for (replica_count, durability, end) in
+        [(2, Durability::PageCache, 1), (1, Durability::Fsync, 1), (1, Durability::PageCache, 4)]
+    {
+        let (shard, slot) = durable_partition(&SimDisk::new()).await;
+        let found = shard.run(move |state| {
+            let partition = state.partition(slot).unwrap();
+            (partition.log, partition.durability) = (log_with_a_lost_tail(), durability);
+            let replicas = (1..=replica_count).map(NodeId).collect();
+            partition.apply(&Registration { replicas, ..registration(NodeId(1)) }, Millis(1));
+            (partition.log.log_end_offset(), partition.log.unconfirmed_gap())
+        });
+        assert_eq!(found.await, (Offset(end), None), "{replica_count} replicas, {durability:?}");
+    }
 }
