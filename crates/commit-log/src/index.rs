@@ -1,6 +1,6 @@
 //! The three indexes of a segment. Each is a file with a sorted array of fixed-size entries.
 //!
-//! Owns one index file. Must not know batches. New entries stay in memory until [`SparseIndex::flush`] (when enough
+//! Owns one index file. Must not read batches. New entries stay in memory until [`SparseIndex::flush`] (when enough
 //! have come together, when the segment rolls or closes, before a recovery point is taken): an index is rebuilt from
 //! its segment after a crash, so that an append never pays a system call for it. Lookups search what is in memory, then
 //! the file, block by block; nothing is mapped.
@@ -15,8 +15,10 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_model::{Millis, Offset, ProducerId};
+use ottla_record::BatchHeader;
 use parking_lot::RwLock;
 
 use crate::file_cache::FileHandle;
@@ -32,6 +34,8 @@ pub trait IndexEntry: Copy + Debug + PartialEq + Send + Sync {
     fn write_to(&self, base_offset: Offset, bytes: &mut Vec<u8>);
     /// `bytes` are exactly [`Self::BYTES`].
     fn read_from(base_offset: Offset, bytes: &[u8]) -> Self;
+    /// Returns whether `next` may follow this entry in an index.
+    fn precedes(&self, next: &Self) -> bool;
 }
 
 /// `.index`: the batch whose last offset is `offset` begins at `position`.
@@ -46,6 +50,16 @@ pub struct OffsetEntry {
 pub struct TimeEntry {
     pub timestamp: Millis,
     pub offset: Offset,
+}
+
+impl TimeEntry {
+    /// Returns the entry for the largest timestamp so far, after one more batch.
+    pub(crate) fn max_with(self, header: &BatchHeader) -> Self {
+        match header.max_timestamp > self.timestamp {
+            true => Self { timestamp: header.max_timestamp, offset: header.last_offset() },
+            false => self,
+        }
+    }
 }
 
 /// `.txnindex`: an aborted transaction.
@@ -80,6 +94,10 @@ impl IndexEntry for OffsetEntry {
             position: u32::from_be_bytes(field(bytes, 4)),
         }
     }
+
+    fn precedes(&self, next: &Self) -> bool {
+        self.offset < next.offset && self.position < next.position
+    }
 }
 
 impl IndexEntry for TimeEntry {
@@ -95,6 +113,10 @@ impl IndexEntry for TimeEntry {
             timestamp: Millis(i64::from_be_bytes(field(bytes, 0))),
             offset: base_offset + i64::from(i32::from_be_bytes(field(bytes, 8))),
         }
+    }
+
+    fn precedes(&self, next: &Self) -> bool {
+        self.timestamp <= next.timestamp && self.offset <= next.offset
     }
 }
 
@@ -117,6 +139,10 @@ impl IndexEntry for AbortedTxn {
             last_stable_offset: Offset(i64::from_be_bytes(field(bytes, 26))),
         }
     }
+
+    fn precedes(&self, next: &Self) -> bool {
+        self.last_offset < next.last_offset
+    }
 }
 
 /// One index file with its entries in memory that are not written yet.
@@ -125,6 +151,7 @@ pub struct SparseIndex<E> {
     base_offset: Offset,
     file: Arc<FileHandle>,
     state: RwLock<State<E>>,
+    is_damaged: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -147,7 +174,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         let flushed = (file_bytes / E::BYTES as u64) as usize;
         let state =
             State { flushed, pending: Vec::new(), last_flushed: None, unsynced: false, truncated: false };
-        Self { base_offset, file, state: RwLock::new(state) }
+        Self { base_offset, file, state: RwLock::new(state), is_damaged: AtomicBool::new(false) }
     }
 
     pub(crate) fn file(&self) -> &Arc<FileHandle> {
@@ -168,6 +195,20 @@ impl<E: IndexEntry> SparseIndex<E> {
         let mut state = self.state.write();
         state.pending.push(entry);
         if state.pending.len() >= PENDING_ENTRIES_MAX { self.write_pending(&mut state) } else { Ok(()) }
+    }
+
+    /// Adds entries without writing them.
+    pub(crate) fn extend(&self, entries: Vec<E>) {
+        self.state.write().pending.extend(entries);
+    }
+
+    /// Returns whether a wrong entry was found since the index was last emptied.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_damaged(&self) {
+        self.is_damaged.store(true, Ordering::Relaxed);
     }
 
     /// Writes what is pending.
@@ -226,6 +267,7 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Keeps the first `count` entries, and truncates the file to those of them that it holds.
     pub(crate) fn truncate(&self, count: usize) -> io::Result<()> {
         let mut state = self.state.write();
+        self.is_damaged.fetch_and(count > 0, Ordering::Relaxed);
         if count >= state.flushed {
             let pending = count - state.flushed;
             state.pending.truncate(pending);
@@ -296,6 +338,9 @@ impl<E: IndexEntry> SparseIndex<E> {
             }
         }
         let block = self.read_entries(low, high - low)?;
+        if !block.is_sorted_by(E::precedes) {
+            self.mark_damaged();
+        }
         let point = block.partition_point(before);
         Ok((low + point, point.checked_sub(1).and_then(|at| block.get(at)).copied()))
     }

@@ -35,7 +35,8 @@ pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileHandle};
 pub use index::AbortedTxn;
 pub use log::{
-    AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, LogContext, Staged, SyncJob, SyncKind, SyncOutcome,
+    AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, LogContext, ReindexJob, ReindexOutcome, Staged,
+    SyncJob, SyncKind, SyncOutcome,
 };
 pub use log_dir::{Disposition, LoadedDir, LogDir, METADATA_TOPIC, OpenDirError, read_meta_properties};
 pub use producer_state::{AppendOrigin, ProducerState, VerificationGuard};

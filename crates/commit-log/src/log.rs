@@ -10,10 +10,12 @@
 //! epochs.
 
 mod append;
+mod epochs;
 mod gaps;
 mod invariants;
 pub(crate) mod load;
 mod recover;
+mod reindex;
 mod replay;
 mod retention;
 mod retries;
@@ -50,6 +52,7 @@ pub use append::{AppendInfo, Staged};
 use gaps::RollMarker;
 pub(crate) use load::next_offset;
 pub use load::{LoadOptions, LoadReport};
+pub use reindex::{ReindexJob, ReindexOutcome};
 pub use retention::DeleteJob;
 use retries::RetryWindow;
 use sync::NameChanges;
@@ -69,6 +72,8 @@ pub struct Log {
     dir: Arc<DirShared>,
     path: PathBuf,
     topic_id: Option<Uuid>,
+    /// Whether `partition.metadata` has yet to be written, because the disk was full.
+    topic_id_dirty: bool,
     config: LogConfig,
     /// The segments, ascending; the last one is active. The same list is published.
     segments: Vec<Arc<Segment>>,
@@ -279,12 +284,23 @@ impl Log {
             }
             None => {}
         }
+        let mut written = self.write_topic_id(topic_id);
+        if self.size_bytes() > 0 {
+            tracing::warn!(path = %path.display(), %topic_id, "rebuilding a missing or damaged partition.metadata");
+            written = load::unless_disk_full(written);
+        }
+        self.or_offline(written)?;
+        self.topic_id = Some(topic_id);
+        Ok(())
+    }
+
+    fn write_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
+        let path = self.path.join(names::PARTITION_METADATA);
         let text = checkpoint::format_partition_metadata(topic_id);
         let written = replace_file(self.dir.context.files.disk(), &path, text.as_bytes());
-        let written = written.during("write", || path);
-        self.or_offline(written)?;
+        self.topic_id_dirty = written.is_err();
+        written.during("write", || path)?;
         self.names.changed();
-        self.topic_id = Some(topic_id);
         Ok(())
     }
 
@@ -323,6 +339,7 @@ impl Log {
             roll_jitter_ms: roll_jitter(&self.config, &self.shared.partition, segment.base_offset),
             segment: segment.clone(),
         };
+        segment.set_active();
         self.allocated_to = 0;
         self.next_offset = next_offset;
         self.shared.tail.lock().reset(segment, next_offset);
@@ -477,6 +494,7 @@ fn new_view(
         unconfirmed_gap: Offset::MAX.0.into(),
         dirty_bytes: 0.into(),
         offline: false.into(),
+        corrupt_files: Mutex::default(),
     };
     LogView { shared: Arc::new(shared) }
 }

@@ -20,7 +20,8 @@ use crate::checkpoint::{
 use crate::config::LogConfig;
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
-use crate::log::{LoadOptions, LoadReport, Log, LogContext, SyncJob, load::read_text};
+use crate::log::load::{read_lossy, read_text, read_topic_id};
+use crate::log::{LoadOptions, LoadReport, Log, LogContext, SyncJob};
 use crate::names::{self, PartitionDir, suffixed_dir};
 use crate::segment::remove_if_there;
 use crate::view::LogShared;
@@ -154,7 +155,7 @@ impl LogDir {
     /// Reads a checkpoint. A damaged one is treated as empty, as in Kafka.
     fn read_offsets(&self, name: &str) -> Result<OffsetCheckpoint, StorageError> {
         let path = self.path().join(name);
-        let Some(text) = read_text(self.disk(), &path)? else { return Ok(OffsetCheckpoint::new()) };
+        let Some(text) = read_lossy(self.disk(), &path)? else { return Ok(OffsetCheckpoint::new()) };
         Ok(checkpoint::parse_offsets(&text).unwrap_or_else(|error| {
             tracing::warn!(path = %path.display(), %error, "ignoring a damaged checkpoint");
             OffsetCheckpoint::new()
@@ -164,7 +165,7 @@ impl LogDir {
     /// Loads all logs, in parallel on `threads` threads, which also call `choose`. Call it once, after taking the lock.
     /// It removes the clean shutdown marker first.
     ///
-    /// Errors: a directory whose name is not a partition's, two directories for the same partition, and storage errors.
+    /// Directories that hold no partition, such as `lost+found`, are left alone.
     pub fn load_all(
         &self,
         threads: usize,
@@ -195,10 +196,10 @@ impl LogDir {
             }
             match PartitionDir::parse(&entry.name) {
                 None => {
-                    let reason = "not a partition directory (expected <topic>-<partition>); move it out of the log directory".to_owned();
-                    return Err(StorageError::Foreign { path, reason });
+                    tracing::warn!(path = %path.display(), "ignoring a directory that is not a partition")
                 }
                 Some(PartitionDir::Live(partition)) if &*partition.topic == METADATA_TOPIC => {}
+                Some(PartitionDir::Delete(_)) if names::number_of(&entry.name).is_none() => {}
                 Some(PartitionDir::Delete(_)) => loaded.deleted_dirs.push(path),
                 Some(PartitionDir::Stray(_)) => {}
                 Some(PartitionDir::Live(partition)) => found.push((partition, path, false)),
@@ -207,7 +208,9 @@ impl LogDir {
         }
         let next = AtomicUsize::new(0);
         let results = Mutex::new(Vec::new());
-        let offset = |offsets: &OffsetCheckpoint, tp| offsets.get(tp).copied().unwrap_or(Offset::ZERO);
+        let offset = |offsets: &OffsetCheckpoint, tp| {
+            offsets.get(tp).map_or(Offset::ZERO, |offset| Offset::ZERO.max(*offset))
+        };
         let worker = || {
             while let Some((partition, path, is_future)) = found.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let options = LoadOptions {
@@ -255,8 +258,13 @@ impl LogDir {
         options: LoadOptions,
         choose: &(dyn Fn(&TopicPartition, Option<Uuid>) -> Disposition + Sync),
     ) -> Result<Option<(Log, LoadReport)>, StorageError> {
-        let metadata = read_text(self.disk(), &path.join(names::PARTITION_METADATA))?;
-        let topic_id = metadata.and_then(|text| checkpoint::parse_partition_metadata(&text).ok());
+        let topic_id = read_topic_id(self.disk(), path)?;
+        let is_future = path.to_string_lossy().ends_with("-future");
+        if topic_id.is_none() && !is_future && !self.has_log_files(path)? {
+            // Only the name is a partition's, as with `backup-2024`.
+            tracing::warn!(path = %path.display(), "ignoring a directory that holds no log");
+            return Ok(None);
+        }
         match choose(partition, topic_id) {
             Disposition::Load(config) => {
                 Log::load(self.shared.clone(), path.to_owned(), partition.clone(), config, options).map(Some)
@@ -269,9 +277,16 @@ impl LogDir {
         }
     }
 
+    fn has_log_files(&self, path: &Path) -> Result<bool, StorageError> {
+        let entries = self.disk().list(path).during("list", || path.to_owned())?;
+        let is_segment =
+            |name: &str| names::parse_offset_file(name.trim_end_matches(names::SWAP), names::LOG).is_some();
+        Ok(entries.iter().any(|entry| entry.name == names::PARTITION_METADATA || is_segment(&entry.name)))
+    }
+
     /// The broker epoch in the marker of a clean stop, which stays; `None` without a marker.
     pub fn clean_marker(&self) -> Result<Option<BrokerEpoch>, StorageError> {
-        let text = read_text(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
+        let text = read_lossy(self.disk(), &self.path().join(CLEAN_SHUTDOWN))?;
         Ok(text.map(|text| checkpoint::parse_clean_shutdown(&text)))
     }
 

@@ -4,6 +4,7 @@
 //! an error, because a caller that ignored the rest of the segment would lose records. Only loading a log treats them
 //! as the end. Entries of the legacy formats 0 and 1 are treated as batches of one offset.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_model::{LeaderEpoch, Millis, Offset};
@@ -28,6 +29,13 @@ pub(crate) enum Walk {
     Headers,
     /// Complete batches. [`BatchAt::bytes`] is filled.
     Bodies,
+}
+
+/// The offsets that the batches in the first `bytes` of a file must have. No checksum covers a batch's base offset.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct OffsetBounds {
+    pub bytes: u64,
+    pub offsets: Range<Offset>,
 }
 
 /// One batch in a file.
@@ -72,6 +80,7 @@ pub(crate) struct BatchScan {
     /// Whether the last batch was so large that reading ahead is a waste for [`Walk::Headers`].
     large: bool,
     ends_at_damage: bool,
+    bounds: OffsetBounds,
 }
 
 impl BatchScan {
@@ -92,7 +101,22 @@ impl BatchScan {
             end,
             large: false,
             ends_at_damage: false,
+            bounds: OffsetBounds::default(),
         })
+    }
+
+    /// Makes the scan treat a batch outside `bounds` as damage.
+    pub(crate) fn within(self, bounds: OffsetBounds) -> Self {
+        Self { bounds, ..self }
+    }
+
+    /// Returns the header and the format of the next batch without advancing, or `None` if no header is there.
+    pub(crate) fn peek(&mut self) -> Result<Option<(BatchHeader, i8)>, StorageError> {
+        let remaining = self.end.saturating_sub(self.position());
+        if remaining == 0 || !self.fill(HEADER_BYTES.min(remaining as usize))? {
+            return Ok(None);
+        }
+        Ok(parse_any(&self.chunk[self.used..self.filled]))
     }
 
     /// Makes the scan end, instead of failing, at the first bytes that are not a complete batch.
@@ -125,6 +149,9 @@ impl BatchScan {
         if size as u64 > remaining {
             return self.damage();
         }
+        if self.position() < self.bounds.bytes && !self.bounds.offsets.contains(&header.last_offset()) {
+            return self.out_of_bounds(&header);
+        }
         if self.walk == Walk::Bodies && !self.fill(size)? {
             return Ok(None);
         }
@@ -150,6 +177,20 @@ impl BatchScan {
             self.log.path(),
             format!("incomplete or invalid batch at position {}", self.position()),
         ))
+    }
+
+    #[cold]
+    fn out_of_bounds<T>(&self, header: &BatchHeader) -> Result<Option<T>, StorageError> {
+        if self.ends_at_damage {
+            return Ok(None);
+        }
+        let (position, base_offset, offsets) = (self.position(), header.base_offset, &self.bounds.offsets);
+        let reason = format!(
+            "the batch at position {position} has base offset {base_offset}, but the segment holds offsets {} to {}",
+            offsets.start,
+            offsets.end + -1,
+        );
+        Err(StorageError::corrupt(self.log.path(), reason))
     }
 
     /// Makes at least `needed` bytes from the current place available.

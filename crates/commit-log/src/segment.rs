@@ -3,6 +3,8 @@
 //! Owns how offsets and times are found in one segment. Must not know leader epochs or producers. What readers may see
 //! of the active segment ends at `size`, which the owner raises after the bytes are written.
 
+mod checks;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -20,6 +22,8 @@ use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::names::{self, offset_file};
 use crate::scan::{BatchScan, Walk};
 
+use checks::Checks;
+
 /// A segment.
 #[derive(Debug)]
 pub struct Segment {
@@ -34,6 +38,7 @@ pub struct Segment {
     first_timestamp: AtomicI64,
     /// When it was created, or at a restart: when its file was last written.
     pub(crate) created: Millis,
+    checks: Checks,
 }
 
 /// The location of one batch.
@@ -76,6 +81,7 @@ impl Segment {
             max_timestamp: Mutex::new(None),
             first_timestamp: AtomicI64::new(i64::MIN),
             created,
+            checks: Checks::default(),
         }
     }
 
@@ -95,7 +101,7 @@ impl Segment {
         self.log.get_or_create().during("create", || self.log.path())?;
         self.index.create().during("create", || self.index.file().path())?;
         self.time_index.create().during("create", || self.time_index.file().path())?;
-        *self.max_timestamp.lock() = Some(TimeEntry { timestamp: Millis::NONE, offset: self.base_offset });
+        self.set_confirmed_max_timestamp(self.no_timestamp());
         Ok(())
     }
 
@@ -122,8 +128,7 @@ impl Segment {
         if let Some(entry) = *cached {
             return Ok(entry);
         }
-        let entry = self.time_index.last().during("read", || self.time_index.file().path())?;
-        let entry = entry.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: self.base_offset });
+        let entry = self.read_max_timestamp()?;
         *cached = Some(entry);
         Ok(entry)
     }
@@ -152,13 +157,14 @@ impl Segment {
         self.first_timestamp.store(timestamp.0, Ordering::Relaxed);
     }
 
-    /// The youngest record's time, or the file's if its records have none.
+    /// Returns the youngest record's timestamp. The file's modification time stands in for records that have none or
+    /// that damage hides.
     pub(crate) fn largest_timestamp(&self) -> Result<Millis, StorageError> {
         let entry = self.max_timestamp()?;
-        if entry.timestamp >= Millis(0) {
+        if entry.timestamp >= Millis(0) && !self.is_corrupt() {
             return Ok(entry.timestamp);
         }
-        self.modified()
+        Ok(self.modified()?.max(entry.timestamp))
     }
 
     pub(crate) fn modified(&self) -> Result<Millis, StorageError> {
@@ -167,14 +173,7 @@ impl Segment {
     }
 
     pub(crate) fn scan(&self, position: u64, walk: Walk) -> Result<BatchScan, StorageError> {
-        BatchScan::new(&self.log, position, self.size_bytes(), walk)
-    }
-
-    /// Returns a scan that starts shortly before the batch that holds `offset`.
-    pub(crate) fn scan_from(&self, offset: Offset, walk: Walk) -> Result<BatchScan, StorageError> {
-        let floor = self.index.floor(|entry| entry.offset <= offset);
-        let floor = floor.during("search", || self.index.file().path())?;
-        self.scan(floor.map_or(0, |entry| u64::from(entry.position)), walk)
+        Ok(BatchScan::new(&self.log, position, self.size_bytes(), walk)?.within(self.bounds()))
     }
 
     /// Returns the first batch whose last offset is at or after `offset`.
@@ -210,9 +209,7 @@ impl Segment {
         timestamp: Millis,
         from: Offset,
     ) -> Result<Option<(Millis, Offset)>, StorageError> {
-        let floor = self.time_index.floor(|entry| entry.timestamp < timestamp);
-        let floor = floor.during("search", || self.time_index.file().path())?;
-        let start = floor.map_or(self.base_offset, |entry| entry.offset).max(from);
+        let start = self.offset_before(timestamp)?.max(from);
         let mut scan = self.scan_from(start, Walk::Bodies)?;
         while let Some(batch) = scan.next()? {
             if batch.header.max_timestamp < timestamp || batch.header.last_offset() < from {

@@ -4,6 +4,7 @@
 //! offsets (atomics) and the tail. The writer publishes bytes before offsets, so a reader never sees an offset whose
 //! bytes are not written. It knows nothing of how a log is written.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,6 +37,8 @@ pub(crate) struct LogShared {
     pub unconfirmed_gap: AtomicI64,
     pub dirty_bytes: AtomicU64,
     pub offline: AtomicBool,
+    /// The corrupt files that readers have logged. Each is logged once, however often clients retry.
+    pub corrupt_files: Mutex<BTreeSet<PathBuf>>,
     pub tail: Mutex<Tail>,
 }
 
@@ -206,6 +209,11 @@ impl LogView {
         {
             self.shared.go_offline(error);
         }
+        if let Err(error @ StorageError::Corrupt { path, .. }) = &read
+            && self.shared.corrupt_files.lock().insert(path.clone())
+        {
+            tracing::error!(partition = %self.partition(), %error, "cannot read a corrupt batch");
+        }
         read
     }
 
@@ -325,15 +333,12 @@ impl LogView {
         if available == 0 {
             return Ok(None);
         }
-        let len = request.size(first.size).min(available);
+        let len = segment.intact_len(first.position, request.size(first.size).min(available))?;
         let end = first.position + len as u64;
         let mut upper_bound = next_base.unwrap_or(request.upper_bound);
         if !segment.txn_index.is_empty() {
             // Worth a search: every transaction below the bound goes to the consumer.
-            let context = || segment.index.file().path();
-            let beyond = segment.index.partition_point(|entry| u64::from(entry.position) < end);
-            let entry = segment.index.get(beyond.during("search", context)?).during("search", context)?;
-            upper_bound = entry.map_or(upper_bound, |entry| entry.offset);
+            upper_bound = segment.offset_after(end)?.unwrap_or(upper_bound);
         }
         let mut plan = ReadPlan {
             base_offset: Some(first.base_offset),

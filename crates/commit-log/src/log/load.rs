@@ -1,23 +1,24 @@
 //! Opening a log: cleaning up after a crash, finding its end, recovering what may not have been synced.
 //!
 //! After a clean shutdown nothing is scanned. After a crash every batch from the recovery point on is checked. Earlier
-//! batches were synced together with their indexes, so they are trusted. The index of the segment that holds the
-//! recovery point is checked first, and rebuilt from the whole segment if it is not plausible. Missing indexes are
-//! rebuilt.
+//! batches were synced together with their indexes, whose entries are checked only when they are used. The index of the
+//! segment that holds the recovery point is checked first, and rebuilt from the whole segment if it is not plausible.
+//! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, Offset, TopicPartition};
+use ottla_model::{Millis, Offset, TopicPartition, Uuid};
 
 use super::gaps::{Gaps, RollMarker};
+use super::recover::unindexed_bytes_max;
 use super::replay::{load_snapshot, replay};
 use super::retries::RetryWindow;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
-use crate::checkpoint::{self, CheckpointError};
+use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::{DirEntry, Disk, read_file};
 use crate::epoch_cache::EpochCache;
@@ -89,7 +90,7 @@ impl Log {
             snapshots: Vec::new(),
             roll_markers: Vec::new(),
             epochs: EpochCache::default(),
-            epochs_before: EpochCache::default(),
+            epochs_on_disk: None,
             producers: None,
             retry_window_start: Offset::ZERO,
         };
@@ -126,6 +127,9 @@ impl Log {
     }
 
     fn finish_files(&mut self) -> Result<(), StorageError> {
+        if let Some(topic_id) = self.topic_id.filter(|_| self.topic_id_dirty) {
+            unless_disk_full(self.write_topic_id(topic_id))?;
+        }
         let active = &self.active.segment;
         active.become_inactive()?;
         if self.allocated_to > 0 {
@@ -162,7 +166,8 @@ pub(super) struct Loader {
     pub(super) snapshots: Vec<Offset>,
     pub(super) roll_markers: Vec<RollMarker>,
     pub(super) epochs: EpochCache,
-    pub(super) epochs_before: EpochCache,
+    /// The contents of `leader-epoch-checkpoint`, or `None` if it is damaged.
+    pub(super) epochs_on_disk: Option<EpochCache>,
     pub(super) producers: Option<ProducerStates>,
     pub(super) retry_window_start: Offset,
 }
@@ -172,8 +177,12 @@ impl Loader {
         self.dir.context.files.disk()
     }
 
+    /// Lists the files that are named after an offset. Anything else is read by name or is left alone.
     fn list(&self) -> Result<Vec<DirEntry>, StorageError> {
-        self.disk().list(&self.path).during("list", || self.path.clone())
+        let mut entries = self.disk().list(&self.path).during("list", || self.path.clone())?;
+        let is_offset = |(digits, _): (&str, &str)| parse_offset_file(digits, "").is_some();
+        entries.retain(|entry| !entry.is_dir && entry.name.split_once('.').is_some_and(is_offset));
+        Ok(entries)
     }
 
     fn load(mut self, partition: TopicPartition) -> Result<(Log, LoadReport), StorageError> {
@@ -182,9 +191,7 @@ impl Loader {
             entries = self.list()?;
         }
         let entries = self.finish_swaps(entries)?;
-        let epochs = self.read(names::LEADER_EPOCH_CHECKPOINT, checkpoint::parse_epochs)?;
-        self.epochs = EpochCache::new(epochs.unwrap_or_default());
-        self.epochs_before = self.epochs.clone();
+        self.read_epochs()?;
         let without_index = self.open_segments(&entries)?;
         self.recover(&without_index)?;
         // A log that is damaged after a clean shutdown is not opened, because the broker has registered as having all
@@ -198,6 +205,12 @@ impl Loader {
             }
             None => self.options.log_start,
         };
+        if end < self.options.log_start && self.options.clean && self.options.recovery_point == end {
+            // The log ends where the clean shutdown left it, so the checkpoint is wrong.
+            tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
+                "ignoring a checkpointed log start offset that is past the log end offset");
+            self.options.log_start = Offset::ZERO;
+        }
         if end < self.options.log_start {
             tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
                 "log end offset is below the log start offset; restarting the log empty");
@@ -215,6 +228,15 @@ impl Loader {
         let log_start = self.options.log_start.max(first_base);
         self.epochs.truncate_from_end(end);
         self.epochs.truncate_from_start(log_start);
+        let ends = self.segments.iter().skip(1).map(|next| next.base_offset).chain([end]);
+        for (segment, end) in self.segments.iter().zip(ends) {
+            segment.set_loaded(end);
+            let is_large = segment.size_bytes() > unindexed_bytes_max(self.config.index_interval_bytes);
+            if is_large && segment.index.is_empty() {
+                segment.request_rebuild();
+            }
+        }
+        self.check_epochs(log_start, end)?;
         let gaps = self.find_gaps(&partition, log_start)?;
         // A snapshot after a lost tail would report the lost batches as duplicates.
         let intact_end = gaps.lost_tail.unwrap_or(end);
@@ -236,7 +258,7 @@ impl Loader {
         } else {
             self.options.recovery_point.min(end).max(self.segments[0].base_offset)
         };
-        let topic_id = self.read(names::PARTITION_METADATA, checkpoint::parse_partition_metadata)?;
+        let topic_id = read_topic_id(self.disk(), &self.path)?;
         let active = self.segments[self.segments.len() - 1].clone();
         let producers = self.producers.take();
         let view =
@@ -245,9 +267,10 @@ impl Loader {
             view,
             path: self.path,
             topic_id,
+            topic_id_dirty: false,
             config: self.config,
             segments: self.segments,
-            epochs_dirty: self.epochs != self.epochs_before,
+            epochs_dirty: self.epochs_on_disk.as_ref() != Some(&self.epochs),
             epochs: self.epochs,
             leader_epoch: None,
             producers: ProducerStates::default(),
@@ -294,6 +317,12 @@ impl Loader {
         let high_watermark = self.options.high_watermark.min(gaps.unconfirmed.unwrap_or(end)).max(log_start);
         log.shared.high_watermark.store(high_watermark.0, Ordering::Release);
         log.update_last_stable_offset();
+        // Appends extend the indexes of the active segment, so those are rebuilt at once.
+        if log.active.segment.needs_rebuild()
+            && let Some(job) = log.reindex_job()
+        {
+            log.complete_reindex(job.run())?;
+        }
         Ok((log, report))
     }
 
@@ -384,7 +413,9 @@ impl Loader {
                 time_index: size_of(&offset_file(base, names::TIME_INDEX)).unwrap_or(0),
                 txn_index: size_of(&offset_file(base, names::TXN_INDEX)).unwrap_or(0),
             };
-            let has_index = size_of(&offset_file(base, names::INDEX)).is_some();
+            let has_index = [names::INDEX, names::TIME_INDEX]
+                .iter()
+                .all(|kind| size_of(&offset_file(base, kind)).is_some());
             if !has_index || !sizes.txn_index.is_multiple_of(AbortedTxn::BYTES as u64) {
                 without_index.push(self.segments.len());
             }
@@ -414,17 +445,6 @@ impl Loader {
         self.snapshots.retain(|offset| !should_remove(*offset));
         Ok(())
     }
-
-    /// What a text file of the log says; `None` if it is not there.
-    fn read<T>(
-        &self,
-        name: &str,
-        parse: fn(&str) -> Result<T, CheckpointError>,
-    ) -> Result<Option<T>, StorageError> {
-        let path = self.path.join(name);
-        let Some(text) = read_text(self.disk(), &path)? else { return Ok(None) };
-        parse(&text).map(Some).map_err(|error| StorageError::corrupt(path, error.to_string()))
-    }
 }
 
 impl Log {
@@ -444,8 +464,7 @@ impl Log {
 
 /// Returns the offset after a segment's last batch.
 pub(crate) fn next_offset(segment: &Segment) -> Result<Offset, StorageError> {
-    let last = segment.index.last().during("read", || segment.index.file().path())?;
-    let mut scan = segment.scan(last.map_or(0, |entry| u64::from(entry.position)), Walk::Headers)?;
+    let mut scan = segment.scan_from(Offset::MAX, Walk::Headers)?;
     let mut next = segment.base_offset;
     while let Some(batch) = scan.next()? {
         next = batch.header.next_offset();
@@ -466,14 +485,26 @@ pub(super) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), 
     }
 }
 
-/// A text file; `None` if it is not there.
+/// Returns the topic id in the `partition.metadata` of `dir`, or `None` if the file is missing or damaged.
+pub(crate) fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<Uuid>, StorageError> {
+    let text = read_lossy(disk, &dir.join(names::PARTITION_METADATA))?;
+    Ok(text.and_then(|text| checkpoint::parse_partition_metadata(&text).ok()))
+}
+
+/// Reads a text file, or returns `None` if it is missing. Bytes that are not UTF-8 are an error.
 pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
+    let text = read_if_there(disk, path)?.map(String::from_utf8).transpose();
+    text.map_err(|_| StorageError::corrupt(path, "not UTF-8"))
+}
+
+/// Like [`read_text`], for a file whose damage is tolerated: bytes that are not UTF-8 are left for its parser to reject.
+pub(crate) fn read_lossy(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
+    Ok(read_if_there(disk, path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+fn read_if_there(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     match read_file(disk, path) {
-        Ok(bytes) => match String::from_utf8(bytes) {
-            Ok(text) => Ok(Some(text)),
-            Err(_) => Err(StorageError::corrupt(path, "not UTF-8")),
-        },
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).during("read", || path.to_owned()),
+        read => read.map(Some).during("read", || path.to_owned()),
     }
 }

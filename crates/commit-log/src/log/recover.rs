@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
 
-use super::load::Loader;
+use super::load::{Loader, unless_disk_full};
+use super::reindex::IndexBuilder;
 use super::replay::{load_snapshot, replay, replay_batch};
 use crate::error::{IoContext, StorageError};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
@@ -33,7 +34,11 @@ impl Loader {
         // Without a snapshot, a segment's initial producer state is carried over from the previous segment. Otherwise
         // each segment would require reading all earlier ones.
         let mut known = None;
-        for at in without_index.iter().copied().filter(|at| *at < first) {
+        for at in 0..first {
+            let end = self.segments.get(at + 1).map_or(Offset::MAX, |next| next.base_offset);
+            if without_index.binary_search(&at).is_err() && self.segments[at].is_txn_index_plausible(end)? {
+                continue;
+            }
             let base_offset = self.segments[at].base_offset;
             let mut producers = match known.take() {
                 Some((next, producers)) if next == at && !self.snapshots.contains(&base_offset) => producers,
@@ -51,7 +56,7 @@ impl Loader {
         let mut producers = self.producers_at(first, start_offset)?;
         for at in first..self.segments.len() {
             let segment = self.segments[at].clone();
-            let Indexed { end: sound_bytes, next_offset: end, .. } =
+            let IndexBuilder { position: sound_bytes, next_offset: end, .. } =
                 self.recover_segment(&segment, std::mem::take(&mut kept), &mut producers)?;
             let complete = sound_bytes == segment.size_bytes();
             let next_base = self.segments.get(at + 1).map(|next| next.base_offset);
@@ -73,7 +78,7 @@ impl Loader {
                 break;
             }
             if next_base.is_some() {
-                segment.become_inactive()?;
+                unless_disk_full(segment.become_inactive())?;
             }
         }
         self.producers = Some(producers);
@@ -94,8 +99,8 @@ impl Loader {
     /// Rebuilds the indexes of a segment whose batches are trusted.
     fn rebuild_indexes(&mut self, at: usize, producers: &mut ProducerStates) -> Result<(), StorageError> {
         let segment = self.segments[at].clone();
+        tracing::warn!(path = %segment.log.path().display(), "rebuilding a missing or damaged index of the segment");
         let path = segment.index.file().path();
-        tracing::warn!(path = %path.display(), "rebuilding a missing or damaged index");
         // The offset index stays missing until the others are durable, so that a crash in between repeats the rebuild.
         remove_if_there(self.disk(), &path)?;
         self.disk().sync_dir(&self.path).during("sync", || self.path.clone())?;
@@ -103,11 +108,17 @@ impl Loader {
         let indexed = index_batches(&segment, Kept::default(), interval, producers, |_| true)?;
         self.report.segments_recovered += 1;
         self.report.bytes_scanned += segment.size_bytes();
-        segment.become_inactive()?;
-        segment.sync_indexes()?;
-        write_offset_index(&segment, indexed.entries)?;
-        segment.flush_indexes()?;
-        segment.sync_indexes()
+        if indexed.position < segment.size_bytes() {
+            segment.set_corrupt();
+        }
+        let others = create_index(&segment.time_index).and_then(|()| segment.become_inactive());
+        let others = others.and_then(|()| segment.sync_indexes());
+        segment.index.extend(indexed.offsets);
+        unless_disk_full(others.and_then(|()| {
+            create_index(&segment.index)?;
+            segment.become_inactive()?;
+            segment.sync_indexes()
+        }))
     }
 
     /// Rebuilds the indexes of a segment up to its first invalid batch.
@@ -116,7 +127,7 @@ impl Loader {
         segment: &Arc<Segment>,
         kept: Kept,
         producers: &mut ProducerStates,
-    ) -> Result<Indexed, StorageError> {
+    ) -> Result<IndexBuilder, StorageError> {
         let interval = self.config.index_interval_bytes;
         let mut indexed = index_batches(segment, kept, interval, producers, |batch| {
             let is_good = batch.crc_matches();
@@ -125,10 +136,12 @@ impl Loader {
             }
             is_good
         })?;
-        write_offset_index(segment, std::mem::take(&mut indexed.entries))?;
+        segment.index.extend(std::mem::take(&mut indexed.offsets));
+        let created = create_index(&segment.time_index).and_then(|()| create_index(&segment.index));
+        unless_disk_full(created.and_then(|()| segment.flush_indexes()))?;
         self.report.segments_recovered += 1;
         self.report.bytes_scanned += segment.size_bytes() - kept.position;
-        if indexed.end == segment.size_bytes() {
+        if indexed.position == segment.size_bytes() {
             segment.file()?.release().during("truncate", || segment.log.path())?;
         }
         Ok(indexed)
@@ -144,71 +157,53 @@ impl Loader {
     }
 }
 
-/// How far a segment was indexed.
-struct Indexed {
-    /// The file position and the offset after the last valid batch.
-    end: u64,
-    next_offset: Offset,
-    /// The entries of the offset index, which the caller writes once that file may exist.
-    entries: Vec<OffsetEntry>,
-}
-
-/// Rebuilds the indexes of a segment after the `kept` part, up to the first batch that is not `sound`.
+/// Rebuilds the indexes of a segment in memory, after the `kept` part and up to the first batch that is not `sound`.
+/// The caller adds the entries of the offset index, once that file may exist.
 fn index_batches(
     segment: &Segment,
     kept: Kept,
     interval_bytes: u32,
     producers: &mut ProducerStates,
     mut sound: impl FnMut(&BatchAt<'_>) -> bool,
-) -> Result<Indexed, StorageError> {
+) -> Result<IndexBuilder, StorageError> {
     let context = || segment.log.path();
     let reset = || {
         segment.index.truncate(kept.index)?;
         segment.time_index.truncate(kept.time_index)?;
-        segment.txn_index.truncate(kept.txn_index)?;
-        segment.time_index.create()
+        segment.txn_index.truncate(kept.txn_index)
     };
     reset().during("reset indexes of", context)?;
-    let mut max =
-        kept.max_timestamp.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset });
     let last_indexed = segment.time_index.last().during("read", context)?;
-    let mut last_indexed = last_indexed.map_or(Millis::NONE, |entry| entry.timestamp);
-    let mut since_entry = 0;
-    let mut scan = segment.scan(kept.position, Walk::Bodies)?.until_damage();
-    let next_offset = kept.next_offset.unwrap_or(segment.base_offset);
-    let mut indexed = Indexed { end: kept.position, next_offset, entries: Vec::new() };
-    while let Some(batch) = scan.next()? {
-        let last_offset = batch.header.last_offset();
-        let in_order = batch.header.base_offset >= indexed.next_offset || batch.magic < 2;
-        let fits = i32::try_from(last_offset - segment.base_offset).is_ok();
-        if !in_order || !fits || !sound(&batch) {
-            break;
+    let mut builder = IndexBuilder::new(segment, interval_bytes);
+    builder.position = kept.position;
+    builder.next_offset = kept.next_offset.unwrap_or(segment.base_offset);
+    builder.max_timestamp = kept.max_timestamp.unwrap_or(segment.no_timestamp());
+    builder.last_indexed = last_indexed.map_or(Millis::NONE, |entry| entry.timestamp);
+    let mut aborted = Vec::new();
+    builder.scan(segment, Walk::Bodies, |batch| {
+        let is_sound = sound(batch);
+        if is_sound {
+            aborted.extend(replay_batch(batch, producers));
         }
-        if batch.header.max_timestamp > max.timestamp {
-            max = TimeEntry { timestamp: batch.header.max_timestamp, offset: last_offset };
-        }
-        if since_entry > u64::from(interval_bytes) {
-            indexed.entries.push(OffsetEntry { offset: last_offset, position: batch.position as u32 });
-            if max.timestamp > last_indexed {
-                last_indexed = max.timestamp;
-                segment.time_index.push(max).during("write", context)?;
-            }
-            since_entry = 0;
-        }
-        since_entry += batch.size() as u64;
-        indexed.next_offset = last_offset + 1;
-        indexed.end = batch.position + batch.size() as u64;
-        if let Some(aborted) = replay_batch(&batch, producers) {
-            segment.txn_index.push(aborted).during("write", context)?;
-        }
+        is_sound
+    })?;
+    segment.txn_index.extend(aborted);
+    segment.time_index.extend(std::mem::take(&mut builder.times));
+    match kept.position {
+        0 => segment.set_confirmed_max_timestamp(builder.max_timestamp),
+        _ => segment.set_max_timestamp(builder.max_timestamp),
     }
-    segment.set_max_timestamp(max);
-    Ok(indexed)
+    Ok(builder)
 }
 
-fn write_offset_index(segment: &Segment, entries: Vec<OffsetEntry>) -> Result<(), StorageError> {
-    let written = entries.into_iter().try_for_each(|entry| segment.index.push(entry));
-    written.and_then(|()| segment.index.create()).during("write", || segment.index.file().path())
+fn create_index<E: IndexEntry>(index: &SparseIndex<E>) -> Result<(), StorageError> {
+    index.create().during("create", || index.file().path())
+}
+
+/// Returns how many bytes of a segment may plausibly have no index entry. The index interval restarts with the process,
+/// and a batch may be large.
+pub(super) fn unindexed_bytes_max(index_interval_bytes: u32) -> u64 {
+    2 * u64::from(index_interval_bytes) + 2 * PLAUSIBLE_BATCH_BYTES
 }
 
 /// What of a segment is trusted when the rest is recovered.
@@ -264,15 +259,21 @@ fn trusted_end(
         txn.last_offset >= segment.base_offset && txn.last_offset < recovery_point
     });
     let txn_index = txn_index.during("read", context)?;
+    // The later entries are rebuilt in any case, and must not mislead the check of the time index.
+    segment.index.truncate(index).during("truncate", context)?;
+    if let Some(entry) = last_time
+        && !segment.has_batch_of(entry)?
+    {
+        return Ok(None);
+    }
     // Walk from the last entry to the recovery point; the entry must name the batch that is there. (A time entry comes
     // with every offset entry unless it would say nothing new, so the last one covers all up to here.)
     let start = last.map_or(0, |entry| u64::from(entry.position));
     let mut scan = segment.scan(start, Walk::Headers)?.until_damage();
     let mut position = scan.position();
     let walked_from = position;
-    // The index interval restarts with the process, and a batch may be large.
-    let gap_max = 2 * u64::from(index_interval_bytes) + 2 * PLAUSIBLE_BATCH_BYTES;
-    let mut max = last_time.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset });
+    let gap_max = unindexed_bytes_max(index_interval_bytes);
+    let mut max = last_time.unwrap_or(segment.no_timestamp());
     let mut next_offset = None;
     let mut check = last;
     while let Some(batch) = scan.next()? {
@@ -287,11 +288,14 @@ fn trusted_end(
         }
         next_offset = Some(batch.header.next_offset());
         position = batch.position + batch.size() as u64;
-        if batch.header.max_timestamp > max.timestamp {
-            max = TimeEntry { timestamp: batch.header.max_timestamp, offset: batch.header.last_offset() };
-        }
+        max = max.max_with(&batch.header);
     }
     if check.is_some() || next_offset.is_none() {
+        return Ok(None);
+    }
+    // An index is empty although the batches before the recovery point call for entries.
+    let lacks_offsets = index == 0 && position > 2 * u64::from(index_interval_bytes);
+    if lacks_offsets || index > 0 && time_index == 0 && max.timestamp >= Millis(0) {
         return Ok(None);
     }
     let kept = Kept { position, next_offset, index, time_index, txn_index, max_timestamp: Some(max) };

@@ -53,7 +53,14 @@ impl Log {
         }
         if self.config.retention_ms >= 0 {
             let retention_ms = self.config.retention_ms;
-            count = self.deletable(|segment, _| Ok(now - segment.largest_timestamp()? > retention_ms))?;
+            let is_expired =
+                |segment: &Segment| segment.largest_timestamp().map(|time| now - time > retention_ms);
+            // A confirmation may have to wait for a rebuild, so all are started before the first one is needed.
+            for segment in &self.segments[..self.deletable(|segment, _| is_expired(segment))?] {
+                segment.confirm_max_timestamp()?;
+            }
+            count =
+                self.deletable(|segment, _| Ok(is_expired(segment)? && segment.confirm_max_timestamp()?))?;
             removed += self.delete_prefix(count, now)?;
         }
         Ok(removed)

@@ -7,7 +7,6 @@ use ottla_model::{Millis, Offset};
 
 use super::Log;
 use crate::error::{IoContext, StorageError};
-use crate::index::TimeEntry;
 use crate::names;
 use crate::producer_state::ProducerStates;
 use crate::scan::Walk;
@@ -165,22 +164,9 @@ fn truncate_segment(segment: &Segment, offset: Offset, position: u64) -> Result<
         file.set_len(position)
     };
     truncate().during("truncate", || segment.log.path())?;
-    segment.set_max_timestamp(largest_timestamp_by_scan(segment)?);
+    segment.set_max_timestamp(segment.scan_max_timestamp()?);
     if position == 0 {
         segment.set_first_timestamp(Millis::NONE);
     }
     Ok(())
-}
-
-/// Returns the largest timestamp, from the time index and the batches after its last entry.
-fn largest_timestamp_by_scan(segment: &Segment) -> Result<TimeEntry, StorageError> {
-    let last = segment.time_index.last().during("read", || segment.time_index.file().path())?;
-    let mut max = last.unwrap_or(TimeEntry { timestamp: Millis::NONE, offset: segment.base_offset });
-    let mut scan = segment.scan_from(max.offset, Walk::Headers)?.until_damage();
-    while let Some(batch) = scan.next()? {
-        if batch.header.max_timestamp > max.timestamp {
-            max = TimeEntry { timestamp: batch.header.max_timestamp, offset: batch.header.last_offset() };
-        }
-    }
-    Ok(max)
 }

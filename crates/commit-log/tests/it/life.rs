@@ -504,7 +504,7 @@ fn directories_come_and_go() {
     let next = restarted.delete_log(create(&restarted, &config())).unwrap();
     assert!(next.ends_with("t-0.00000000000000000000000000000003-delete"), "{}", next.display());
     ottla_commit_log::Disk::create_dir(&disk, "/data/lost+found".as_ref()).unwrap();
-    dir.load_all(1, &|_, _| unreachable!(), NOW).unwrap_err();
+    assert!(dir.load_all(1, &|_, _| unreachable!(), NOW).unwrap().logs.is_empty());
 }
 
 /// The cleaner, a truncation and a deletion write the same files, each in its own thread.

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod crash;
+mod derived_files;
 mod gaps;
 mod golden;
 mod invariants;

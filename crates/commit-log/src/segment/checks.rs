@@ -1,0 +1,287 @@
+//! Checks a segment's indexes and batch offsets against its log file when they are used.
+//!
+//! Neither has a checksum. An index entry that does not match its batch is ignored, the lookup scans instead, and the
+//! index is marked for a rebuild (`log::reindex`). A batch whose offsets are outside its segment is corrupt.
+
+use std::io;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use ottla_model::{Millis, Offset};
+use ottla_record::BatchHeader;
+use parking_lot::Mutex;
+
+use super::Segment;
+use crate::error::{IoContext, StorageError};
+use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
+use crate::scan::{BatchScan, OffsetBounds, Walk};
+
+/// How many wrong offset index entries a lookup skips before it scans from the start of the segment.
+const WRONG_ENTRIES_MAX: usize = 8;
+/// How much of a segment the log's writer scans to confirm the largest timestamp. A rebuild does longer scans.
+const CONFIRM_BYTES_MAX: u64 = 8 << 20;
+/// How many separate checked ranges of a segment are remembered.
+const CHECKED_RANGES_MAX: usize = 64;
+
+/// What is known about the integrity of a segment.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    /// The size of the part that was written before the log was loaded, and the offset at which it ends.
+    loaded_bytes: AtomicU64,
+    loaded_end: AtomicI64,
+    /// The ranges of that part whose batch headers have been checked. Each ends at a batch boundary.
+    checked: Mutex<Vec<Range<u64>>>,
+    /// Whether this process may append to the segment. Index entries then become visible before their batches do.
+    is_written: AtomicBool,
+    /// Whether the largest timestamp comes from the batches, and not only from the time index.
+    is_max_confirmed: AtomicBool,
+    /// Whether a rebuild was requested although no index is known to be wrong.
+    wants_rebuild: AtomicBool,
+    /// Whether damage in the log file hides batches from a scan, so that no index can be rebuilt.
+    is_corrupt: AtomicBool,
+}
+
+impl Segment {
+    /// Records that the batches now in the segment were found on disk, and that they end at or before `end`.
+    pub(crate) fn set_loaded(&self, end: Offset) {
+        self.checks.loaded_end.store(end.0, Ordering::Relaxed);
+        self.checks.loaded_bytes.store(self.size_bytes(), Ordering::Release);
+    }
+
+    /// Records that the segment is the active one, possibly after a truncation.
+    pub(crate) fn set_active(&self) {
+        self.checks.is_written.store(true, Ordering::Relaxed);
+        self.checks.loaded_bytes.fetch_min(self.size_bytes(), Ordering::AcqRel);
+    }
+
+    pub(super) fn bounds(&self) -> OffsetBounds {
+        let bytes = self.checks.loaded_bytes.load(Ordering::Acquire);
+        OffsetBounds {
+            bytes,
+            offsets: self.base_offset..Offset(self.checks.loaded_end.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Returns how many of the `len` bytes from the batch at `position` on precede the first corrupt batch header.
+    ///
+    /// Only batches that were found on disk are checked, and each only once.
+    pub(crate) fn intact_len(&self, position: u64, len: usize) -> Result<usize, StorageError> {
+        let end = (position + len as u64).min(self.checks.loaded_bytes.load(Ordering::Acquire));
+        if position >= end {
+            return Ok(len);
+        }
+        let checked = self.checks.checked.lock().iter().find(|range| range.contains(&position)).cloned();
+        let from = checked.map_or(position, |range| range.end);
+        if from >= end {
+            return Ok(len);
+        }
+        let mut scan = self.scan(from, Walk::Headers)?.until_damage();
+        while scan.position() < end && scan.next()?.is_some() {}
+        let mut merged = position..scan.position();
+        let mut checked = self.checks.checked.lock();
+        checked.retain(|range| {
+            let is_apart = range.end < merged.start || merged.end < range.start;
+            if !is_apart {
+                merged = merged.start.min(range.start)..merged.end.max(range.end);
+            }
+            is_apart
+        });
+        if checked.len() == CHECKED_RANGES_MAX {
+            checked.remove(0);
+        }
+        checked.push(merged);
+        Ok(if scan.position() < end { (scan.position() - position) as usize } else { len })
+    }
+
+    /// Returns a scan that starts shortly before the batch that holds `offset`.
+    pub(crate) fn scan_from(&self, offset: Offset, walk: Walk) -> Result<BatchScan, StorageError> {
+        // The last entry is cached, which spares a search when it is the one that is wanted.
+        let mut floor = match offset {
+            Offset::MAX => self.index.last(),
+            _ => self.index.floor(|entry| entry.offset <= offset),
+        };
+        for _ in 0..WRONG_ENTRIES_MAX {
+            let Some(entry) = found_in(&self.index, floor)? else { break };
+            if let Some(scan) = self.scan_at(entry, walk)? {
+                return Ok(scan);
+            }
+            floor = self.index.floor(|earlier| earlier.offset < entry.offset);
+        }
+        self.scan(0, walk)
+    }
+
+    /// Returns a scan from the position of `entry`, or `None` if the entry does not match the batch there.
+    fn scan_at(&self, entry: OffsetEntry, walk: Walk) -> Result<Option<BatchScan>, StorageError> {
+        let is_past_end = u64::from(entry.position) >= self.size_bytes();
+        let mut scan = self.scan(entry.position.into(), walk)?;
+        let matches = scan.peek()?.is_some_and(|(header, magic)| match magic {
+            // Followers of older Apache Kafka versions index several batches at once, by the last offset of all.
+            2 => (self.base_offset..=entry.offset).contains(&header.last_offset()),
+            _ => header.last_offset() == entry.offset,
+        });
+        // The first batch has no entry, so position 0 comes from zeros.
+        let matches = matches && entry.position > 0;
+        let is_in_flight = is_past_end && self.checks.is_written.load(Ordering::Relaxed);
+        if !matches && !is_in_flight {
+            self.index.mark_damaged();
+        }
+        Ok(matches.then_some(scan))
+    }
+
+    /// Returns an offset that no batch before `position` reaches, if the offset index has one.
+    pub(crate) fn offset_after(&self, position: u64) -> Result<Option<Offset>, StorageError> {
+        let beyond = self.index.partition_point(|entry| u64::from(entry.position) < position);
+        let entry = found_in(&self.index, beyond.and_then(|at| self.index.get(at)))?;
+        let Some(entry) = entry.filter(|entry| u64::from(entry.position) >= position) else {
+            return Ok(None);
+        };
+        Ok(self.scan_at(entry, Walk::Headers)?.map(|_| entry.offset))
+    }
+
+    /// Returns the header of the first batch whose last offset is at or after `offset`, unless damage hides it.
+    pub(crate) fn header_at(&self, offset: Offset) -> Result<Option<BatchHeader>, StorageError> {
+        let mut scan = self.scan_from(offset, Walk::Headers)?.until_damage();
+        while let Some(batch) = scan.next()? {
+            if batch.header.last_offset() >= offset {
+                return Ok(Some(batch.header));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a time index entry has the timestamp of the batch that it points to.
+    pub(crate) fn has_batch_of(&self, entry: TimeEntry) -> Result<bool, StorageError> {
+        let header = self.header_at(entry.offset)?;
+        let matches = entry.offset >= self.base_offset
+            && header.is_some_and(|header| header.max_timestamp == entry.timestamp);
+        let is_in_flight = header.is_none() && self.checks.is_written.load(Ordering::Relaxed);
+        if !matches && !is_in_flight {
+            self.time_index.mark_damaged();
+        }
+        Ok(matches)
+    }
+
+    /// Returns an offset up to which every record is older than `timestamp`.
+    pub(super) fn offset_before(&self, timestamp: Millis) -> Result<Offset, StorageError> {
+        match found_in(&self.time_index, self.time_index.floor(|entry| entry.timestamp < timestamp))? {
+            Some(entry) if self.has_batch_of(entry)? => Ok(entry.offset),
+            _ => Ok(self.base_offset),
+        }
+    }
+
+    /// Returns the largest timestamp of a closed segment. It is the last time index entry, if that matches its batch
+    /// and none of the last batches is younger.
+    pub(super) fn read_max_timestamp(&self) -> Result<TimeEntry, StorageError> {
+        let last = found_in(&self.time_index, self.time_index.last())?;
+        let indexed = last.unwrap_or(self.no_timestamp());
+        let matches = last.is_none() || self.has_batch_of(indexed)?;
+        if matches && self.max_timestamp_from(Offset::MAX, indexed)? == indexed {
+            return Ok(indexed);
+        }
+        self.time_index.mark_damaged();
+        let found = self.scan_max_timestamp()?;
+        // If the log file is damaged, the index may be right about batches that the scan did not reach.
+        Ok(if self.is_corrupt() && indexed.timestamp > found.timestamp { indexed } else { found })
+    }
+
+    /// Returns the largest timestamp, from the last time index entry if it is right and from the batches after it.
+    pub(crate) fn scan_max_timestamp(&self) -> Result<TimeEntry, StorageError> {
+        let known = match found_in(&self.time_index, self.time_index.last())? {
+            Some(last) if self.has_batch_of(last)? => last,
+            _ => self.no_timestamp(),
+        };
+        self.max_timestamp_from(known.offset, known)
+    }
+
+    /// Returns the larger of `max` and the timestamps of the batches from `offset` on.
+    fn max_timestamp_from(&self, offset: Offset, mut max: TimeEntry) -> Result<TimeEntry, StorageError> {
+        let size = self.size_bytes();
+        let mut scan = self.scan_from(offset, Walk::Headers)?.until_damage();
+        while let Some(batch) = scan.next()? {
+            max = max.max_with(&batch.header);
+        }
+        if scan.position() < size {
+            self.set_corrupt();
+        }
+        Ok(max)
+    }
+
+    pub(crate) fn no_timestamp(&self) -> TimeEntry {
+        TimeEntry { timestamp: Millis::NONE, offset: self.base_offset }
+    }
+
+    /// Returns whether no batch is younger than [`Self::largest_timestamp`], as retention must know before it deletes
+    /// the segment. If that takes a long scan or turns out false, a rebuild is requested, after which it is true.
+    pub(crate) fn confirm_max_timestamp(&self) -> Result<bool, StorageError> {
+        if self.checks.is_max_confirmed.load(Ordering::Relaxed) || self.is_corrupt() {
+            return Ok(true);
+        }
+        let max = self.max_timestamp()?;
+        let from = self.scan_from(max.offset, Walk::Headers)?.position();
+        if self.size_bytes() - from > CONFIRM_BYTES_MAX {
+            self.request_rebuild();
+            return Ok(false);
+        }
+        let is_confirmed = self.max_timestamp_from(max.offset, max)? == max;
+        if !is_confirmed {
+            self.time_index.mark_damaged();
+        }
+        self.checks.is_max_confirmed.store(is_confirmed, Ordering::Relaxed);
+        Ok(is_confirmed)
+    }
+
+    /// Sets the largest timestamp to one that was computed from the batches.
+    pub(crate) fn set_confirmed_max_timestamp(&self, max: TimeEntry) {
+        self.set_max_timestamp(max);
+        self.checks.is_max_confirmed.store(true, Ordering::Relaxed);
+        self.checks.wants_rebuild.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns whether the entries of the transaction index are in order, and their markers below `end`.
+    pub(crate) fn is_txn_index_plausible(&self, end: Offset) -> Result<bool, StorageError> {
+        let entries = self.txn_index.entries().during("read", || self.txn_index.file().path())?;
+        let is_plausible = |txn: &AbortedTxn| {
+            txn.producer_id.0 >= 0
+                && (self.base_offset..end).contains(&txn.last_offset)
+                && (Offset::ZERO..txn.last_offset).contains(&txn.first_offset)
+                && (Offset::ZERO..=txn.last_offset + 1).contains(&txn.last_stable_offset)
+        };
+        Ok(entries.iter().all(is_plausible) && entries.is_sorted_by(AbortedTxn::precedes))
+    }
+
+    pub(crate) fn request_rebuild(&self) {
+        self.checks.wants_rebuild.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the offset and time indexes should be rebuilt.
+    pub(crate) fn needs_rebuild(&self) -> bool {
+        let is_requested = self.checks.wants_rebuild.load(Ordering::Relaxed);
+        (is_requested || self.index.is_damaged() || self.time_index.is_damaged()) && !self.is_corrupt()
+    }
+
+    pub(super) fn is_corrupt(&self) -> bool {
+        self.checks.is_corrupt.load(Ordering::Relaxed)
+    }
+
+    /// Records that a scan has ended at damage in the log file.
+    pub(crate) fn set_corrupt(&self) {
+        if !self.checks.is_corrupt.swap(true, Ordering::Relaxed) {
+            tracing::error!(path = %self.log.path().display(),
+                "the segment has a corrupt batch; its indexes cannot be checked or rebuilt");
+        }
+    }
+}
+
+/// Returns the result of a lookup in `index`. A file that was removed or shortened has no entries and needs a rebuild.
+fn found_in<E: IndexEntry>(
+    index: &SparseIndex<E>,
+    found: io::Result<Option<E>>,
+) -> Result<Option<E>, StorageError> {
+    match found {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
+            index.mark_damaged();
+            Ok(None)
+        }
+        found => found.during("search", || index.file().path()),
+    }
+}
