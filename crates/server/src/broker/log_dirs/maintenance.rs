@@ -176,16 +176,21 @@ fn run_sync(handle: &Arc<PartitionHandle>, job: SyncJob) {
     });
 }
 
-/// Expires state that the log no longer needs, deletes files whose delay has passed, and syncs if `flush.ms` requires
-/// it.
+/// Expires state that the log no longer needs, deletes files whose delay has passed, syncs if `flush.ms` requires it,
+/// and rebuilds a damaged index.
 fn maintain(handle: &Arc<PartitionHandle>) {
     let jobs = handle.run_blocking(|partition| {
         let now = clock::now();
         partition.log.maintain(now);
         let flush = partition.log.is_flush_due(now).then(|| partition.log.sync_job(SyncKind::Checkpoint));
-        (partition.log.delete_job(now), flush.flatten())
+        (partition.log.delete_job(now), flush.flatten(), partition.log.reindex_job())
     });
-    let Some((delete, flush)) = jobs else { return };
+    let Some((delete, flush, reindex)) = jobs else { return };
+    if let Some(outcome) = reindex.map(|job| job.run())
+        && let Some(Err(error)) = handle.run_blocking(|partition| partition.log.complete_reindex(outcome))
+    {
+        warn!(partition = %handle.name, %error, "cannot rebuild an index");
+    }
     if let Some(job) = flush {
         run_sync(handle, job);
     }
