@@ -624,7 +624,16 @@ fn disposition(
     if is_assigned_here(image, node_id, partition, topic_id) {
         return Disposition::Load(TopicSettings::resolve(layers, &image.configs.topic(&partition.topic)).log);
     }
-    warn!(%partition, "partition is not assigned to this broker: renaming its directory to -stray");
+    let topic = image.topics.by_name(&partition.topic);
+    let registration = topic.and_then(|topic| topic.partitions.get(&partition.partition));
+    match topic.zip(topic_id).filter(|_| registration.is_some_and(|known| known.replicas == [node_id])) {
+        Some((topic, found)) => error!(%partition, %found, expected = %topic.id,
+            "replacing the only replica with an empty log: partition.metadata has another topic id; its directory is \
+             renamed to -stray. Unless the topic was recreated, stop the broker and restore that directory"),
+        None => {
+            warn!(%partition, "partition is not assigned to this broker: renaming its directory to -stray")
+        }
+    }
     Disposition::Stray
 }
 
