@@ -1,6 +1,7 @@
 //! The binary `ottla` as its users see it: arguments in, lines and an exit code out.
 
 mod commands;
+mod damage;
 mod dev;
 mod dump;
 mod format;

@@ -1,0 +1,160 @@
+//! A node starts on a log directory that a crash or an operator has damaged, and serves every record that is left.
+
+use std::fs;
+use std::path::Path;
+
+use rustix::process::Signal;
+
+use crate::node::{Home, Node};
+use crate::{ottla, stderr, stdout};
+
+const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+const CHECKPOINTS: [&str; 3] =
+    ["recovery-point-offset-checkpoint", "log-start-offset-checkpoint", "replication-offset-checkpoint"];
+
+/// Returns the timestamp of the record at `offset`. Every tenth one starts a new segment.
+fn timestamp(offset: i64) -> i64 {
+    1_700_000_000_000 + offset / 10 * 2_000_000 + offset
+}
+
+fn run(node: &Node, arguments: &[&str]) -> String {
+    let output = ottla([arguments, &["--bootstrap-server", node.address()]].concat());
+    assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
+    stdout(&output).to_owned()
+}
+
+/// Writes the offsets 0 to 39 of `orders-0` in four segments, stops the node cleanly, calls `damage` with the log
+/// directory, and starts the node again.
+fn restart_after(home: &Home, damage: impl FnOnce(&Path)) -> Node {
+    let mut node = home.start(&[]);
+    let configs = ["--config", "segment.ms=1000000", "--config", "retention.ms=-1"];
+    run(&node, &[&["topics", "create", "orders", "--partitions", "1"][..], &configs].concat());
+    let line = |offset| format!("{{\"value\":\"{offset:02000}\",\"timestamp\":{}}}\n", timestamp(offset));
+    let records = home.path().join("records");
+    fs::write(&records, (0..40).map(line).collect::<String>()).unwrap();
+    let mut produce = std::process::Command::new(env!("CARGO_BIN_EXE_ottla"));
+    produce.args(["produce", "orders", "--json", "-X", "batch.size=1", "-b", node.address()]);
+    let output = produce.stdin(fs::File::open(records).unwrap()).output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert!(node.stop(Signal::TERM).success());
+    damage(&home.data());
+    home.start(&[])
+}
+
+/// Asserts that the node serves exactly `offsets` and continues at 40, and that it has logged `message`.
+fn assert_serves(mut node: Node, offsets: impl Iterator<Item = i64>, message: &str) {
+    let offsets: Vec<i64> = offsets.collect();
+    let consumed = run(&node, &["consume", "orders", "--until-end", "-f", "%o "]);
+    assert_eq!(consumed, offsets.iter().map(|offset| format!("{offset} ")).collect::<String>());
+    let offset_at = |time: &str| run(&node, &["kafka-get-offsets", "--topic", "orders", "--time", time]);
+    let from_15 = offsets.iter().find(|offset| **offset >= 15).unwrap();
+    assert_eq!(offset_at(&timestamp(15).to_string()), format!("orders:0:{from_15}\n"));
+    assert_eq!(offset_at("latest"), "orders:0:40\n");
+    assert!(node.stop(Signal::TERM).success());
+    assert!(node.log.contains(message) && !node.log.contains("ERROR"), "{}", node.log);
+}
+
+#[test]
+fn segments_after_a_removed_segment_are_served() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        let segment =
+            ["log", "index", "timeindex", "snapshot"].map(|kind| format!("orders-0/{:020}.{kind}", 10));
+        for name in CHECKPOINTS.into_iter().chain([CLEAN_SHUTDOWN]).chain(segment.iter().map(String::as_str))
+        {
+            fs::remove_file(data.join(name)).unwrap();
+        }
+    });
+    assert_serves(node, (0..10).chain(20..40), "offsets are missing after the segment");
+}
+
+#[test]
+fn segments_after_an_emptied_segment_are_served() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        fs::remove_file(data.join(CLEAN_SHUTDOWN)).unwrap();
+        CHECKPOINTS.iter().for_each(|name| fs::write(data.join(name), [0; 64]).unwrap());
+        fs::write(data.join("orders-0/00000000000000000010.log"), []).unwrap();
+    });
+    assert_serves(node, (0..10).chain(20..40), "offsets are missing after the segment");
+}
+
+#[test]
+fn overwritten_index_of_the_active_segment_is_rebuilt() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        let bytes = [0x90, 0x11, 0x22, 0x33, 0x70, 0x11, 0x22, 0x33].repeat(4);
+        fs::write(data.join("orders-0/00000000000000000030.index"), bytes).unwrap();
+    });
+    assert_serves(node, 0..40, "rebuilding an index that does not match");
+}
+
+#[test]
+fn overwritten_index_of_an_older_segment_is_rebuilt_in_the_background() {
+    let home = Home::new();
+    let (index, mut original) = (home.data().join("orders-0/00000000000000000010.index"), Vec::new());
+    let mut node = restart_after(&home, |_| {
+        original = fs::read(&index).unwrap();
+        fs::write(&index, [0, 0, 0, 1, 0, 0, 0, 7]).unwrap();
+    });
+    run(&node, &["consume", "orders", "--until-end", "--offset", "15"]);
+    node.wait_for("rebuilding an index that does not match");
+    assert_serves(node, 0..40, "00000000000000000010.index");
+    assert_eq!(fs::read(&index).unwrap(), original);
+}
+
+#[test]
+fn removed_time_indexes_are_rebuilt() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        for base_offset in [0, 10, 20, 30] {
+            fs::remove_file(data.join(format!("orders-0/{base_offset:020}.timeindex"))).unwrap();
+        }
+    });
+    assert_serves(node, 0..40, "rebuilding a missing or damaged index");
+}
+
+#[test]
+fn empty_partition_metadata_is_rebuilt() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        fs::remove_file(data.join(CLEAN_SHUTDOWN)).unwrap();
+        fs::write(data.join("orders-0/partition.metadata"), []).unwrap();
+    });
+    assert_serves(node, 0..40, "rebuilding a missing or damaged partition.metadata");
+}
+
+#[test]
+fn zeroed_leader_epochs_are_rebuilt() {
+    let home = Home::new();
+    let node = restart_after(&home, |data| {
+        fs::remove_file(data.join(CLEAN_SHUTDOWN)).unwrap();
+        fs::write(data.join("orders-0/leader-epoch-checkpoint"), [0; 8]).unwrap();
+    });
+    assert_serves(node, 0..40, "rebuilding damaged leader epochs");
+}
+
+#[test]
+fn lost_and_found_is_left_alone_by_formatting_and_by_every_start() {
+    let home = Home::new();
+    let foreign = home.data().join("lost+found");
+    fs::create_dir_all(&foreign).unwrap();
+    assert_serves(restart_after(&home, |_| ()), 0..40, "ignoring a directory that is not a partition");
+    assert!(foreign.is_dir());
+}
+
+#[test]
+fn only_replica_with_another_topic_id_becomes_a_stray_with_an_error() {
+    let home = Home::new();
+    let mut node = restart_after(&home, |data| {
+        fs::write(data.join("orders-0/partition.metadata"), "version: 0\ntopic_id: adlO3IE4TquI0hX2pNi26g")
+            .unwrap();
+    });
+    assert_eq!(run(&node, &["kafka-get-offsets", "--topic", "orders"]), "orders:0:0\n");
+    assert!(node.stop(Signal::TERM).success());
+    let is_reported = |line: &str| line.contains("ERROR") && line.contains("replacing the only replica");
+    assert!(node.log.lines().any(is_reported), "{}", node.log);
+    let mut entries = fs::read_dir(home.data()).unwrap().map(|entry| entry.unwrap().path());
+    let stray = entries.find(|path| path.to_string_lossy().ends_with("-stray")).unwrap();
+    assert!(stray.join("00000000000000000030.log").exists());
+}
