@@ -17,6 +17,7 @@ mod needs;
 mod old_brokers;
 mod operations;
 mod readme;
+mod rollback;
 mod scripts;
 mod takeover;
 mod tools;
@@ -47,6 +48,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("readme", readme::TESTS),
     ("wrappers", wrappers::TESTS),
     ("takeover", takeover::TESTS),
+    ("rollback", rollback::TESTS),
     ("crashes", crashes::TESTS),
     ("faults", faults::TESTS),
     ("failures", failures::TESTS),

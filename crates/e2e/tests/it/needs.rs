@@ -21,6 +21,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("clients_suite::cuts_*", Root),
     ("old_brokers::*", ApacheKafka),
     ("takeover::*", ApacheKafka),
+    ("rollback::*", ApacheKafka),
     ("faults::*", Root),
     ("faults::mixed_implementations", ApacheKafka),
     ("failures::*", Root),
