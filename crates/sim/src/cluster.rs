@@ -6,7 +6,7 @@
 //!
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
-//! [`faults`] (injected faults) and [`tamper`] (planted bugs in a broker).
+//! [`faults`] (injected faults), [`scenario`] (scripted faults) and [`tamper`] (planted bugs in a broker).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 
@@ -16,7 +16,9 @@ pub mod host;
 pub mod invariants;
 pub mod ledger;
 pub mod net;
+pub mod scenario;
 pub mod tamper;
 pub mod world;
 
-pub use world::{Report, run};
+pub use scenario::Scenario;
+pub use world::{Report, run, run_scenario};

@@ -43,6 +43,8 @@ enum Kind {
     Cluster,
     /// Each seed in both
     Both,
+    /// Whole nodes with pipelining producers, under each scripted sequence of faults
+    Scenarios,
 }
 
 /// The totals over all seeds.
@@ -56,6 +58,12 @@ impl Sum {
     fn run(&mut self, seed: u64, args: &Args) -> Result<(), Failure> {
         let shows =
             |all: &[PlantedBug]| args.planted_bug.is_none_or(|planted_bug| all.contains(&planted_bug));
+        if args.world == Kind::Scenarios {
+            for scenario in cluster::Scenario::ALL {
+                self.add(cluster::run_scenario(seed, scenario)?);
+            }
+            return Ok(());
+        }
         if args.world != Kind::Cluster && shows(&PlantedBug::OF_QUORUMS) {
             let report = run(seed, args.seconds, args.planted_bug)?;
             let (steps, committed, acknowledged) = &mut self.quorum;
@@ -64,13 +72,16 @@ impl Sum {
             *acknowledged += report.acknowledged;
         }
         if args.world != Kind::Quorum && shows(&PlantedBug::OF_CLUSTERS) {
-            let report = cluster::run(seed, args.seconds as u64, args.planted_bug)?;
-            let cluster::Report { acknowledged, reads, topics, generations, changes, crashes, stops, .. } =
-                report;
-            let counts = [acknowledged, reads, topics, generations, changes, crashes, stops];
-            self.cluster.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+            self.add(cluster::run(seed, args.seconds as u64, args.planted_bug)?);
         }
         Ok(())
+    }
+
+    fn add(&mut self, report: cluster::Report) {
+        let cluster::Report { acknowledged, reads, topics, generations, changes, crashes, stops, .. } =
+            report;
+        let counts = [acknowledged, reads, topics, generations, changes, crashes, stops];
+        self.cluster.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
     }
 }
 

@@ -47,6 +47,8 @@ const MEMBERS: i32 = 3;
 const READERS: [i32; 2] = [2, 1];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const BACKOFF: Duration = Duration::from_millis(50);
+/// How many batches a pipelining producer keeps in flight.
+const IN_FLIGHT_MAX: i64 = 5;
 /// Added to a record's number and topic id, so that segments fill up.
 const PADDING: [u8; 184] = [7; 184];
 
@@ -125,16 +127,30 @@ impl Client {
     }
 
     async fn ask_at<R: Request>(&mut self, node: i32, port: u16, request: &R) -> Option<R::Response> {
-        let mut client = match self.open.remove(&(node, port)) {
-            Some(client) => client,
-            None => {
-                let address = NodeAddress { host: format!("node{node}"), port };
-                NodeClient::connect(&self.rpc, &address, "sim", REQUEST_TIMEOUT).await.ok()?
+        self.ask_all(node, port, std::slice::from_ref(request)).await.pop()
+    }
+
+    /// Sends all requests at once, and returns the responses that arrive before the connection fails.
+    async fn ask_all<R: Request>(&mut self, node: i32, port: u16, requests: &[R]) -> Vec<R::Response> {
+        let mut responses = Vec::new();
+        let exchange = async {
+            let mut client = match self.open.remove(&(node, port)) {
+                Some(client) => client,
+                None => {
+                    let address = NodeAddress { host: format!("node{node}"), port };
+                    NodeClient::connect(&self.rpc, &address, "sim", REQUEST_TIMEOUT).await.ok()?
+                }
+            };
+            requests.iter().try_for_each(|request| client.send(request)).ok()?;
+            while client.in_flight() > 0 {
+                responses.push(client.receive::<R>().await.ok()?);
             }
+            Some(client)
         };
-        let answer = client.call(request).await.ok()?;
-        self.open.insert((node, port), client);
-        Some(answer)
+        if let Some(client) = exchange.await {
+            self.open.insert((node, port), client);
+        }
+        responses
     }
 
     async fn ask_anybody<R: Request>(&mut self, request: &R) -> Option<R::Response> {
@@ -227,47 +243,55 @@ impl Client {
         }
     }
 
-    /// Sends one number after the other, each until it is acknowledged; from 0 on again when the topic is another.
-    pub async fn produce(mut self, partition: i32) {
+    /// Sends one number after the other, each until it is acknowledged, and starts again at 0 when the topic is
+    /// recreated. Up to `in_flight` numbers are unacknowledged at a time, and their timestamps are `step_ms` apart.
+    pub async fn produce(mut self, partition: i32, in_flight: i64, step_ms: i64) {
         let (id, epoch) = self.producer_id().await;
         let (mut topic_id, mut number) = (Uuid::ZERO, 0i64);
-        loop {
+        'send: loop {
             let leader = self.leader(partition).await;
             if self.topic_id != topic_id {
                 (topic_id, number) = (self.topic_id, 0);
             }
-            let mut batch = BatchBuilder::new(Compression::NONE).producer(id, epoch, number as i32);
-            let value = [&number.to_be_bytes()[..], &topic_id.0, &PADDING].concat();
-            batch.append(Millis(1_700_000_000_000 + number), None, Some(&value));
-            let partition_data =
-                vec![PartitionProduceData { index: partition, records: Some(Records::from(batch.build())) }];
-            let topic_data = vec![TopicProduceData { topic_id, partition_data, ..Default::default() }];
-            let request =
-                ProduceRequest { acks: self.acks, timeout_ms: 3000, topic_data, ..Default::default() };
-            let answer = self.ask(leader.id, &request).await;
-            let outcome = answer.as_ref().and_then(|answer| {
-                let partition = answer.responses.first()?.partition_responses.first()?;
-                Some((ErrorCode::from_code(partition.error_code)?, partition.base_offset))
-            });
-            let offset = match outcome {
-                Some((ErrorCode::None, offset)) => offset,
-                Some((ErrorCode::DuplicateSequenceNumber, _)) => -1,
-                Some((code, _)) if !code.is_retriable() => {
-                    let what = format!(
-                        "partition {partition} of {}: number {number} was rejected with {}",
-                        self.topic,
-                        code.name()
-                    );
-                    return lock(&self.ledger).breaks(what);
-                }
-                _ => {
-                    sleep(BACKOFF).await;
-                    self.forget(partition);
-                    continue;
-                }
+            let request = |number: i64| {
+                let mut batch = BatchBuilder::new(Compression::NONE).producer(id, epoch, number as i32);
+                let value = [&number.to_be_bytes()[..], &topic_id.0, &PADDING].concat();
+                batch.append(Millis(1_700_000_000_000 + number * step_ms), None, Some(&value));
+                let records = Some(Records::from(batch.build()));
+                let partition_data = vec![PartitionProduceData { index: partition, records }];
+                let topic_data = vec![TopicProduceData { topic_id, partition_data, ..Default::default() }];
+                ProduceRequest { acks: self.acks, timeout_ms: 3000, topic_data, ..Default::default() }
             };
-            lock(&self.ledger).acknowledged((topic_id, partition), number, offset);
-            number += 1;
+            // A log accepts any sequence from a new producer, so the first batch must not be overtaken.
+            let count = if number == 0 { 1 } else { in_flight };
+            let requests: Vec<ProduceRequest> = (number..number + count).map(request).collect();
+            let mut responses = self.ask_all(leader.id, CLIENT_PORT, &requests).await.into_iter();
+            for _ in 0..count {
+                let outcome = responses.next().and_then(|response| {
+                    let partition = response.responses.first()?.partition_responses.first()?;
+                    Some((ErrorCode::from_code(partition.error_code)?, partition.base_offset))
+                });
+                let offset = match outcome {
+                    Some((ErrorCode::None, offset)) => offset,
+                    Some((ErrorCode::DuplicateSequenceNumber, _)) => -1,
+                    Some((code, _)) if !code.is_retriable() => {
+                        let what = format!(
+                            "partition {partition} of {}: number {number} was rejected with {}",
+                            self.topic,
+                            code.name()
+                        );
+                        return lock(&self.ledger).breaks(what);
+                    }
+                    // The later batches are sent again too, whatever their responses say.
+                    _ => {
+                        sleep(BACKOFF).await;
+                        self.forget(partition);
+                        continue 'send;
+                    }
+                };
+                lock(&self.ledger).acknowledged((topic_id, partition), number, offset);
+                number += 1;
+            }
             self.pause(60).await;
         }
     }
@@ -455,9 +479,22 @@ pub fn tasks(
     let (nodes, controllers) = (*layout.brokers.end(), layout.controllers.clone());
     let mut client = || Client::new(Arc::clone(rpc), nodes, random.number(), Arc::clone(ledger), acks);
     let mut tasks: Vec<std::pin::Pin<Box<dyn Future<Output = ()> + Send>>> = Vec::new();
+    if layout.scenario.is_some() {
+        for partition in 0..PARTITIONS {
+            // With `log.roll.ms`, this step puts about 80 records in a segment.
+            tasks.push(Box::pin(client().produce(partition, IN_FLIGHT_MAX, 100)));
+            tasks.push(Box::pin(client().read(0, partition)));
+        }
+        let mut creator = client();
+        tasks.push(Box::pin(async move {
+            creator.create(TOPIC).await;
+            creator.commit("group-0".to_owned()).await;
+        }));
+        return tasks;
+    }
     for (topic, readers) in [TOPIC, PASSING_TOPIC].into_iter().zip(READERS) {
         for partition in 0..PARTITIONS {
-            tasks.push(Box::pin(client().of(topic).produce(partition)));
+            tasks.push(Box::pin(client().of(topic).produce(partition, 1, 1)));
             for reader in 0..readers {
                 tasks.push(Box::pin(client().of(topic).read(reader, partition)));
             }

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::client::OFFSETS_PARTITIONS;
 use super::net::Net;
+use super::scenario::Scenario;
 use super::tamper::Tamper;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
 use crate::planted_bug::{self, PlantedBug};
@@ -190,6 +191,8 @@ pub struct Layout {
     pub sent_arrives: bool,
     /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
     pub replaces_controllers: bool,
+    /// The script that replaces the random faults and the operator.
+    pub scenario: Option<Scenario>,
 }
 
 impl Layout {
@@ -231,9 +234,10 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
          offsets.topic.replication.factor=3\nnum.recovery.threads.per.data.dir=1\nlog.cleaner.threads=1\n\
          replica.fetch.wait.max.ms=200\nnum.replica.fetchers=2\nlog.roll.ms=8000\n\
          log.cleaner.backoff.ms=1000\ngroup.initial.rebalance.delay.ms=500\n\
-         metadata.log.max.record.bytes.between.snapshots=20000\n{}",
+         metadata.log.max.record.bytes.between.snapshots=20000\n{}{}",
         layout.log_dirs.join(","),
-        if layout.synced { "log.flush.interval.messages=1\n" } else { "" }
+        if layout.synced { "log.flush.interval.messages=1\n" } else { "" },
+        layout.scenario.map_or("", Scenario::properties)
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
     ServerConfig::from_properties(&properties).expect("the configs are valid").0

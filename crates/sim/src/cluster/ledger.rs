@@ -1,7 +1,7 @@
 //! The requests and responses of clients, kept outside the cluster, and checks that the cluster honours them.
 //!
-//! Each partition has one idempotent producer. It sends the numbers from 0 upwards and continues only after an
-//! acknowledgement, so a record's number equals its offset unless something was lost, duplicated or reordered. A record
+//! Each partition has one idempotent producer. It sends the numbers from 0 upwards and retries each until it is
+//! acknowledged, so a record's number equals its offset unless something was lost, duplicated or reordered. A record
 //! also carries its topic id, which distinguishes the remains of a deleted topic from a new topic with the same name.
 
 use std::collections::{BTreeMap, BTreeSet};

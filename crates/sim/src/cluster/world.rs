@@ -17,6 +17,7 @@ use super::faults;
 use super::host::{Driven, Host, Layout};
 use super::invariants::Invariants;
 use super::net::Net;
+use super::scenario::Scenario;
 use crate::planted_bug::PlantedBug;
 use crate::random::Random;
 use crate::world::Failure;
@@ -78,9 +79,23 @@ pub struct World {
 
 /// Runs one seed for the given simulated time, then heals all faults and audits the result.
 pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<Report, Failure> {
+    simulate(seed, planted_bug, None, |world| world.inject_faults(seconds * 1000))
+}
+
+/// Runs one seed with the faults of a scenario, then audits the result.
+pub fn run_scenario(seed: u64, scenario: Scenario) -> Result<Report, Failure> {
+    simulate(seed, None, Some(scenario), |world| scenario.play(world))
+}
+
+fn simulate(
+    seed: u64,
+    planted_bug: Option<PlantedBug>,
+    scenario: Option<Scenario>,
+    faults: impl FnOnce(&mut World) -> Result<(), String>,
+) -> Result<Report, Failure> {
     random::set_for_thread(Some(seed));
-    let mut world = World::new(seed, planted_bug);
-    let outcome = world.run(seconds * 1000);
+    let mut world = World::new(seed, planted_bug, scenario);
+    let outcome = faults(&mut world).and_then(|()| world.heal_and_audit());
     random::set_for_thread(None);
     ottla_runtime::clock::set_for_thread(None);
     if let Err(what) = &outcome {
@@ -105,12 +120,12 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
 }
 
 impl World {
-    fn new(seed: u64, planted_bug: Option<PlantedBug>) -> Self {
+    fn new(seed: u64, planted_bug: Option<PlantedBug>, scenario: Option<Scenario>) -> Self {
         let mut random = Random::new(seed);
         let net = Net::new(random.number(), 3);
         // A separate random stream, so that the rest of the run does not depend on these choices.
         let mut apart = Random::new(!seed);
-        let layout = Layout {
+        let mut layout = Layout {
             brokers: 1..=BROKERS,
             controllers: if random.chance(400) { BROKERS + 1..=BROKERS + 3 } else { 1..=BROKERS },
             release: [None, Some("4.1"), Some("4.2"), Some("4.3")][random.below(4) as usize],
@@ -121,7 +136,17 @@ impl World {
             sent_arrives: apart.chance(500),
             replaces_controllers: apart.chance(500),
             sync_seed: apart.number(),
+            scenario,
         };
+        if scenario.is_some() {
+            // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
+            layout = Layout {
+                controllers: BROKERS + 1..=BROKERS + 1,
+                log_dirs: &["/data"],
+                synced: false,
+                ..layout
+            };
+        }
         let synced = layout.synced;
         // Controllers that are paused together with their brokers fence no broker.
         let is_apart = *layout.controllers.start() > BROKERS;
@@ -129,6 +154,8 @@ impl World {
         let hosts: Vec<Host> =
             layout.hosts().map(|id| Host::format(id, &layout, &net, planted_bug)).collect();
         let ledger = Shared::default();
+        // Only the operator changes the voters.
+        lock(&ledger).all_vote = scenario.is_some();
         let clients = Driven::new(0, 0, 0);
         let rpc = RpcNetwork::over(net.of(CLIENTS));
         let acks = if planted_bug == Some(PlantedBug::AnswerEarly) { 1 } else { -1 };
@@ -158,7 +185,7 @@ impl World {
         }
     }
 
-    fn run(&mut self, ms: u64) -> Result<(), String> {
+    fn inject_faults(&mut self, ms: u64) -> Result<(), String> {
         let mut next_fault_ms = if self.random.chance(300) { 0 } else { QUIET_MS };
         while self.now_ms < ms {
             if self.now_ms >= next_fault_ms {
@@ -167,6 +194,10 @@ impl World {
             }
             self.step()?;
         }
+        Ok(())
+    }
+
+    fn heal_and_audit(&mut self) -> Result<(), String> {
         self.note("all faults are healed".to_owned());
         self.net.heal();
         self.net.set_delay(3);
@@ -196,14 +227,11 @@ impl World {
     }
 
     /// A millisecond.
-    fn step(&mut self) -> Result<(), String> {
+    pub(super) fn step(&mut self) -> Result<(), String> {
         self.now_ms += 1;
         let now = self.now_ms;
         let due: Vec<i32> = self.due.extract_if(.., |(at, _)| *at <= now).map(|(_, id)| id).collect();
-        for id in due {
-            self.note(format!("host {id} starts"));
-            self.hosts[id as usize - 1].start(now);
-        }
+        due.into_iter().for_each(|id| self.start(id));
         let cut: Vec<i32> = self.power_cuts.extract_if(.., |(at, _)| *at <= now).map(|(_, id)| id).collect();
         for id in cut {
             // Back before its session is over.
@@ -288,6 +316,17 @@ impl World {
 
     pub fn crash(&mut self, id: i32, image: CrashImage) {
         self.crash_for(id, image, 9_000);
+    }
+
+    /// Kills a node's process. It stays down until [`Self::start`].
+    pub(super) fn kill(&mut self, id: i32) {
+        self.crash(id, CrashImage::ProcessKilled);
+        self.due.retain(|(_, due)| *due != id);
+    }
+
+    pub(super) fn start(&mut self, id: i32) {
+        self.note(format!("host {id} starts"));
+        self.hosts[id as usize - 1].start(self.now_ms);
     }
 
     /// It comes back within `ms_max`.

@@ -1,12 +1,34 @@
 //! Fixed seeds of the simulation of whole nodes.
 
-use ottla_sim::cluster::{Report, run};
+use ottla_sim::Failure;
+use ottla_sim::cluster::{Report, Scenario, run, run_scenario};
 
 fn clean(seed: u64, seconds: u64) -> Report {
-    run(seed, seconds, None).unwrap_or_else(|failure| {
+    passed(run(seed, seconds, None))
+}
+
+fn passed(outcome: Result<Report, Failure>) -> Report {
+    outcome.unwrap_or_else(|failure| {
         failure.event_log.iter().for_each(|line| println!("{line}"));
-        panic!("seed {seed}: {}", failure.what)
+        panic!("seed {}: {}", failure.seed, failure.what)
     })
+}
+
+#[test]
+fn pipelined_batches_are_recognised_after_the_leader_stops() {
+    assert_eq!(passed(run_scenario(0, Scenario::LeaderStopsWithPendingAcks)).stops, 1);
+}
+
+#[test]
+fn pipelined_batches_are_recognised_after_the_leader_crashes() {
+    assert_eq!(passed(run_scenario(0, Scenario::LeaderCrashesWithPendingAcks)).crashes, 3);
+}
+
+#[test]
+fn replica_that_lost_a_segment_tail_rejoins_the_isr_without_a_hole() {
+    for scenario in [Scenario::SegmentTailIsLost, Scenario::SegmentTailIsLostWithoutMarkers] {
+        assert_eq!(passed(run_scenario(0, scenario)).crashes, 1);
+    }
 }
 
 #[test]

@@ -1,0 +1,138 @@
+//! Scripted faults that random injection is unlikely to produce.
+//!
+//! The producers keep five batches in flight, and their timestamps make segments roll often. A seed still determines
+//! the timing, and the invariants and the final audit are those of every run. Each script fails if the situation that
+//! it is meant to test does not arise.
+
+use std::path::Path;
+
+use ottla_commit_log::disk::{CrashImage, read_file};
+use ottla_commit_log::{Disk, OpenMode, SimDisk, names};
+use ottla_record::Batches;
+
+use super::client::{PARTITIONS, TOPIC};
+use super::world::World;
+
+/// How long a script waits for the cluster to reach a state.
+const WAIT_MS_MAX: u64 = 30_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// The followers die, and the leader shuts down with pipelined batches that wait for them.
+    LeaderStopsWithPendingAcks,
+    /// As above, but the leader is killed after it has written a producer snapshot.
+    LeaderCrashesWithPendingAcks,
+    /// A power failure takes the last batches of an inactive segment from a broker, but not the later segments.
+    SegmentTailIsLost,
+    /// As above, but the directory has no record of the rolls, as when Apache Kafka wrote it.
+    SegmentTailIsLostWithoutMarkers,
+}
+
+impl Scenario {
+    pub const ALL: [Self; 4] = [
+        Self::LeaderStopsWithPendingAcks,
+        Self::LeaderCrashesWithPendingAcks,
+        Self::SegmentTailIsLost,
+        Self::SegmentTailIsLostWithoutMarkers,
+    ];
+
+    /// Returns the lines that the scenario adds to each node's properties.
+    pub fn properties(self) -> &'static str {
+        match self {
+            Self::LeaderCrashesWithPendingAcks => "log.flush.interval.ms=1\n",
+            _ => "",
+        }
+    }
+
+    /// Injects the scenario's faults into a new cluster.
+    pub(super) fn play(self, world: &mut World) -> Result<(), String> {
+        wait(world, "every partition has three segments", |world| {
+            world.is_whole()
+                && (0..PARTITIONS).all(|partition| segments(&world.hosts[0].disk, partition).len() >= 3)
+        })?;
+        let partition = world.random.below(PARTITIONS.into()) as i32;
+        let image = world.hosts[0].node().ok_or("host 1 is down")?.image().clone();
+        let leader =
+            image.topics.by_name(TOPIC).ok_or("the topic is missing")?.partitions[&partition].leader.0;
+        match self {
+            Self::LeaderStopsWithPendingAcks | Self::LeaderCrashesWithPendingAcks => {
+                self.restart_with_pending_acks(world, leader, partition)
+            }
+            Self::SegmentTailIsLost | Self::SegmentTailIsLostWithoutMarkers => self.lose_tails(world, leader),
+        }
+    }
+
+    fn restart_with_pending_acks(self, world: &mut World, leader: i32, partition: i32) -> Result<(), String> {
+        let followers = || (1..=3).filter(move |id| *id != leader);
+        followers().for_each(|id| world.kill(id));
+        // The controller fences the followers. The producer's requests time out, and it retries them in vain.
+        wait_ms(world, 5_000)?;
+        let node = world.hosts[leader as usize - 1].node().ok_or("the leader is down")?;
+        let handle =
+            node.broker().partitions.by_name(TOPIC, partition).map_err(|code| code.name().to_owned())?;
+        let (committed, end) = (handle.view().high_watermark(), handle.view().log_end_offset());
+        let is_checkpointed = handle.view().recovery_point() == end;
+        drop((handle, node));
+        if end - committed < 2 || self == Self::LeaderCrashesWithPendingAcks && !is_checkpointed {
+            return Err(format!(
+                "the scenario missed: the leader ends at {end} and has committed {committed}"
+            ));
+        }
+        match self {
+            Self::LeaderCrashesWithPendingAcks => world.crash(leader, CrashImage::ProcessKilled),
+            _ => world.stop(leader),
+        }
+        wait(world, "the leader is back", |world| world.hosts[leader as usize - 1].node().is_some())?;
+        followers().for_each(|id| world.start(id));
+        Ok(())
+    }
+
+    /// The broker leads one partition and follows the others, and loses a tail of each.
+    fn lose_tails(self, world: &mut World, id: i32) -> Result<(), String> {
+        world.kill(id);
+        let disk = world.hosts[id as usize - 1].disk.clone();
+        for partition in 0..PARTITIONS {
+            let dir = Path::new("/data").join(format!("{TOPIC}-{partition}"));
+            let segments = segments(&disk, partition);
+            let segment = dir.join(&segments[world.random.below(segments.len() as i64 - 1) as usize]);
+            let bytes = read_file(&disk, &segment).map_err(|error| error.to_string())?;
+            let sizes: Vec<usize> =
+                Batches::new(bytes.into()).flatten().map(|batch| batch.bytes.len()).collect();
+            let kept: usize = sizes[..world.random.below(sizes.len() as i64) as usize].iter().sum();
+            world.note(format!("{} of host {id} is cut to {kept} bytes", segment.display()));
+            let lose = || {
+                disk.open(&segment, OpenMode::ReadWrite)?.set_len(kept as u64)?;
+                let markers =
+                    disk.list(&dir)?.into_iter().filter(|file| file.name.ends_with(names::UNSYNCED));
+                let mut removed = markers.filter(|_| self == Self::SegmentTailIsLostWithoutMarkers);
+                removed.try_for_each(|marker| disk.remove_file(&dir.join(marker.name)))
+            };
+            lose().map_err(|error| error.to_string())?;
+        }
+        let down_ms = world.random.below(5_000) as u64;
+        wait_ms(world, down_ms)?;
+        world.start(id);
+        Ok(())
+    }
+}
+
+/// Returns the names of a partition's segments.
+fn segments(disk: &SimDisk, partition: i32) -> Vec<String> {
+    let files = disk.list(&Path::new("/data").join(format!("{TOPIC}-{partition}"))).unwrap_or_default();
+    files.into_iter().map(|file| file.name).filter(|name| name.ends_with(names::LOG)).collect()
+}
+
+fn wait_ms(world: &mut World, ms: u64) -> Result<(), String> {
+    (0..ms).try_for_each(|_| world.step())
+}
+
+fn wait(world: &mut World, what: &str, is_reached: impl Fn(&World) -> bool) -> Result<(), String> {
+    let deadline = world.now_ms + WAIT_MS_MAX;
+    while !is_reached(world) {
+        if world.now_ms >= deadline {
+            return Err(format!("the scenario timed out waiting until {what}"));
+        }
+        wait_ms(world, 10)?;
+    }
+    Ok(())
+}
