@@ -226,7 +226,7 @@ fn trusted_end(
 ) -> Result<Option<(Offset, Kept)>, StorageError> {
     let size = segment.size_bytes();
     let context = || segment.log.path();
-    if recovery_point <= segment.base_offset || size == 0 {
+    if recovery_point <= segment.base_offset || size == 0 || !segment.is_txn_index_plausible(Offset::MAX)? {
         return Ok(None);
     }
     let mut last: Option<OffsetEntry> = None;
@@ -293,9 +293,12 @@ fn trusted_end(
     if check.is_some() || next_offset.is_none() {
         return Ok(None);
     }
-    // An index is empty although the batches before the recovery point call for entries.
-    let lacks_offsets = index == 0 && position > 2 * u64::from(index_interval_bytes);
-    if lacks_offsets || index > 0 && time_index == 0 && max.timestamp >= Millis(0) {
+    // An index lacks entries that the batches before the recovery point call for.
+    let lacks_entries = match last {
+        Some(_) => segment.has_younger_batch(last_time.unwrap_or(segment.no_timestamp()), start)?,
+        None => position > 2 * u64::from(index_interval_bytes),
+    };
+    if lacks_entries {
         return Ok(None);
     }
     let kept = Kept { position, next_offset, index, time_index, txn_index, max_timestamp: Some(max) };

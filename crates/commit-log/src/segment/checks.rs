@@ -18,6 +18,8 @@ use crate::scan::{BatchScan, OffsetBounds, Walk};
 
 /// How many wrong offset index entries a lookup skips before it scans from the start of the segment.
 const WRONG_ENTRIES_MAX: usize = 8;
+/// How much of a segment after its last time index entry is checked for younger batches when the entry is first used.
+const SPOT_CHECK_BYTES_MAX: u64 = 1 << 20;
 /// How much of a segment the log's writer scans to confirm the largest timestamp. A rebuild does longer scans.
 const CONFIRM_BYTES_MAX: u64 = 8 << 20;
 /// How many separate checked ranges of a segment are remembered.
@@ -170,13 +172,19 @@ impl Segment {
     }
 
     /// Returns the largest timestamp of a closed segment. It is the last time index entry, if that matches its batch
-    /// and none of the last batches is younger.
+    /// and none of the nearby or last batches is younger.
     pub(super) fn read_max_timestamp(&self) -> Result<TimeEntry, StorageError> {
         let last = found_in(&self.time_index, self.time_index.last())?;
         let indexed = last.unwrap_or(self.no_timestamp());
         let matches = last.is_none() || self.has_batch_of(indexed)?;
-        if matches && self.max_timestamp_from(Offset::MAX, indexed)? == indexed {
-            return Ok(indexed);
+        if matches {
+            let mut scan = self.scan_from(indexed.offset, Walk::Headers)?;
+            if self.size_bytes().saturating_sub(scan.position()) > SPOT_CHECK_BYTES_MAX {
+                scan = self.scan_from(Offset::MAX, Walk::Headers)?;
+            }
+            if self.max_timestamp_in(scan, indexed)? == indexed {
+                return Ok(indexed);
+            }
         }
         self.time_index.mark_damaged();
         let found = self.scan_max_timestamp()?;
@@ -190,13 +198,27 @@ impl Segment {
             Some(last) if self.has_batch_of(last)? => last,
             _ => self.no_timestamp(),
         };
-        self.max_timestamp_from(known.offset, known)
+        self.max_timestamp_in(self.scan_from(known.offset, Walk::Headers)?, known)
     }
 
-    /// Returns the larger of `max` and the timestamps of the batches from `offset` on.
-    fn max_timestamp_from(&self, offset: Offset, mut max: TimeEntry) -> Result<TimeEntry, StorageError> {
-        let size = self.size_bytes();
-        let mut scan = self.scan_from(offset, Walk::Headers)?.until_damage();
+    /// Returns whether a batch after `entry` and up to the one at `position` is younger, which means that the time
+    /// index has lost entries. Distant batches are not checked.
+    pub(crate) fn has_younger_batch(&self, entry: TimeEntry, position: u64) -> Result<bool, StorageError> {
+        let mut scan = self.scan_from(entry.offset, Walk::Headers)?.until_damage();
+        if position.saturating_sub(scan.position()) > SPOT_CHECK_BYTES_MAX {
+            scan = self.scan(position, Walk::Headers)?.until_damage();
+        }
+        while let Some(batch) = scan.next()?.filter(|batch| batch.position <= position) {
+            if batch.header.max_timestamp > entry.timestamp {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the larger of `max` and the timestamps of the batches in `scan`.
+    fn max_timestamp_in(&self, scan: BatchScan, mut max: TimeEntry) -> Result<TimeEntry, StorageError> {
+        let (size, mut scan) = (self.size_bytes(), scan.until_damage());
         while let Some(batch) = scan.next()? {
             max = max.max_with(&batch.header);
         }
@@ -217,12 +239,12 @@ impl Segment {
             return Ok(true);
         }
         let max = self.max_timestamp()?;
-        let from = self.scan_from(max.offset, Walk::Headers)?.position();
-        if self.size_bytes() - from > CONFIRM_BYTES_MAX {
+        let scan = self.scan_from(max.offset, Walk::Headers)?;
+        if self.size_bytes().saturating_sub(scan.position()) > CONFIRM_BYTES_MAX {
             self.request_rebuild();
             return Ok(false);
         }
-        let is_confirmed = self.max_timestamp_from(max.offset, max)? == max;
+        let is_confirmed = self.max_timestamp_in(scan, max)? == max;
         if !is_confirmed {
             self.time_index.mark_damaged();
         }

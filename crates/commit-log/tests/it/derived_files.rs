@@ -135,20 +135,31 @@ fn retention_confirms_the_age_of_a_segment() {
     let name = FIRST_TIME_INDEX;
     assert_rebuilt(&original, name, "35 years earlier", |disk| flip(disk, name, last_entry + 2, 0));
     assert_rebuilt(&original, name, "emptied", |disk| write(disk, name, &[]));
+}
 
-    // The youngest batch is in the middle of the segment, and the time index has lost its entry.
-    let (disk, dir, mut log) = new_log(&ten_per_segment());
-    for n in 0..11 {
-        append(&mut log, batch(1, 50, if n == 5 { NOW.0 } else { NOW.0 - 100_000 }));
+/// The youngest batch is in the middle of the segment, and the time index has lost its entry.
+#[test]
+fn time_index_that_lost_entries_hides_no_batch_and_expires_no_segment() {
+    // Only retention reads past the first MiB after the last entry.
+    for value_bytes in [50, 200_000] {
+        let config = LogConfig { retention_ms: 60_000, index_interval_bytes: 200, ..config() };
+        let (original, dir, mut log) = new_log(&config);
+        for n in 0..11 {
+            append(&mut log, batch(1, value_bytes, if n == 5 { NOW.0 } else { NOW.0 - 100_000 }));
+        }
+        log.set_high_watermark(Offset(11));
+        stop(&dir, log);
+        write(&original, FIRST_TIME_INDEX, &read(&original, FIRST_TIME_INDEX)[..12]);
+        for disk in clean_and_unclean(&original) {
+            let mut log = restart(&disk, &config).2;
+            assert_eq!(log.apply_retention(NOW).unwrap(), 0);
+            assert_eq!(log.reindex_job().is_some(), value_bytes > 50);
+            reindex(&mut log);
+            assert_eq!(log.offset_for_timestamp(NOW).unwrap(), Some((NOW, Offset(5))));
+            assert_eq!(log.apply_retention(NOW).unwrap(), 0);
+            assert_eq!(log.apply_retention(NOW + 60_001).unwrap(), 1);
+        }
     }
-    log.set_high_watermark(Offset(11));
-    stop(&dir, log);
-    write(&disk, name, &read(&disk, name)[..12]);
-    let mut log = restart(&disk, &ten_per_segment()).2;
-    assert_eq!(log.apply_retention(NOW).unwrap(), 0);
-    reindex(&mut log);
-    assert_eq!(log.apply_retention(NOW).unwrap(), 0);
-    assert_eq!(log.apply_retention(NOW + 60_001).unwrap(), 2);
 }
 
 #[test]
