@@ -8,7 +8,7 @@
 //! - A roll leaves an empty marker file, named after the old segment and its size, until that segment is synced. A
 //!   segment that is shorter than its marker says has a *lost tail*, which a leader may truncate too.
 //!
-//! Markers also carry an unconfirmed gap across restarts.
+//! A marker with the segment's actual size carries an unconfirmed gap across restarts.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -92,10 +92,9 @@ impl Loader {
         let mut gaps = Gaps::default();
         for pair in self.segments.windows(2) {
             let (segment, next_base) = (&pair[0], pair[1].base_offset);
-            let markers = self.roll_markers.iter().filter(|marker| marker.base_offset == segment.base_offset);
-            let rolled_size = markers.map(|marker| marker.size_bytes).max();
             let was_synced = self.options.clean || next_base <= self.options.recovery_point;
-            if next_base <= log_start.max(cleaned_below) || was_synced && rolled_size.is_none() {
+            let is_marked = self.roll_markers.contains(&RollMarker::of(segment));
+            if next_base <= log_start.max(cleaned_below) || was_synced && !is_marked {
                 continue;
             }
             let end = segment.last_header()?.map_or(segment.base_offset, |last| last.next_offset());
@@ -103,7 +102,11 @@ impl Loader {
                 continue;
             }
             let (end, path) = (end.max(log_start), segment.log.path());
-            if rolled_size.is_some_and(|size| size > segment.size_bytes()) {
+            let was_longer = |marker: &RollMarker| {
+                marker.base_offset == segment.base_offset && marker.size_bytes > segment.size_bytes()
+            };
+            // Apache Kafka does not remove markers, so one before the recovery point may be arbitrarily old.
+            if !was_synced && self.roll_markers.iter().any(was_longer) {
                 tracing::warn!(path = %path.display(), from = %end, to = %next_base,
                     "offsets are missing: the end of the segment was lost before it was synced");
                 gaps.lost_tail.get_or_insert(end);

@@ -82,7 +82,7 @@ fn unconfirmed_gap_survives_checkpoints_and_restarts() {
         let (disk, dir, log) = restart(&disk.crash(CrashImage::LoseUnsynced), &ten_per_segment());
         stop(&dir, log);
         let (disk, dir, mut log) = restart(&disk, &ten_per_segment());
-        assert_eq!((log.unconfirmed_gap(), log.lost_tail().is_some()), (Some(Offset(15)), has_markers));
+        assert_eq!((log.unconfirmed_gap(), log.lost_tail()), (Some(Offset(15)), None));
         log.become_leader(LeaderEpoch(1));
         stop(&dir, log);
         assert_eq!(restart(&disk, &ten_per_segment()).2.unconfirmed_gap(), None);
@@ -97,6 +97,20 @@ fn sync_removes_the_markers_and_confirms_earlier_gaps() {
     assert_eq!(markers(&disk).len(), 0);
     disk.remove_file(&path_of(SECOND_SEGMENT)).unwrap();
     assert_eq!(restart(&disk, &ten_per_segment()).2.unconfirmed_gap(), None);
+}
+
+/// Apache Kafka has run on the directory in the meantime, and has compacted the segment.
+#[test]
+fn marker_of_a_segment_before_the_recovery_point_proves_nothing() {
+    let (disk, dir, mut log) = four_segments();
+    let stale = markers(&disk);
+    checkpoint(&dir, &mut log);
+    stale.iter().for_each(|name| write(&disk, name, &[]));
+    lose_tail(&disk);
+    let (disk, dir, log) = restart(&disk, &ten_per_segment());
+    assert_eq!((log.unconfirmed_gap(), log.lost_tail()), (None, None));
+    stop(&dir, log);
+    assert_eq!(markers(&disk).len(), 0);
 }
 
 #[test]

@@ -170,8 +170,9 @@ fn recovery_rebuilds_indexes_epochs_and_snapshots_to_the_byte() {
                 fs::remove_file(file.path()).unwrap();
             }
         }
-        let log_start = "log-start-offset-checkpoint";
-        fs::copy(golden().join("dirs/clean-stop").join(log_start), temp.path().join(log_start)).unwrap();
+        for name in [checkpoint::LOG_START_CHECKPOINT, checkpoint::CLEANER_CHECKPOINT] {
+            fs::copy(golden().join("dirs/clean-stop").join(name), temp.path().join(name)).unwrap();
+        }
         let log_dir = open_dir(RealDisk, temp.path());
         let mut log = load_dir(&log_dir, &config).logs.pop().unwrap();
         assert_expected(path, &read_all(&log.view(), log.log_start_offset(), 1 << 20));
