@@ -39,7 +39,9 @@ impl Scenario {
     /// Returns the lines that the scenario adds to each node's properties.
     pub fn properties(self) -> &'static str {
         match self {
-            Self::LeaderCrashesWithPendingAcks => "log.flush.interval.ms=1\n",
+            Self::LeaderCrashesWithPendingAcks => {
+                "log.flush.interval.ms=1\nlog.flush.offset.checkpoint.interval.ms=1\n"
+            }
             _ => "",
         }
     }

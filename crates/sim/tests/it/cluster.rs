@@ -26,9 +26,12 @@ fn pipelined_batches_are_recognised_after_the_leader_crashes() {
 
 #[test]
 fn replica_that_lost_a_segment_tail_rejoins_the_isr_without_a_hole() {
-    for scenario in [Scenario::SegmentTailIsLost, Scenario::SegmentTailIsLostWithoutMarkers] {
-        assert_eq!(passed(run_scenario(0, scenario)).crashes, 1);
-    }
+    assert_eq!(passed(run_scenario(0, Scenario::SegmentTailIsLost)).crashes, 1);
+}
+
+#[test]
+fn replica_that_lost_a_segment_tail_under_apache_kafka_rejoins_the_isr_without_a_hole() {
+    assert_eq!(passed(run_scenario(0, Scenario::SegmentTailIsLostWithoutMarkers)).crashes, 1);
 }
 
 #[test]
