@@ -18,7 +18,8 @@ fn timestamp(offset: i64) -> i64 {
 }
 
 fn run(node: &Node, arguments: &[&str]) -> String {
-    let output = ottla([arguments, &["--bootstrap-server", node.address()]].concat());
+    let option = if arguments[0].starts_with("kafka-") { "--bootstrap-server" } else { "--bootstrap" };
+    let output = ottla([arguments, &[option, node.address()]].concat());
     assert!(output.status.success(), "{arguments:?}: {}", stderr(&output));
     stdout(&output).to_owned()
 }
