@@ -205,6 +205,14 @@ impl Loader {
             }
             None => self.options.log_start,
         };
+        if let Some(last) = self.segments.last()
+            && self.options.clean
+            && end != self.options.recovery_point
+            && contiguous_end(last)? == self.options.recovery_point
+        {
+            // The base offset of the last batch is damaged, and must not move the log end.
+            end = self.options.recovery_point;
+        }
         if end < self.options.log_start && self.options.clean && self.options.recovery_point == end {
             // The log ends where the clean shutdown left it, so the checkpoint is wrong.
             tracing::warn!(%partition, log_end = %end, log_start = %self.options.log_start,
@@ -304,12 +312,11 @@ impl Loader {
         log.shared.dirty_bytes.store(report.bytes_scanned, Ordering::Relaxed);
         log.shared.epochs.store(Arc::new(log.epochs.clone()));
         log.set_gaps(gaps);
-        let is_unchanged = report.segments_recovered == 0 && gaps.lost_tail.is_none();
         match producers {
             Some(producers) => log.producers = producers,
             // A clean shutdown leaves a snapshot unless there never was a producer. If the indexes were deleted, the
             // snapshot may have been deleted too.
-            None if self.options.clean && log.snapshots.is_empty() && is_unchanged => {}
+            None if self.options.clean && log.snapshots.is_empty() && report.segments_recovered == 0 => {}
             None => log.rebuild_producers(self.options.now)?,
         }
         log.remove_stray_snapshots()?;
@@ -472,6 +479,19 @@ pub(crate) fn next_offset(segment: &Segment) -> Result<Offset, StorageError> {
     Ok(next)
 }
 
+/// Returns the offset at which a segment would end if its last batch directly followed the one before.
+fn contiguous_end(segment: &Segment) -> Result<Offset, StorageError> {
+    let last_entry = segment.index.last().during("read", || segment.index.file().path())?;
+    let before_last = last_entry.map_or(segment.base_offset, |entry| entry.offset + -1);
+    let mut scan = segment.scan_from(before_last, Walk::Headers)?.until_damage();
+    let (mut next, mut end) = (segment.base_offset, segment.base_offset);
+    while let Some(batch) = scan.next()? {
+        end = Offset(next.0.saturating_add(i64::from(batch.header.last_offset_delta) + 1));
+        next = batch.header.next_offset();
+    }
+    Ok(end)
+}
+
 /// Ignores a failure to write derived data to a full disk. The data stays in memory, or is derived again.
 pub(super) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
     match &written {
@@ -497,7 +517,7 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
     text.map_err(|_| StorageError::corrupt(path, "not UTF-8"))
 }
 
-/// Like [`read_text`], for a file whose damage is tolerated: bytes that are not UTF-8 are left for its parser to reject.
+/// Like [`read_text`], for a file whose damage is tolerated: its parser rejects the bytes that are not UTF-8.
 pub(crate) fn read_lossy(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
     Ok(read_if_there(disk, path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }

@@ -315,6 +315,19 @@ fn batch_outside_the_offsets_of_its_segment_is_reported_as_corrupt() {
 }
 
 #[test]
+fn damaged_base_offset_of_the_last_batch_does_not_move_the_log_end() {
+    // Offset 39 becomes 4135 or 7.
+    for (byte, bit) in [(6, 4), (7, 5)] {
+        let disk = closed_log();
+        flip(&disk, "00000000000000000030.log", 9 * batch_bytes() + byte, bit);
+        let mut log = restart(&disk, &ten_per_segment()).2;
+        let error = log.view().read(Offset(39), Offset(40), 1, FirstBatch::Whole).unwrap_err();
+        assert_eq!(error.error_code(), ErrorCode::CorruptMessage);
+        assert_eq!(append(&mut log, batch(1, 1, 0)).base_offset, Offset(40));
+    }
+}
+
+#[test]
 fn foreign_directories_and_files_are_left_alone() {
     let disk = closed_log();
     for dir in ["lost+found", "backup-2024", "t-0.bak", "old-1.to-delete", "t-0/old.deleted"] {
