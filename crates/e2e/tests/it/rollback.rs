@@ -13,7 +13,7 @@ use crate::Named;
 pub const TESTS: &[Named] = &[("retries", retries)];
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The topics, each with its `segment.ms`. The batches are a second apart, so the second topic rolls among the last five.
+/// The topics, each with its `segment.ms`. The batches are a second apart, so the second topic rolls every third.
 const TOPICS: [(&str, &str); 2] = [("one-segment", "3600000"), ("rolled", "2500")];
 
 fn retries() -> Result<()> {
