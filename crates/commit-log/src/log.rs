@@ -359,12 +359,13 @@ impl Log {
         }
         old.become_inactive()?;
         self.mark_roll()?;
-        self.write_snapshot()?;
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, base_offset, now)?);
         self.names.changed();
         self.segments.push(segment.clone());
         self.publish_segments();
-        self.activate(segment, base_offset)
+        self.activate(segment, base_offset)?;
+        // This comes last, because a snapshot at which no segment begins is evidence that the log was synced.
+        self.write_snapshot()
     }
 
     /// Writes a producer snapshot at the log end, unless there is one (not synced).
