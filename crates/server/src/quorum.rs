@@ -7,14 +7,16 @@
 pub mod batches;
 mod committed;
 mod driver;
+mod log_check;
 pub mod peers;
 pub mod snapshot;
 pub mod snapshots;
-mod state_file;
+pub mod state_file;
 pub mod wire;
 
 pub use committed::Committed;
 pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
+pub use log_check::open_log;
 
 use ottla_raft::{Endpoint, VersionRange};
 

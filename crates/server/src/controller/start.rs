@@ -24,7 +24,7 @@ use crate::metadata::{MetadataHandle, MetadataLoader};
 use crate::quorum::peers::{OutcomeCallback, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
 use crate::quorum::wire::ask::Requester;
-use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints};
+use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints, open_log};
 use crate::storage::Directories;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
@@ -129,9 +129,9 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     };
     let log_dir = &options.directories.metadata.log_dir;
     let disk = log_dir.shared_disk();
-    let log = log_dir.open_metadata_log(log_config, now)?;
     let configured_voters = configured_voters(config);
     let raft = raft_config(options);
+    let log = open_log(log_dir, log_config, &raft, now)?;
     let listener = raft.listener.clone();
     let (driver, mut recovered) =
         Driver::open(DriverOptions { config: raft, configured_voters, disk, log }, now)?;

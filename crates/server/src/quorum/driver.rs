@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_commit_log::disk::{read_file, write_file_atomically};
 use ottla_commit_log::{
-    AppendError, Disk, DiskFile, FirstBatch, IoContext, Log, LogView, OpenMode, ReadError, ReadLimit,
-    StorageError, SyncJob, SyncKind, SyncOutcome,
+    AppendError, Disk, DiskFile, IoContext, Log, LogView, OpenMode, ReadError, StorageError, SyncJob,
+    SyncKind, SyncOutcome,
 };
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -26,6 +26,7 @@ use ottla_record::{Batch, Batches};
 
 use super::batches::{self, BatchDataError, ControlData};
 use super::committed::{Committed, FollowerBatch, read_batches};
+use super::log_check;
 use super::snapshot::{self, SnapshotContent, SnapshotError, SnapshotId};
 use super::state_file::{self, StateFileError};
 use super::wire::Reply;
@@ -38,7 +39,7 @@ pub struct DriverOptions {
     /// `controller.quorum.voters`, for a quorum without voters in its log.
     pub configured_voters: VoterSet,
     pub disk: Arc<dyn Disk>,
-    /// Opened, and recovered in full: every batch's checksum is good.
+    /// The log as [`open_log`](super::open_log) returned it.
     pub log: Log,
 }
 
@@ -107,6 +108,8 @@ pub struct Driver {
     download: Option<Download>,
     replies: Vec<(Token, Reply)>,
     requests: Vec<Outgoing>,
+    /// Whether damage that a fetch ran into has been logged.
+    is_damage_reported: bool,
 }
 
 impl Driver {
@@ -137,12 +140,13 @@ impl Driver {
         let last_epoch = log.latest_epoch().map_or(LeaderEpoch(0), |entry| entry.epoch);
         let ahead = newest.is_some_and(|id| (id.epoch, id.end) > (last_epoch, log.log_end_offset()));
         if ahead {
+            log_check::prepare_truncation(&*disk, &directory, start)?;
             log.truncate_fully_and_start_at(start, now)?;
         }
         if log.log_start_offset() > start {
             return Err(QuorumError::SnapshotMissing { start: log.log_start_offset() });
         }
-        let undelivered = read_log(&log, start, &mut history)?;
+        let undelivered = read_log(&*disk, &log, start, &mut history)?;
 
         let state_path = directory.join(state_file::FILE);
         let stored = match read_file(&*disk, &state_path) {
@@ -170,6 +174,7 @@ impl Driver {
             download: None,
             replies: Vec::new(),
             requests: Vec::new(),
+            is_damage_reported: false,
         };
         Ok((driver, recovered))
     }
@@ -284,10 +289,13 @@ impl Driver {
     /// Stops leading and makes the log durable with its indexes, for a clean stop.
     pub fn close(&mut self, now: Millis) -> Result<(), QuorumError> {
         self.resign(now)?;
-        if let Some(job) = self.log.sync_job(SyncKind::Checkpoint) {
-            self.log.complete_sync(job.run())?;
-        }
-        Ok(())
+        // The next start takes the checkpoint's producer snapshot as proof that the batches before it were synced.
+        self.sync(SyncKind::Commit)?;
+        Ok(self.sync(SyncKind::Checkpoint)?)
+    }
+
+    fn sync(&mut self, kind: SyncKind) -> Result<(), StorageError> {
+        self.log.sync_job(kind).map_or(Ok(()), |job| self.log.complete_sync(job.run()))
     }
 
     pub fn raft(&self) -> &Raft {
@@ -339,6 +347,7 @@ impl Driver {
             }
             if let Some(offset) = truncate {
                 self.truncate(now, offset)?;
+                events.push_back(Event::Flushed { end: self.log.synced_offset() });
             }
             for append in &append {
                 if let Body::Control(records) = &append.body {
@@ -502,6 +511,7 @@ impl Driver {
         let named = self.directory.join(id.file_name());
         self.disk.rename(&path, &named).during("rename", || path.clone())?;
         self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
+        log_check::prepare_truncation(&*self.disk, &self.directory, id.end)?;
         self.log.truncate_fully_and_start_at(id.end, now)?;
         prune_snapshots(&*self.disk, &self.log)?;
         self.undelivered.clear();
@@ -514,7 +524,10 @@ impl Driver {
     /// Truncates the records that the leader does not have.
     fn truncate(&mut self, now: Millis, offset: Offset) -> Result<(), QuorumError> {
         tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the metadata log to match the leader");
+        log_check::prepare_truncation(&*self.disk, &self.directory, offset)?;
         self.log.truncate_to(offset, now)?;
+        // Otherwise a power loss could mix old batches with new ones, which would look like corruption.
+        self.sync(SyncKind::Commit)?;
         while self.undelivered.back().is_some_and(|batch| batch.end > offset) {
             self.undelivered.pop_back();
         }
@@ -532,7 +545,7 @@ impl Driver {
     }
 
     /// Adds the requested log or snapshot bytes to a response.
-    fn fill(&self, mut response: Response) -> Result<Reply, QuorumError> {
+    fn fill(&mut self, mut response: Response) -> Result<Reply, QuorumError> {
         let mut records = Records::EMPTY;
         if response.error.is_ok() {
             match &mut response.body {
@@ -540,7 +553,10 @@ impl Driver {
                     if let Content::Read { from, bytes_max } = fetched.content
                         && bytes_max > 0
                     {
-                        records = self.read(from, bytes_max as usize)?.into();
+                        match log_check::read(&self.log, from, bytes_max as usize)? {
+                            Some(bytes) => records = bytes.into(),
+                            None => response.error = self.report_damage(from)?,
+                        }
                     }
                 }
                 ResponseBody::FetchSnapshot(piece) => match self.read_piece(piece)? {
@@ -553,10 +569,21 @@ impl Driver {
         Ok(Reply { response, records })
     }
 
-    fn read(&self, from: Offset, bytes_max: usize) -> Result<Bytes, QuorumError> {
-        let view = self.log.view();
-        let plan = view.read(from, view.limit(ReadLimit::LogEnd), bytes_max, FirstBatch::Whole)?;
-        Ok(plan.to_bytes().during("read", || self.log.path().into())?)
+    /// Handles damage that a fetch from `from` ran into. One voter of several stops, so that another one takes over.
+    /// The only voter keeps running, because its image is intact and it could not start again; the fetch fails.
+    fn report_damage(&mut self, from: Offset) -> Result<ErrorCode, QuorumError> {
+        let damage = || log_check::locate_damage(&*self.disk, &self.directory, from);
+        if self.raft.voters().len() > 1 {
+            return Err(damage().into());
+        }
+        if !self.is_damage_reported {
+            tracing::error!(
+                error = %damage(),
+                "cannot serve the metadata log; this controller will not start again until the file is repaired"
+            );
+            self.is_damage_reported = true;
+        }
+        Ok(ErrorCode::CorruptMessage)
     }
 
     fn read_piece(&self, piece: &mut FetchedSnapshot) -> Result<Result<Bytes, ErrorCode>, QuorumError> {
@@ -603,16 +630,16 @@ fn observe_snapshot(history: &mut VoterHistory, id: SnapshotId, records: &[Contr
 
 /// Reads the log from `start` and treats all of it as uncommitted.
 fn read_log(
+    disk: &dyn Disk,
     log: &Log,
     start: Offset,
     history: &mut VoterHistory,
 ) -> Result<VecDeque<Committed>, QuorumError> {
-    let view = log.view();
-    let end = view.limit(ReadLimit::LogEnd);
+    let end = log.log_end_offset();
     let (mut at, mut read) = (start, VecDeque::new());
     while at < end {
-        let bytes = view.read(at, end, READ_BYTES, FirstBatch::Whole)?.to_bytes();
-        let bytes = bytes.during("read", || log.path().into())?;
+        let bytes = log_check::read(log, at, READ_BYTES)?;
+        let bytes = bytes.ok_or_else(|| log_check::locate_damage(disk, log.path(), at))?;
         let before = at;
         for batch in Batches::new(bytes) {
             let batch = batch.map_err(BatchDataError::from)?;

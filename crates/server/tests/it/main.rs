@@ -13,6 +13,7 @@ mod node;
 mod pipeline;
 mod quorum;
 mod quorum_crash;
+mod quorum_damage;
 mod reconcile;
 mod replicas;
 mod replication;

@@ -13,18 +13,18 @@ use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 use ottla_raft::{Identity, RaftConfig, ReplicaKey};
 use ottla_server::quorum::snapshots::{SnapshotLimits, Snapshots};
 use ottla_server::quorum::{
-    Committed, Driver, DriverOptions, KRAFT_VERSIONS, controller_endpoints, snapshot,
+    Committed, Driver, DriverOptions, KRAFT_VERSIONS, controller_endpoints, open_log, snapshot,
 };
 use ottla_server::storage::{self, FormatOptions, Quorum};
 
 use crate::quorum::{CLUSTER, config, id};
 
-const DIR: &str = "/data";
+pub const DIR: &str = "/data";
 /// A snapshot whenever there is something new, and only the newest is kept.
 const LIMITS: SnapshotLimits =
     SnapshotLimits { after_bytes: 1, after_ms: 0, retention_bytes: 0, retention_ms: -1 };
 
-type Failed = Box<dyn std::error::Error>;
+pub type Failed = Box<dyn std::error::Error>;
 
 /// What was promised before the crash.
 #[derive(Default)]
@@ -33,12 +33,12 @@ struct Promised {
     epoch: i32,
 }
 
-struct Node {
-    driver: Driver,
+pub struct Node {
+    pub driver: Driver,
     snapshots: Snapshots,
     /// Names of topics in the order of their records.
-    known: Vec<String>,
-    now: Millis,
+    pub known: Vec<String>,
+    pub now: Millis,
 }
 
 fn name(record: &MetadataRecord) -> Option<String> {
@@ -59,6 +59,11 @@ fn encode(names: &[String]) -> Vec<Bytes> {
 impl Node {
     /// Opens and leads; what the node learns is in `known` when it returns.
     fn start(disk: &SimDisk, now: Millis) -> Result<Self, Failed> {
+        // Small segments, so that cleaning has some to remove.
+        Self::start_with_segments_of(400, disk, now)
+    }
+
+    pub fn start_with_segments_of(segment_bytes: u32, disk: &SimDisk, now: Millis) -> Result<Self, Failed> {
         let config = config(Path::new(DIR), "");
         let files = FileCache::new(Arc::new(disk.clone()), 100);
         let dir = LogDir::open(LogContext { files, tails: TailBudget::new(1 << 20) }, DIR)?;
@@ -68,11 +73,10 @@ impl Node {
             endpoints: controller_endpoints(&config, &[]),
             kraft_version: KRAFT_VERSIONS,
         };
-        // Small segments, so that cleaning has some to remove.
-        let log_config = LogConfig { segment_bytes: 400, ..LogConfig::metadata_log() };
-        let log = dir.open_metadata_log(log_config, now)?;
+        let log_config = LogConfig { segment_bytes, ..LogConfig::metadata_log() };
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let config = RaftConfig::new(identity);
+        let log = open_log(&dir, log_config, &config, now)?;
         let options = DriverOptions { config, configured_voters: Default::default(), disk, log };
         let (driver, recovered) = Driver::open(options, now)?;
         let snapshots = Snapshots::new(LIMITS, recovered.snapshot, now);
@@ -92,9 +96,14 @@ impl Node {
         Ok(committed)
     }
 
-    fn commit(&mut self, names: &[String]) -> Result<(), Failed> {
+    /// Appends one batch without syncing it, and returns its base offset.
+    pub fn append(&mut self, names: &[String]) -> Result<Offset, Failed> {
         let records = names.iter().map(|name| topic(name)).collect();
-        let base = self.driver.append(self.now, records, &encode(names))?.map_err(|_| "not leader")?;
+        Ok(self.driver.append(self.now, records, &encode(names))?.map_err(|_| "not leader")?)
+    }
+
+    pub fn commit(&mut self, names: &[String]) -> Result<(), Failed> {
+        let base = self.append(names)?;
         let committed = self.flush()?;
         assert_eq!(
             committed.last().map(|batch| (batch.base, batch.end)),
