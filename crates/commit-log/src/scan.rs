@@ -54,6 +54,15 @@ impl BatchAt<'_> {
         self.header.size_bytes()
     }
 
+    /// Returns [`StorageError::Corrupt`], naming `log`, unless the checksum matches.
+    pub(crate) fn verify_crc(&self, log: &FileHandle) -> Result<(), StorageError> {
+        if self.crc_matches() {
+            return Ok(());
+        }
+        let reason = format!("the batch at position {} has a wrong checksum", self.position);
+        Err(StorageError::corrupt(log.path(), reason))
+    }
+
     pub(crate) fn crc_matches(&self) -> bool {
         match self.magic {
             2 => self.bytes.get(CRC_START..).is_some_and(|body| crc32c(body) == self.header.crc),

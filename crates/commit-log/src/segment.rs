@@ -215,6 +215,7 @@ impl Segment {
             if batch.header.max_timestamp < timestamp || batch.header.last_offset() < from {
                 continue;
             }
+            batch.verify_crc(&self.log)?;
             let found = first_record_at(batch.magic, batch.bytes, timestamp, from);
             if let Some(found) = found.map_err(|error| self.corrupt(&error))? {
                 return Ok(Some(found));

@@ -125,6 +125,7 @@ impl OffsetMap {
         let path = || segment.log.path();
         let mut scan = segment.scan(0, Walk::Bodies)?;
         while let Some(at) = scan.next()? {
+            at.verify_crc(&segment.log)?;
             let header = at.header;
             pace(at.size() as u64);
             if at.magic < 2 {

@@ -95,6 +95,8 @@ impl Pass<'_, '_> {
         let keep_legacy_deletes = segment.modified()? > self.rules.legacy_horizon;
         let mut scan = segment.scan(0, Walk::Bodies)?;
         while let Some(at) = scan.next()? {
+            // A rewritten batch gets a new checksum, which would hide the damage.
+            at.verify_crc(&segment.log)?;
             self.meter.stats.bytes_read += at.size() as u64;
             (self.meter.pace)(at.size() as u64);
             if at.magic < 2 {
