@@ -9,6 +9,7 @@
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`LogDir`].
 
+mod checked_reader;
 pub mod checkpoint;
 mod cleaner;
 mod config;
@@ -26,6 +27,7 @@ mod segment;
 mod tail;
 mod view;
 
+pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::LogConfig;

@@ -1,5 +1,6 @@
 //! The log engine from outside: golden directories, life of a log, crashes.
 
+mod checksums;
 mod compaction;
 mod crash;
 mod derived_files;
