@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tracing::{debug, error};
 
 use super::config::RuntimeConfig;
-use super::load::{LoadError, replay_chunk, result_of};
+use super::load::{LoadError, replay_log, result_of};
 use super::outbound::InterBrokerClient;
 use crate::broker::context::SharedImage;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle, StagedAppend, Work};
@@ -180,15 +180,8 @@ impl<M: StateMachine> Host<M> {
     /// Reads the log up to `end`. Blocks, and stops early if the host is closed.
     fn replay(&self, end: Offset) -> Result<M, LoadError> {
         let mut machine = self.empty_machine();
-        let view = self.partition.view();
-        let mut offset = view.log_start_offset();
-        while offset < end && self.is_loading() {
-            let next = replay_chunk(view, offset, end, self.shared.config.load_buffer_bytes, &mut machine)?;
-            if next <= offset {
-                break;
-            }
-            offset = next;
-        }
+        let bytes_max = self.shared.config.load_buffer_bytes;
+        replay_log(self.partition.view(), end, bytes_max, &mut machine, || self.is_loading())?;
         Ok(machine)
     }
 

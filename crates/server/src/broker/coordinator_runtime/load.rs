@@ -1,6 +1,8 @@
-//! Replays the log of an internal topic into a state machine.
+//! Replays the log of an internal topic into a state machine. A corrupt batch fails the load, because skipping it
+//! would serve older offsets as if they were current.
 
-use ottla_commit_log::{LogView, ReadError};
+use bytes::Bytes;
+use ottla_commit_log::{CheckedReader, LogView, StorageError};
 use ottla_coordinator::{Replayed, StateMachine, TransactionResult};
 use ottla_model::Offset;
 use ottla_record::control::{self, EndTxnMarker};
@@ -13,11 +15,25 @@ use tracing::warn;
 #[derive(Debug, Error)]
 pub enum LoadError {
     #[error("cannot read the log: {0}")]
-    Read(#[from] ReadError),
+    Read(StorageError),
+    #[error(
+        "{0}. Move the partition's leadership to another replica; if there is none, stop the broker and restore or \
+         truncate the file"
+    )]
+    Corrupt(StorageError),
     #[error("invalid record batch: {0}")]
     Batch(#[from] BatchError),
     #[error("invalid record at offset {offset}: {source}")]
     Record { offset: Offset, source: ottla_coordinator::DecodeRecordError },
+}
+
+impl From<StorageError> for LoadError {
+    fn from(error: StorageError) -> Self {
+        match error {
+            StorageError::Corrupt { .. } => Self::Corrupt(error),
+            _ => Self::Read(error),
+        }
+    }
 }
 
 /// Converts a marker's result to the coordinator's type.
@@ -28,14 +44,32 @@ pub fn result_of(result: control::TransactionResult) -> TransactionResult {
     }
 }
 
-/// Replays the batches of one read that starts at `offset`. Returns the offset of the next read.
-pub fn replay_chunk<M: StateMachine>(
+/// Replays the log up to `end`, in chunks of about `bytes_max`, for as long as `is_loading` returns true. After an
+/// error the coordinator's state is incomplete and must not be used.
+pub fn replay_log<M: StateMachine>(
     view: &LogView,
-    mut offset: Offset,
     end: Offset,
     bytes_max: usize,
     coordinator: &mut M,
-) -> Result<Offset, LoadError> {
+    is_loading: impl Fn() -> bool,
+) -> Result<(), LoadError> {
+    let start = view.log_start_offset();
+    let mut reader = CheckedReader::new(view.clone(), start, end);
+    while is_loading()
+        && let Some(batches) = reader.read(bytes_max)?
+    {
+        replay_batches(view, start, batches, coordinator)?;
+    }
+    Ok(())
+}
+
+/// Replays complete batches whose checksums have been verified. `start` is the log start offset.
+fn replay_batches<M: StateMachine>(
+    view: &LogView,
+    start: Offset,
+    mut rest: Bytes,
+    coordinator: &mut M,
+) -> Result<(), LoadError> {
     let replay = |coordinator: &mut M, producer, record: &Record| {
         let offset = record.offset;
         let Some(key) = &record.key else { return Ok(()) };
@@ -48,31 +82,26 @@ pub fn replay_chunk<M: StateMachine>(
         }
         Ok(())
     };
-    let mut rest = view.read_bytes(offset, end, bytes_max)?;
     loop {
         let batch = match Batch::split_first(&rest) {
             Ok(Some((batch, after))) => {
                 rest = after;
                 batch
             }
-            Ok(None) => return Ok(offset),
+            Ok(None) => return Ok(()),
             // Brokers before 0.11 wrote this format, and compaction keeps such a record until its key is updated.
             Err(BatchError::Magic(0 | 1)) => {
-                let Some((entry, after)) = LegacyEntry::split_first(&rest)? else { return Ok(offset) };
+                let Some((entry, after)) = LegacyEntry::split_first(&rest)? else { return Ok(()) };
                 rest = after;
                 let records = entry.records(Batch::MAX_DECOMPRESSED_BYTES)?;
-                for record in records.iter().filter(|record| record.offset >= offset) {
+                for record in records.iter().filter(|record| record.offset >= start) {
                     replay(coordinator, None, record)?;
                 }
-                offset = entry.offset + 1;
                 continue;
             }
             Err(error) => return Err(error.into()),
         };
         let header = &batch.header;
-        if header.last_offset() < offset {
-            continue;
-        }
         for record in batch.records()? {
             let record = record?;
             if header.is_control() {
@@ -86,6 +115,5 @@ pub fn replay_chunk<M: StateMachine>(
             let producer = header.is_transactional().then_some(header.producer_id);
             replay(coordinator, producer, &record)?;
         }
-        offset = header.next_offset();
     }
 }

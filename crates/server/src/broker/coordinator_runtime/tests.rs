@@ -22,7 +22,7 @@ use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
 use tokio::time::timeout;
 
-use super::load::replay_chunk;
+use super::load::replay_log;
 use super::{CoordinatorRuntime, Coordinators, InterBrokerClient, RuntimeConfig};
 use crate::broker::partition::tests::replica_context;
 use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
@@ -251,6 +251,7 @@ fn legacy_message_format_is_loaded() {
     let view = loaded.logs[0].view();
 
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 0);
-    let end = replay_chunk(&view, Offset(0), view.log_end_offset(), 1000, &mut coordinator).unwrap();
+    let end = view.log_end_offset();
+    replay_log(&view, end, 1000, &mut coordinator, || true).unwrap();
     assert_eq!((end, coordinator.counts().offsets), (Offset(1), 1));
 }
