@@ -352,6 +352,7 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
     let mut copied = 0;
     for batch in Batches::new(bytes) {
         let batch = batch?;
+        batch.verify_crc()?;
         if batch.header.base_offset >= from || future.size_bytes() == 0 {
             copied += batch.bytes.len();
             batches.push(batch);
