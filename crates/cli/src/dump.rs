@@ -4,17 +4,25 @@
 //! is being written may appear truncated. Corruption is printed where it is found and makes the exit code non-zero.
 
 mod content;
+mod log_dir;
 mod output;
+mod partition;
 mod segment;
 mod side_files;
+mod summary;
 mod verify;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ottla_commit_log::checkpoint::LOCK;
+use ottla_commit_log::names::PartitionDir;
 
 use content::Topic;
+use log_dir::LogDirCheck;
 use output::Output;
+use partition::{PartitionCheck, name_of};
+use summary::Summary;
 
 use crate::exit;
 use crate::table::Format;
@@ -33,9 +41,13 @@ pub struct Args {
     /// Print long keys and values in full (implies --records)
     #[arg(long)]
     values: bool,
-    /// Check index entries against their segment
+    /// Check the files against each other: offsets, indexes, leader epochs, topic ids and checkpoints. Ends with a
+    /// summary
     #[arg(long)]
     verify: bool,
+    /// Print only faults, warnings, skipped paths and the summary
+    #[arg(short, long, requires = "verify")]
+    quiet: bool,
 }
 
 /// How much of each batch is printed.
@@ -53,48 +65,134 @@ pub fn run(args: &Args) -> Result<()> {
         (false, true) => Detail::Records,
         (false, false) => Detail::Batches,
     };
-    let mut output = Output::new(args.output == Format::Json);
-    let mut dump = || {
-        for path in &args.paths {
-            if path.is_dir() {
-                directory(path, detail, args.verify, &mut output)?;
-            } else {
-                file(path, detail, args.verify, &mut output)?;
-            }
-        }
-        output.finish()
-    };
-    match dump() {
+    let mut dump = Dump { detail, verify: args.verify, output: Output::new(args.output, args.quiet) };
+    let dumped = args.paths.iter().try_fold(0, |faults, path| dump.path(path).map(|found| faults + found));
+    match dumped {
         // The reader closed the pipe, as `head` does.
-        Err(error) if exit::is_broken_pipe(&error) => return Ok(()),
-        outcome => outcome?,
-    }
-    match output.faults() {
-        0 => Ok(()),
-        1 => bail!("1 fault found"),
-        n => bail!("{n} faults found"),
+        Err(error) if exit::is_broken_pipe(&error) => Ok(()),
+        Err(error) => Err(error),
+        Ok(0) => Ok(()),
+        Ok(1) => bail!("1 fault found"),
+        Ok(faults) => bail!("{faults} faults found"),
     }
 }
 
-fn directory(dir: &Path, detail: Detail, verify: bool, output: &mut Output) -> Result<()> {
-    let list = || std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>();
-    let mut paths = list().with_context(|| format!("list {}", dir.display()))?;
-    paths.sort();
-    for path in paths {
-        let dumped = match path.is_dir() {
-            true => directory(&path, detail, verify, output),
-            false if Kind::of(&path).is_some() => file(&path, detail, verify, output),
-            false => Ok(()),
-        };
-        match dumped {
-            // The other files are still printed.
-            Err(error) if !exit::is_broken_pipe(&error) => {
-                output.fault(0, format!("{}: {error:#}", path.display()))?;
+/// The options and the output of one run.
+struct Dump {
+    detail: Detail,
+    verify: bool,
+    output: Output,
+}
+
+impl Dump {
+    /// Prints a path from the command line, and returns the number of faults in it.
+    fn path(&mut self, path: &Path) -> Result<u64> {
+        if path.is_dir() {
+            // A partition is compared with the checkpoints beside it, even if only the partition is named.
+            let mut log_dir = LogDirCheck::open(&path.join("..")).filter(|_| self.verify);
+            self.directory(path, log_dir.as_mut())?;
+            if self.verify && self.output.summary.segments == 0 {
+                self.output.select(path);
+                self.output.warning("the directory contains no log")?;
             }
-            dumped => dumped?,
+        } else {
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let mut check = self.verify.then(|| PartitionCheck::new(dir, &list(dir).unwrap_or_default()));
+            self.file(path, check.as_mut())?;
         }
+        let summary = std::mem::take(&mut self.output.summary);
+        if self.verify {
+            self.output.select(path);
+            self.output.report("summary", 1, summary.fields())?;
+        }
+        self.output.flush()?;
+        Ok(summary.faults)
     }
-    Ok(())
+
+    /// Prints a directory recursively. `parent` is the check of the log directory that contains it.
+    fn directory(&mut self, dir: &Path, parent: Option<&mut LogDirCheck>) -> Result<()> {
+        let paths = list(dir).with_context(|| format!("list {}", dir.display()))?;
+        let mut log_dir = self.verify.then(|| LogDirCheck::open(dir)).flatten();
+        let mut check = self.verify.then(|| PartitionCheck::new(dir, &paths));
+        let is_partition = log_dir.is_none() && check.as_ref().is_some_and(PartitionCheck::has_segments);
+        for path in &paths {
+            let (name, kind) = (name_of(path).unwrap_or_default(), Kind::of(path));
+            let is_foreign = match (path.is_dir(), &log_dir) {
+                (true, Some(_)) => PartitionDir::parse(name).is_none(),
+                (true, None) => is_partition,
+                // A `.log` file beside the partitions is some program's output, not a segment.
+                (false, Some(_)) => name != LOCK && kind.is_none_or(|kind| kind == Kind::Segment),
+                (false, None) => is_partition && kind.is_none(),
+            };
+            let dumped = match kind {
+                _ if is_foreign => self.output.skip(path),
+                _ if path.is_dir() => self.directory(path, log_dir.as_mut()),
+                Some(_) => self.file(path, check.as_mut()),
+                None => Ok(()),
+            };
+            match dumped {
+                // The other files are still printed.
+                Err(error) if !exit::is_broken_pipe(&error) => {
+                    self.output.select(path);
+                    self.output.fault(0, format!("{}: {error:#}", path.display()))?;
+                }
+                dumped => dumped?,
+            }
+        }
+        if let Some(check) = check.filter(|_| is_partition) {
+            check.finish(parent, &mut self.output)?;
+        }
+        if let Some(log_dir) = log_dir {
+            self.output.summary.log_directories += 1;
+            log_dir.finish(&mut self.output)?;
+        }
+        Ok(())
+    }
+
+    /// Prints a file. With `--verify`, `check` is the check of its directory.
+    fn file(&mut self, path: &Path, check: Option<&mut PartitionCheck>) -> Result<()> {
+        let Some(kind) = Kind::of(path) else {
+            bail!("{}: the name is not that of a file in a log directory", path.display())
+        };
+        let size = std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?.len();
+        let (detail, output) = (self.detail, &mut self.output);
+        output.begin_file(path, kind.name(), size)?;
+        *kind.counter(&mut output.summary) += 1;
+        let topic = if kind == Kind::Snapshot { Topic::Metadata } else { Topic::of(path) };
+        let dump = || match (kind, check) {
+            (Kind::Segment | Kind::Snapshot, None) => {
+                segment::dump(path, topic, detail, output, |_, _, _| Ok(()))
+            }
+            (Kind::Segment | Kind::Snapshot, Some(check)) => {
+                let faults = output.summary.faults;
+                check.begin_file(path, output)?;
+                segment::dump(path, topic, detail, output, |entry, is_intact, output| {
+                    check.visit(entry, is_intact, output)
+                })?;
+                // A `.part` file is incomplete by design.
+                let is_complete_snapshot =
+                    path.extension().is_some_and(|extension| extension == "checkpoint");
+                if is_complete_snapshot && output.summary.faults == faults {
+                    check.check_metadata_snapshot(path, output)?;
+                }
+                Ok(())
+            }
+            (Kind::OffsetIndex, Some(_)) => verify::offset_index(path, output),
+            (Kind::TimeIndex, Some(_)) => verify::time_index(path, output),
+            (Kind::TxnIndex, Some(_)) => verify::txn_index(path, output),
+            (Kind::QuorumState, Some(_)) => verify::quorum_state(path, output),
+            _ => side_files::dump(path, kind, output),
+        };
+        dump().with_context(|| format!("read {}", path.display()))
+    }
+}
+
+/// Returns the paths in a directory, sorted.
+fn list(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut paths =
+        std::fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
 }
 
 /// The kind of a file, by its name.
@@ -117,7 +215,7 @@ enum Kind {
 
 impl Kind {
     fn of(path: &Path) -> Option<Self> {
-        let name = path.file_name()?.to_str()?;
+        let name = name_of(path)?;
         // A file that is being swapped in or deleted is read by its original extension.
         let name = [".deleted", ".cleaned", ".swap", ".part"]
             .into_iter()
@@ -143,6 +241,22 @@ impl Kind {
         Some(kind)
     }
 
+    /// Returns the count of the files of this kind.
+    fn counter(self, summary: &mut Summary) -> &mut u64 {
+        match self {
+            Self::Segment => &mut summary.segments,
+            Self::OffsetIndex => &mut summary.offset_indexes,
+            Self::TimeIndex => &mut summary.time_indexes,
+            Self::TxnIndex => &mut summary.transaction_indexes,
+            Self::ProducerSnapshot => &mut summary.producer_snapshots,
+            Self::Snapshot => &mut summary.metadata_snapshots,
+            Self::OffsetCheckpoint => &mut summary.offset_checkpoints,
+            Self::EpochCheckpoint => &mut summary.leader_epoch_checkpoints,
+            Self::PartitionMetadata => &mut summary.partition_metadata_files,
+            Self::MetaProperties | Self::QuorumState | Self::CleanShutdown => &mut summary.other_files,
+        }
+    }
+
     fn name(self) -> &'static str {
         match self {
             Self::Segment => "segment",
@@ -159,21 +273,4 @@ impl Kind {
             Self::CleanShutdown => "clean shutdown marker",
         }
     }
-}
-
-fn file(path: &Path, detail: Detail, verify: bool, output: &mut Output) -> Result<()> {
-    let Some(kind) = Kind::of(path) else {
-        bail!("{}: the name is not that of a file in a log directory", path.display())
-    };
-    let size = std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?.len();
-    output.begin_file(path, kind.name(), size)?;
-    match kind {
-        Kind::Segment => segment::dump(path, Topic::of(path), detail, output),
-        Kind::Snapshot => segment::dump(path, Topic::Metadata, detail, output),
-        Kind::OffsetIndex if verify => verify::offset_index(path, output),
-        Kind::TimeIndex if verify => verify::time_index(path, output),
-        Kind::TxnIndex if verify => verify::txn_index(path, output),
-        _ => side_files::dump(path, kind, output),
-    }
-    .with_context(|| format!("read {}", path.display()))
 }

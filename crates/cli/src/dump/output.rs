@@ -8,6 +8,8 @@ use ottla_protocol::Tree;
 use ottla_record::crc::crc32c;
 use serde_json::{Map, Value, json};
 
+use super::summary::Summary;
+use crate::table::Format;
 use crate::utc::Timestamp;
 
 /// A key or value of at least this size is shown only by length and checksum.
@@ -16,34 +18,75 @@ const SHORT_BYTES: usize = 200;
 /// Fields whose values are fixed words or Kafka's names, not user data.
 const OWN_WORDS: &[&str] = &["is", "crcVerdict", "verdict", "record", "control", "reason"];
 
-/// Writes to stdout and counts faults.
+/// The writer to stdout, with the counts for the current path of the command line.
 pub struct Output {
     out: BufWriter<io::Stdout>,
     json: bool,
+    /// Whether items without a fault are left out.
+    quiet: bool,
     bold: bool,
+    /// The path that items refer to.
     file: String,
-    faults: usize,
+    /// In text output, what follows the path in a heading that the next item must print first.
+    pending_heading: Option<String>,
+    /// Whether the next item shows a fault.
+    next_has_fault: bool,
+    pub summary: Summary,
 }
 
 impl Output {
-    pub fn new(json: bool) -> Self {
-        let stdout = io::stdout();
-        let bold = !json && stdout.is_terminal();
-        Self { out: BufWriter::new(stdout), json, bold, file: String::new(), faults: 0 }
+    pub fn new(format: Format, quiet: bool) -> Self {
+        let (stdout, json) = (io::stdout(), format == Format::Json);
+        Self {
+            bold: !json && stdout.is_terminal(),
+            out: BufWriter::new(stdout),
+            json,
+            quiet,
+            file: String::new(),
+            pending_heading: None,
+            next_has_fault: false,
+            summary: Summary::default(),
+        }
+    }
+
+    /// Makes the following items refer to `path`.
+    pub fn select(&mut self, path: &Path) {
+        let file = path.display().to_string();
+        if file != self.file {
+            (self.file, self.pending_heading) = (file, Some(String::new()));
+        }
     }
 
     pub fn begin_file(&mut self, path: &Path, kind: &str, size: u64) -> Result<()> {
-        self.file = path.display().to_string();
+        self.select(path);
+        self.summary.bytes += size;
         if self.json {
             return self.item("file", 0, json!({"type": kind, "size": size}));
         }
-        let (on, off) = if self.bold { ("\x1b[1m", "\x1b[0m") } else { ("", "") };
-        writeln!(self.out, "{on}{}{off}  {kind}, {size} bytes", self.file)?;
+        self.pending_heading = Some(format!("  {kind}, {size} bytes"));
+        if self.quiet { Ok(()) } else { self.write_heading() }
+    }
+
+    fn write_heading(&mut self) -> Result<()> {
+        if let Some(details) = self.pending_heading.take() {
+            let (on, off) = if self.bold { ("\x1b[1m", "\x1b[0m") } else { ("", "") };
+            writeln!(self.out, "{on}{}{off}{details}", self.file)?;
+        }
         Ok(())
     }
 
-    /// Writes one item of the current file. `depth` is its indentation in text output.
+    /// Writes one item of the current file, unless `--quiet` hides it. `depth` is its indentation in text output.
     pub fn item(&mut self, kind: &str, depth: usize, fields: Value) -> Result<()> {
+        if self.is_next_hidden() { Ok(()) } else { self.report(kind, depth, fields) }
+    }
+
+    fn is_next_hidden(&self) -> bool {
+        self.quiet && !self.next_has_fault
+    }
+
+    /// Writes an item that `--quiet` does not hide.
+    pub fn report(&mut self, kind: &str, depth: usize, fields: Value) -> Result<()> {
+        self.next_has_fault = false;
         if self.json {
             let mut line = Map::from_iter([
                 ("file".to_owned(), Value::from(self.file.as_str())),
@@ -57,6 +100,7 @@ impl Output {
             writeln!(self.out)?;
             return Ok(());
         }
+        self.write_heading()?;
         write!(self.out, "{:depth$}{kind}", "", depth = depth * 2)?;
         match &fields {
             Value::Object(fields) => {
@@ -72,30 +116,43 @@ impl Output {
 
     /// Writes a batch with its records: nested in JSON, on the following lines in text.
     pub fn with_records(&mut self, kind: &str, fields: &mut Value, records: Vec<Value>) -> Result<()> {
+        if self.is_next_hidden() {
+            return Ok(());
+        }
         if self.json {
             fields["records"] = records.into();
             return self.item(kind, 1, fields.take());
         }
         self.item(kind, 1, fields.take())?;
-        records.into_iter().try_for_each(|record| self.item("record", 2, record))
+        records.into_iter().try_for_each(|record| self.report("record", 2, record))
     }
 
     /// Writes and counts a fault in the current file.
     pub fn fault(&mut self, depth: usize, what: impl std::fmt::Display) -> Result<()> {
-        self.faults += 1;
-        self.item("FAULT", depth, json!({"reason": what.to_string()}))
+        self.summary.faults += 1;
+        self.report("FAULT", depth, json!({"reason": what.to_string()}))
     }
 
-    /// Counts a fault that an item already shows.
+    /// Counts a fault that the next item shows.
     pub fn count_fault(&mut self) {
-        self.faults += 1;
+        self.summary.faults += 1;
+        self.next_has_fault = true;
     }
 
-    pub fn faults(&self) -> usize {
-        self.faults
+    /// Writes and counts a finding that may have a harmless cause. It does not change the exit code.
+    pub fn warning(&mut self, what: impl std::fmt::Display) -> Result<()> {
+        self.summary.warnings += 1;
+        self.report("WARNING", 1, json!({"reason": what.to_string()}))
     }
 
-    pub fn finish(&mut self) -> Result<()> {
+    /// Writes and counts a path that is not checked.
+    pub fn skip(&mut self, path: &Path) -> Result<()> {
+        self.summary.skipped += 1;
+        self.select(path);
+        self.report("skipped", 1, json!({"reason": "not part of a log"}))
+    }
+
+    pub fn flush(&mut self) -> Result<()> {
         Ok(self.out.flush()?)
     }
 }

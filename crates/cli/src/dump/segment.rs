@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 use bytes::Bytes;
 use ottla_model::Offset;
+use ottla_record::control::ControlType;
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchHeader, LOG_OVERHEAD_BYTES, TimestampType};
 use serde_json::{Value, json};
@@ -18,32 +19,52 @@ use super::output::Output;
 /// The largest decompressed size of a legacy wrapper message.
 const LEGACY_BYTES_MAX: usize = 64 << 20;
 
-pub fn dump(path: &Path, topic: Topic, detail: Detail, output: &mut Output) -> Result<()> {
+/// Prints a file of batches. After each entry it calls `visit` with the entry and whether its checksum matches.
+pub fn dump(
+    path: &Path,
+    topic: Topic,
+    detail: Detail,
+    output: &mut Output,
+    mut visit: impl FnMut(&Entry, bool, &mut Output) -> Result<()>,
+) -> Result<()> {
     let mut segment = SegmentFile::open(path)?;
     let mut next = None;
     loop {
         let position = segment.position;
-        match segment.next()? {
+        let entry = segment.next()?;
+        let is_intact = match &entry {
             Entry::End => return Ok(()),
             Entry::Batch(batch) => {
-                dump_batch(&batch, position, topic, detail, output)?;
+                let is_intact = dump_batch(batch, position, topic, detail, output)?;
                 check_order(next, batch.header.base_offset, output)?;
                 next = Some(batch.header.next_offset());
+                is_intact
             }
             Entry::Legacy(entry) => {
-                dump_legacy(&entry, position, detail, output)?;
+                let is_intact = dump_legacy(entry, position, detail, output)?;
+                check_order(next, entry.offset, output)?;
                 next = Some(Offset(entry.offset.0.saturating_add(1)));
+                is_intact
             }
             Entry::Broken { reason, rest } => {
-                return output.fault(
-                    1,
-                    format!(
-                        "the last {rest} bytes, from position {position}, are not a valid batch: {reason}"
-                    ),
+                let reason = format!(
+                    "the last {rest} bytes, from position {position}, are not a valid batch: {reason}"
                 );
+                output.fault(1, reason)?;
+                return visit(&entry, false, output);
             }
-        }
+        };
+        output.summary.batches += 1;
+        visit(&entry, is_intact, output)?;
     }
+}
+
+/// Returns the type of the first record of a control batch.
+pub fn control_type(batch: &Batch) -> Option<ControlType> {
+    if !batch.header.is_control() {
+        return None;
+    }
+    ControlType::from_key(&batch.records().ok()?.next()?.ok()?.key?)
 }
 
 fn check_order(next: Option<Offset>, base_offset: Offset, output: &mut Output) -> Result<()> {
@@ -54,10 +75,18 @@ fn check_order(next: Option<Offset>, base_offset: Offset, output: &mut Output) -
     }
 }
 
-fn dump_batch(batch: &Batch, position: u64, topic: Topic, detail: Detail, output: &mut Output) -> Result<()> {
+/// Prints a batch, and returns whether its checksum matches.
+fn dump_batch(
+    batch: &Batch,
+    position: u64,
+    topic: Topic,
+    detail: Detail,
+    output: &mut Output,
+) -> Result<bool> {
     let header = &batch.header;
     let crc = batch.verify_crc();
-    if crc.is_err() {
+    let is_intact = crc.is_ok();
+    if !is_intact {
         output.count_fault();
     }
     let mut fields = json!({
@@ -78,10 +107,10 @@ fn dump_batch(batch: &Batch, position: u64, topic: Topic, detail: Detail, output
         "count": header.record_count,
     });
     if detail == Detail::Batches {
-        return output.item("batch", 1, fields);
+        return output.item("batch", 1, fields).map(|()| is_intact);
     }
     let records = records(batch, topic, detail, output);
-    output.with_records("batch", &mut fields, records)
+    output.with_records("batch", &mut fields, records).map(|()| is_intact)
 }
 
 /// The attributes in words.
@@ -123,9 +152,11 @@ fn records(batch: &Batch, topic: Topic, detail: Detail, output: &mut Output) -> 
     .collect()
 }
 
-fn dump_legacy(entry: &LegacyEntry, position: u64, detail: Detail, output: &mut Output) -> Result<()> {
+/// Prints a legacy message, and returns whether its checksum matches.
+fn dump_legacy(entry: &LegacyEntry, position: u64, detail: Detail, output: &mut Output) -> Result<bool> {
     let crc = entry.verify_crc();
-    if crc.is_err() {
+    let is_intact = crc.is_ok();
+    if !is_intact {
         output.count_fault();
     }
     let mut fields = json!({
@@ -138,7 +169,7 @@ fn dump_legacy(entry: &LegacyEntry, position: u64, detail: Detail, output: &mut 
         "maxTimestamp": entry.timestamp.0,
     });
     if detail == Detail::Batches {
-        return output.item("message set", 1, fields);
+        return output.item("message set", 1, fields).map(|()| is_intact);
     }
     let records = match entry.records(LEGACY_BYTES_MAX) {
         Ok(records) => records
@@ -150,7 +181,7 @@ fn dump_legacy(entry: &LegacyEntry, position: u64, detail: Detail, output: &mut 
             vec![json!({"undecodable": error.to_string()})]
         }
     };
-    output.with_records("message set", &mut fields, records)
+    output.with_records("message set", &mut fields, records).map(|()| is_intact)
 }
 
 /// The entry at a position of a segment.
@@ -164,6 +195,21 @@ pub enum Entry {
         rest: u64,
     },
     End,
+}
+
+impl Entry {
+    /// Returns the header of a batch. That of a legacy message has only its offset and timestamp.
+    pub fn header(&self) -> Option<BatchHeader> {
+        match self {
+            Self::Batch(batch) => Some(batch.header),
+            Self::Legacy(entry) => Some(BatchHeader {
+                base_offset: entry.offset,
+                max_timestamp: entry.timestamp,
+                ..BatchHeader::default()
+            }),
+            Self::Broken { .. } | Self::End => None,
+        }
+    }
 }
 
 /// A segment being read from its beginning.

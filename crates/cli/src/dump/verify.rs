@@ -1,6 +1,8 @@
-//! `ottla dump --verify`: checks index entries against their segment.
+//! `ottla dump --verify`: checks index entries against their segment, and the fields of `quorum-state`.
 //!
-//! What must hold: an offset entry names the last offset of the batch at its position; a time entry names the largest
+//! An index is read before its segment, so that it cannot be ahead of the segment of a running node.
+//!
+//! An offset entry names the last offset of the batch at its position; a time entry names the largest
 //! timestamp up to a batch, and the last offset of the batch that has it; a transaction entry ends at an abort marker
 //! of its producer. Entries ascend.
 
@@ -11,16 +13,19 @@ use anyhow::{Context, Result};
 use ottla_commit_log::index::{AbortedTxn, IndexEntry, OffsetEntry, TimeEntry};
 use ottla_record::BatchHeader;
 use ottla_record::control::ControlType;
+use ottla_server::quorum::state_file;
 use serde_json::Value;
 
+use super::Kind;
 use super::output::Output;
-use super::segment::{Entry, SegmentFile};
+use super::segment::{Entry, SegmentFile, control_type};
 use super::side_files::{self, IndexFile};
 
 /// Checks one entry, given the one before.
 type Check<'a, E> = dyn FnMut(Option<&E>, &E) -> Result<(), String> + 'a;
 
 pub fn offset_index(path: &Path, output: &mut Output) -> Result<()> {
+    let index = IndexFile::read(path)?;
     let mut last_offsets = HashMap::new();
     walk(path, |position, header, _| {
         last_offsets.insert(position, header.last_offset());
@@ -37,10 +42,11 @@ pub fn offset_index(path: &Path, output: &mut Output) -> Result<()> {
             Some(_) => Ok(()),
         }
     };
-    entries(path, output, side_files::offset_entry, &mut check)
+    entries(&index, output, side_files::offset_entry, &mut check)
 }
 
 pub fn time_index(path: &Path, output: &mut Output) -> Result<()> {
+    let index = IndexFile::read(path)?;
     // Last offset of the batch → its timestamp, and the largest of all batches up to it.
     let mut timestamps = HashMap::new();
     let mut largest = None;
@@ -63,10 +69,11 @@ pub fn time_index(path: &Path, output: &mut Output) -> Result<()> {
             Some(_) => Ok(()),
         }
     };
-    entries(path, output, side_files::time_entry, &mut check)
+    entries(&index, output, side_files::time_entry, &mut check)
 }
 
 pub fn txn_index(path: &Path, output: &mut Output) -> Result<()> {
+    let index = IndexFile::read(path)?;
     let mut aborts = HashMap::new();
     walk(path, |_, header, control| {
         if control == Some(ControlType::Abort) {
@@ -79,6 +86,9 @@ pub fn txn_index(path: &Path, output: &mut Output) -> Result<()> {
         {
             return Err("out of order with the previous entry".to_owned());
         }
+        if entry.last_stable_offset.0.saturating_sub(1) > entry.last_offset.0 {
+            return Err("the last stable offset is past the marker".to_owned());
+        }
         match aborts.get(&entry.last_offset) {
             None => Err(format!("no abort marker at offset {}", entry.last_offset)),
             Some(id) if *id != entry.producer_id => {
@@ -87,16 +97,16 @@ pub fn txn_index(path: &Path, output: &mut Output) -> Result<()> {
             Some(_) => Ok(()),
         }
     };
-    entries(path, output, side_files::aborted_txn, &mut check)
+    entries(&index, output, side_files::aborted_txn, &mut check)
 }
 
 fn entries<E: IndexEntry>(
-    path: &Path,
+    index: &IndexFile<E>,
     output: &mut Output,
     fields: fn(&E) -> Value,
     check: &mut Check<'_, E>,
 ) -> Result<()> {
-    let index = IndexFile::<E>::read(path)?;
+    output.summary.index_entries += index.entries.len() as u64;
     let mut before = None;
     for entry in &index.entries {
         let verdict = check(before, entry);
@@ -121,26 +131,21 @@ fn walk(index: &Path, mut visit: impl FnMut(u64, &BatchHeader, Option<ControlTyp
     let mut segment = SegmentFile::open(&log).with_context(|| format!("open {}", log.display()))?;
     loop {
         let position = segment.position;
-        match segment.next()? {
-            Entry::Batch(batch) => {
-                let mut control = None;
-                if batch.header.is_control() {
-                    let first = batch.records().ok().and_then(|mut records| records.next());
-                    control =
-                        first.and_then(Result::ok).and_then(|record| ControlType::from_key(&record.key?));
-                }
-                visit(position, &batch.header, control);
-            }
-            // A legacy message has no producer; indexes refer only to its offset and timestamp.
-            Entry::Legacy(entry) => {
-                let header = BatchHeader {
-                    base_offset: entry.offset,
-                    max_timestamp: entry.timestamp,
-                    ..BatchHeader::default()
-                };
-                visit(position, &header, None);
-            }
-            Entry::Broken { .. } | Entry::End => return Ok(()),
-        }
+        let entry = segment.next()?;
+        let Some(header) = entry.header() else { return Ok(()) };
+        let control = if let Entry::Batch(batch) = &entry { control_type(batch) } else { None };
+        visit(position, &header, control);
     }
+}
+
+/// Prints `quorum-state`, and checks that a node can read it.
+pub fn quorum_state(path: &Path, output: &mut Output) -> Result<()> {
+    let faults = output.summary.faults;
+    side_files::dump(path, Kind::QuorumState, output)?;
+    if output.summary.faults == faults
+        && let Err(error) = state_file::parse(&std::fs::read_to_string(path)?)
+    {
+        output.fault(1, error)?;
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod damage;
+mod corruption;
 mod dev;
 mod dump;
 mod format;
