@@ -176,7 +176,7 @@ impl BatchBuilder {
         encode_record(&mut self.buffer, attributes, delta, offset_delta, key, value, headers.iter());
 
         self.header.record_count += 1;
-        self.next_offset_delta = offset_delta + 1;
+        self.next_offset_delta = offset_delta.wrapping_add(1);
         if self.header.max_timestamp < timestamp {
             self.header.max_timestamp = timestamp;
         }
@@ -199,7 +199,8 @@ impl BatchBuilder {
     pub fn build(mut self) -> Bytes {
         let header = &mut self.header;
         header.base_timestamp = self.base_timestamp.unwrap_or(Millis::NONE);
-        header.last_offset_delta = self.last_offset_delta.unwrap_or((self.next_offset_delta - 1).max(0));
+        header.last_offset_delta =
+            self.last_offset_delta.unwrap_or(self.next_offset_delta.wrapping_sub(1).max(0));
         let kept = if header.record_count == 0 { self.max_timestamp_if_empty } else { None };
         if let Some(max_timestamp) = self.max_timestamp.or(kept) {
             header.max_timestamp = max_timestamp;
