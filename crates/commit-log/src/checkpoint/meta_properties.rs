@@ -52,10 +52,11 @@ impl MetaProperties {
         }
         text.push_str("version=1\ncluster.id=");
         for c in self.cluster_id.chars() {
-            if matches!(c, ':' | '=' | '#' | '!' | '\\' | ' ') {
-                text.push('\\');
+            match c {
+                ':' | '=' | '#' | '!' | '\\' | ' ' => text.extend(['\\', c]),
+                _ if c.is_ascii_control() => text.push_str(&format!("\\u{:04X}", u32::from(c))),
+                _ => text.push(c),
             }
-            text.push(c);
         }
         text.push('\n');
         text
