@@ -1,4 +1,6 @@
 //! `cargo xtask fuzz`: runs the targets in `fuzz/fuzz_targets` with cargo-fuzz, on stable Rust.
+//!
+//! CI does not fuzz. `cargo test --workspace` replays the seeds in `fuzz/seeds`, and the full tier runs [`check`].
 
 use std::fs;
 
@@ -6,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::command::{self, cargo};
 
-/// How long each target runs by default, and in the full tier.
-pub const SECONDS: u32 = 60;
+/// How long each target runs by default.
+const SECONDS: u32 = 60;
 /// The limit for a single allocation. Inputs have at most 4 KiB, so a larger one trusts a length in the input.
 const ALLOCATION_MB_MAX: u32 = 64;
 
@@ -23,14 +25,22 @@ pub struct Args {
 pub fn run(args: &Args) -> Result<()> {
     let targets = if args.targets.is_empty() { all_targets()? } else { args.targets.clone() };
     for target in targets {
+        // libFuzzer adds new inputs to the first directory, and only reads the second.
+        let corpus = format!("fuzz/corpus/{target}");
+        fs::create_dir_all(command::root().join(&corpus)).with_context(|| format!("create {corpus}"))?;
         let mut fuzz = cargo(&format!(
-            "fuzz run {target} -- -max_total_time={} -max_len=4096 -malloc_limit_mb={} -verbosity=0 -print_final_stats=1",
+            "fuzz run {target} {corpus} fuzz/seeds/{target} -- -max_total_time={} -max_len=4096 -malloc_limit_mb={} -verbosity=0 -print_final_stats=1",
             args.seconds, ALLOCATION_MB_MAX
         ));
         // Sanitizers are an unstable compiler option.
         command::run(fuzz.env("RUSTC_BOOTSTRAP", "1"))?;
     }
     Ok(())
+}
+
+/// Checks that the libFuzzer entry points, which are outside the workspace, still compile.
+pub fn check() -> Result<()> {
+    command::run(&mut cargo("check --quiet --manifest-path fuzz/Cargo.toml"))
 }
 
 fn all_targets() -> Result<Vec<String>> {

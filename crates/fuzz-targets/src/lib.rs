@@ -1,0 +1,42 @@
+//! The checks that the fuzz targets in `fuzz/` run on each input. A check panics if it finds a bug.
+//!
+//! They are in the workspace so that `cargo test` can replay the seeds in `fuzz/seeds` without libFuzzer.
+
+mod checkpoint;
+mod log_dir;
+mod properties;
+mod record_batch;
+mod request;
+mod segment_recovery;
+
+/// The memory that a byte of input may cost, in addition to the base of its target.
+const MEMORY_PER_BYTE: u64 = 256;
+
+/// A fuzz target.
+pub struct Target {
+    /// The name of its file in `fuzz/fuzz_targets` and of its directory in `fuzz/seeds`.
+    pub name: &'static str,
+    check: fn(&[u8]),
+    /// The memory that any input may cost, in bytes.
+    memory_base: u64,
+}
+
+pub const CHECKPOINT: Target = Target { name: "checkpoint", check: checkpoint::check, memory_base: 64 << 10 };
+pub const PROPERTIES: Target = Target { name: "properties", check: properties::check, memory_base: 64 << 10 };
+pub const RECORD_BATCH: Target =
+    Target { name: "record_batch", check: record_batch::check, memory_base: 32 << 20 };
+pub const REQUEST: Target = Target { name: "request", check: request::check, memory_base: 1 << 20 };
+pub const SEGMENT_RECOVERY: Target =
+    Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
+
+/// All targets, sorted by name.
+pub const TARGETS: [Target; 5] = [CHECKPOINT, PROPERTIES, RECORD_BATCH, REQUEST, SEGMENT_RECOVERY];
+
+impl Target {
+    /// Runs the target's check, and panics if it fails or holds more memory than the input justifies.
+    pub fn run(&self, input: &[u8]) {
+        let peak = allocation_counter::measure(|| (self.check)(input)).bytes_max;
+        let limit = self.memory_base + MEMORY_PER_BYTE * input.len() as u64;
+        assert!(peak <= limit, "{} bytes of input took {peak} bytes of memory", input.len());
+    }
+}
