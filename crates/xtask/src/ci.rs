@@ -16,7 +16,7 @@ use parts::{PARTS, Part, Tiers};
 
 #[derive(clap::Args, Default)]
 pub struct Args {
-    /// Run the full tier, which adds live Apache Kafka, clusters with injected faults, planted bugs, fuzzing and more
+    /// Run the full tier, which adds live Apache Kafka, clusters with injected faults, planted bugs and more
     #[arg(long)]
     full: bool,
     /// Run only these parts, separated by commas

@@ -66,6 +66,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("scenario", &[]),
+    ("fuzz-targets", &["model", "protocol", "record", "commit-log"]),
     ("bench", &["model", "protocol", "record", "client", "e2e"]),
     ("e2e", &["model", "protocol", "record", "client"]),
     ("testing", &["model", "protocol", "commit-log", "runtime", "server"]),

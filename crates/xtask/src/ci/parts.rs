@@ -68,9 +68,7 @@ pub const PARTS: &[Part] = &[
     part("portable", Tiers::Full, &[], || {
         run(&mut cargo("test --workspace --features ottla-transport/portable"))
     }),
-    part("fuzz", Tiers::Full, &[&[Probe("cargo-fuzz", "cargo fuzz --version"), Program("g++")]], || {
-        fuzz::run(&fuzz::Args { targets: vec![], seconds: fuzz::SECONDS })
-    }),
+    part("fuzz", Tiers::Full, &[&[Program("g++")]], fuzz::check),
     part("semver", Tiers::Full, &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]], semver),
 ];
 
