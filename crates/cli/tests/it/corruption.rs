@@ -145,7 +145,7 @@ fn verify_counts_what_it_checked_and_names_what_it_skipped() {
         ),
         ("offsetIndexes", 8),
         ("timeIndexes", 8),
-        ("producerSnapshots", ending(".snapshot").count()),
+        ("producerSnapshots", ending(".snapshot").chain(ending(".snapshot.deleted")).count()),
         ("metadataSnapshots", 1),
         ("leaderEpochCheckpoints", ending("epoch-checkpoint").count()),
         ("partitionMetadataFiles", 6),
