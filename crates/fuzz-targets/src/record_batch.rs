@@ -19,12 +19,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 128 << 10;
 const NOW: Millis = Millis(1_700_000_100_000);
 
 pub fn check(input: &[u8]) {
-    let Some((&options, bytes)) = input.split_first() else { return };
-    let mut bytes = bytes.to_vec();
-    if options & 1 != 0 {
-        correct_checksums(&mut bytes);
-    }
-    let bytes = Bytes::from(bytes);
+    let Some((options, bytes)) = split_options(input) else { return };
     check_legacy(&bytes);
     let is_transactional = validate::is_transactional(&bytes);
     let Ok(batch) = Batch::parse(&bytes) else {
@@ -49,8 +44,18 @@ pub fn check(input: &[u8]) {
     }
 }
 
+/// Splits an input into its byte of options and its batches. The lowest bit of the options corrects the checksums.
+pub fn split_options(input: &[u8]) -> Option<(u8, Bytes)> {
+    let (&options, bytes) = input.split_first()?;
+    let mut bytes = bytes.to_vec();
+    if options & 1 != 0 {
+        correct_checksums(&mut bytes);
+    }
+    Some((options, bytes.into()))
+}
+
 /// Corrects the checksum of each complete batch in `bytes`, because a fuzzer cannot guess one.
-pub fn correct_checksums(mut bytes: &mut [u8]) {
+fn correct_checksums(mut bytes: &mut [u8]) {
     while let Ok(header) = BatchHeader::parse(bytes)
         && let Some((batch, rest)) = bytes.split_at_mut_checked(header.size_bytes())
     {

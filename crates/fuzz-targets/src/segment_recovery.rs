@@ -17,15 +17,10 @@ use ottla_model::{LeaderEpoch, Offset};
 use ottla_record::{Batch, BatchBuilder, Batches, ValidBatch};
 
 use crate::log_dir::{DIR, NOW, PARTITION_DIR, assert_serves, close, load, segment_bytes, write};
-use crate::record_batch::correct_checksums;
+use crate::record_batch::split_options;
 
 pub fn check(input: &[u8]) {
-    let Some((&options, bytes)) = input.split_first() else { return };
-    let mut bytes = bytes.to_vec();
-    if options & 1 != 0 {
-        correct_checksums(&mut bytes);
-    }
-    let bytes = Bytes::from(bytes);
+    let Some((options, bytes)) = split_options(input) else { return };
     let valid = valid_prefix(&bytes, Offset::ZERO);
 
     let disk = SimDisk::new();
@@ -34,7 +29,9 @@ pub fn check(input: &[u8]) {
         write(&disk, &Path::new(PARTITION_DIR).join(offset_file(base_offset, LOG)), bytes);
     };
     let first = &valid[..usize::from(options >> 2).min(valid.len())];
-    let base_offset = end_of(first);
+    // Compaction may have left a gap before the second segment.
+    let second = valid.get(first.len()).filter(|_| !first.is_empty());
+    let base_offset = second.map_or(end_of(first), |batch| batch.header.base_offset);
     let (first_bytes, last_bytes) = bytes.split_at(total_size(first));
     write_segment(Offset::ZERO, first_bytes);
     write_segment(base_offset, last_bytes);
