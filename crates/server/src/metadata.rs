@@ -171,11 +171,10 @@ impl MetadataLoader {
     }
 
     /// Returns the end offset of the committed records that all publishers have applied, at most `high_watermark`.
+    /// The high watermark may already cover records that have not been passed to [`Self::load`].
     pub fn published_end(&self, high_watermark: Offset) -> Offset {
-        match self.is_publishing() {
-            true => Offset(self.offset.borrow().0 + 1).min(high_watermark),
-            false => high_watermark,
-        }
+        let applied = if self.is_publishing() { *self.offset.borrow() } else { self.last.offset };
+        Offset(applied.0 + 1).min(high_watermark)
     }
 
     fn is_publishing(&self) -> bool {
@@ -280,6 +279,16 @@ mod tests {
 
     fn ids(next_producer_id: i64) -> MetadataRecord {
         ProducerIdsRecord { broker_id: 1, broker_epoch: 1, next_producer_id }.into()
+    }
+
+    /// The quorum thread can receive a publisher's notification between a commit and the loading of its records.
+    #[test]
+    fn committed_records_are_not_published_before_they_are_loaded() {
+        let (mut loader, _handle) = MetadataLoader::new();
+        loader.load(&batch(0, ids(1000))).unwrap();
+        assert_eq!(loader.published_end(Offset(2)), Offset(1));
+        loader.load(&batch(1, ids(2000))).unwrap();
+        assert_eq!(loader.published_end(Offset(2)), Offset(2));
     }
 
     /// A slow publisher delays only the responses that depend on images it has not applied yet.
