@@ -165,7 +165,7 @@ impl ConfigControl<'_> {
             }
         }
         self.check_resource(resource_type, name, resource)?;
-        self.check_values(resource_type, &after)?;
+        self.check_values(resource_type, &current, &after)?;
         self.check_min_isr(resource_type, name, changes, &after)?;
         if after.get(MIN_INSYNC_REPLICAS) != current.get(MIN_INSYNC_REPLICAS) && self.state.elr_enabled() {
             let topic_name = if resource_type == TOPIC { name.clone() } else { Str::default() };
@@ -276,9 +276,14 @@ impl ConfigControl<'_> {
         }
     }
 
-    fn check_values(&self, resource_type: i8, after: &ConfigMap) -> Result<(), Rejection> {
+    fn check_values(
+        &self,
+        resource_type: i8,
+        before: &ConfigMap,
+        after: &ConfigMap,
+    ) -> Result<(), Rejection> {
         let checked = match resource_type {
-            TOPIC => configs::check_topic(after, &self.state.layers()),
+            TOPIC => configs::check_topic(before, after, &self.state.layers()),
             GROUP => configs::check_group(after, &self.state.layers()),
             CLIENT_METRICS => configs::check_client_metrics(after),
             _ => Ok(()),

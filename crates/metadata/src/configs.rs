@@ -11,6 +11,7 @@ mod def;
 mod dynamic;
 mod effective;
 mod group;
+mod tiered;
 mod topic;
 mod value;
 

@@ -49,9 +49,13 @@ pub fn config() -> ControllerConfig {
 impl Cluster {
     /// Node 100 is the active controller of a new cluster with these features.
     pub fn new(features: &[(&str, i16)]) -> Self {
+        Self::with_config(features, config())
+    }
+
+    pub fn with_config(features: &[(&str, i16)], config: ControllerConfig) -> Self {
         let random = Random::from_seed([3, 4]);
         let image = MetadataImage::default();
-        let controller = Controller::new(Millis(0), config(), image, Offset(0), BTreeMap::new(), random);
+        let controller = Controller::new(Millis(0), config, image, Offset(0), BTreeMap::new(), random);
         let mut cluster = Self { controller, log: Vec::new(), now: Millis(0), epochs: BTreeMap::new() };
         let level = |(name, feature_level): &(&str, i16)| {
             let (name, feature_level) = (Str::from(*name), *feature_level);

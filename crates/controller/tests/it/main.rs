@@ -5,4 +5,5 @@ mod cluster;
 mod invariants;
 mod requests;
 mod scenario;
+mod tiered_topics;
 mod world;

@@ -4,17 +4,17 @@ use ottla_model::ErrorCode;
 
 use super::def::ConfigDef;
 use super::effective::{ConfigMap, Layers};
-use super::{client_metrics, group, topic};
+use super::{client_metrics, group, tiered, topic};
 
 /// An error code and the message for the client.
 pub type Rejection = (ErrorCode, String);
 
-/// Checks everything that is set on a topic. INVALID_CONFIG.
-pub fn check_topic(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejection> {
+/// Checks the configs that a topic will have, and their change from `before`, which is empty for a new topic. Fails
+/// with INVALID_CONFIG.
+pub fn check_topic(before: &ConfigMap, settings: &ConfigMap, layers: &Layers) -> Result<(), Rejection> {
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown topic config name: {name}"));
     check_each(settings, topic, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
-    let flag = |name: &str| layers.topic(settings, name).and_then(|value| value.as_bool()).unwrap_or(false);
     let long = |name: &str| layers.topic(settings, name).and_then(|value| value.as_i64()).unwrap_or(0);
     let (min, max) = (long("min.compaction.lag.ms"), long("max.compaction.lag.ms"));
     if min > max {
@@ -22,15 +22,7 @@ pub fn check_topic(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ));
     }
-    let tiered = layers.broker("remote.log.storage.system.enable").and_then(|value| value.as_bool());
-    if flag("remote.storage.enable") && tiered != Some(true) {
-        return invalid(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-             storage."
-                .to_owned(),
-        );
-    }
-    Ok(())
+    tiered::check(before, settings, layers).or_else(invalid)
 }
 
 /// Checks everything that is set on a group, also against the broker's limits. INVALID_CONFIG.
@@ -181,8 +173,9 @@ mod tests {
     #[test]
     fn resource_configs_are_validated_as_in_kafka() {
         let layers = Layers::default();
-        let topic =
-            |entries: &[_]| check_topic(&map(entries), &layers).map_err(|(code, text)| (code.code(), text));
+        let topic = |entries: &[_]| {
+            check_topic(&map(&[]), &map(entries), &layers).map_err(|(code, text)| (code.code(), text))
+        };
         let group =
             |entries: &[_]| check_group(&map(entries), &layers).map_err(|(code, text)| (code.code(), text));
         let metrics =
