@@ -1,7 +1,10 @@
 //! One change to a partition: its ISR, its leader, and the completion of a reassignment.
 
-use ottla_metadata::{LeaderRecoveryState, PartitionRegistration};
-use ottla_model::{NodeId, Uuid};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_metadata::{LeaderRecoveryState, PartitionRegistration, TopicImage};
+use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 use crate::State;
@@ -325,6 +328,37 @@ impl<'a> PartitionChange<'a> {
         if self.adding != partition.adding_replicas {
             record.adding_replicas = Some(ids(&self.adding));
         }
+    }
+}
+
+/// The partition changes of one request.
+///
+/// A record holds only the differences from the state that it was built on. If a request names a partition twice, the
+/// second entry must therefore be decided against the result of the first. Apache Kafka decides both against the old
+/// state, which can leave the leader or the ISR outside the replicas.
+#[derive(Default)]
+pub(crate) struct ChangeBatch {
+    pub records: Vec<MetadataRecord>,
+    changed: BTreeMap<(Uuid, i32), Arc<PartitionRegistration>>,
+}
+
+impl ChangeBatch {
+    /// Returns the state of a partition after the changes so far.
+    pub fn partition(&self, topic: &TopicImage, index: i32) -> Option<Arc<PartitionRegistration>> {
+        self.changed.get(&(topic.id, index)).or_else(|| topic.partitions.get(&index)).cloned()
+    }
+
+    /// Adds the result of [`PartitionChange::build`] for the state `before`, and returns the new state.
+    pub fn push(
+        &mut self,
+        before: &Arc<PartitionRegistration>,
+        record: Option<MetadataRecord>,
+    ) -> Result<Arc<PartitionRegistration>, ErrorCode> {
+        let Some(MetadataRecord::PartitionChange(change)) = record else { return Ok(Arc::clone(before)) };
+        let after = Arc::new(before.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?);
+        self.changed.insert((change.topic_id, change.partition_id), Arc::clone(&after));
+        self.records.push(change.into());
+        Ok(after)
     }
 }
 

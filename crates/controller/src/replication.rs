@@ -14,7 +14,7 @@ use ottla_protocol::api::elect_leaders::{
 use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::outcome::code_and_message;
-use crate::partition_change::{Election, PartitionChange, ids};
+use crate::partition_change::{ChangeBatch, Election, PartitionChange, ids};
 use crate::{Outcome, Rejection, State};
 
 pub(crate) struct ReplicationControl<'a> {
@@ -167,14 +167,14 @@ impl ReplicationControl<'_> {
 
     /// Applies a leader's proposed ISRs. The caller has checked the broker's epoch.
     pub fn alter_partition(&self, request: &AlterPartitionRequest) -> Outcome<AlterPartitionResponse> {
-        let mut records = Vec::new();
+        let mut batch = ChangeBatch::default();
         let mut topics = Vec::with_capacity(request.topics.len());
         for requested in &request.topics {
             let mut partitions = Vec::with_capacity(requested.partitions.len());
             for partition in &requested.partitions {
                 let index = partition.partition_index;
                 let altered =
-                    self.alter_one(NodeId(request.broker_id), requested.topic_id, partition, &mut records);
+                    self.alter_one(NodeId(request.broker_id), requested.topic_id, partition, &mut batch);
                 partitions.push(altered.unwrap_or_else(|code| alter::AlterPartitionResponsePartitionData {
                     partition_index: index,
                     error_code: code.code(),
@@ -183,7 +183,7 @@ impl ReplicationControl<'_> {
             }
             topics.push(alter::AlterPartitionResponseTopicData { topic_id: requested.topic_id, partitions });
         }
-        Outcome::new(records, AlterPartitionResponse { topics, ..Default::default() })
+        Outcome::new(batch.records, AlterPartitionResponse { topics, ..Default::default() })
     }
 
     fn alter_one(
@@ -191,11 +191,11 @@ impl ReplicationControl<'_> {
         broker: NodeId,
         topic_id: Uuid,
         requested: &alter::AlterPartitionRequestPartitionData,
-        records: &mut Vec<MetadataRecord>,
+        batch: &mut ChangeBatch,
     ) -> Result<alter::AlterPartitionResponsePartitionData, ErrorCode> {
         let topic = self.state.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let index = requested.partition_index;
-        let partition = topic.partitions.get(&index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let partition = &batch.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let simple = |&broker_id: &i32| BrokerState { broker_id, broker_epoch: -1 };
         let isr: Vec<BrokerState> = match requested.new_isr_with_epochs.is_empty() {
             true => requested.new_isr.iter().map(simple).collect(),
@@ -207,14 +207,9 @@ impl ReplicationControl<'_> {
         builder.isr = isr.iter().map(|state| NodeId(state.broker_id)).collect();
         builder.recovery_state = LeaderRecoveryState::from_number(requested.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
-        let mut after = PartitionRegistration::clone(partition);
-        if let Some(MetadataRecord::PartitionChange(record)) = builder.build() {
-            after = partition.merge(&record).map_err(|_| ErrorCode::UnknownServerError)?;
-            let moved = record.leader != -2 && record.leader != broker.0;
-            records.push(MetadataRecord::PartitionChange(record));
-            if moved {
-                return Err(ErrorCode::NewLeaderElected);
-            }
+        let after = batch.push(partition, builder.build())?;
+        if after.leader != broker {
+            return Err(ErrorCode::NewLeaderElected);
         }
         Ok(alter::AlterPartitionResponsePartitionData {
             partition_index: index,

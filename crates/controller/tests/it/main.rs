@@ -3,6 +3,7 @@
 mod brokers;
 mod cluster;
 mod invariants;
+mod repeated_partitions;
 mod requests;
 mod scenario;
 mod tiered_topics;
