@@ -14,7 +14,7 @@ use ottla_protocol::api::list_partition_reassignments::{
 use ottla_protocol::records::metadata::MetadataRecord;
 
 use crate::outcome::code_and_message;
-use crate::partition_change::{PartitionChange, ids};
+use crate::partition_change::{ChangeBatch, PartitionChange, ids};
 use crate::topics::check_assignment;
 use crate::{Outcome, Rejection, State};
 
@@ -27,19 +27,23 @@ impl ReassignmentControl<'_> {
         &self,
         request: &AlterPartitionReassignmentsRequest,
     ) -> Outcome<AlterPartitionReassignmentsResponse> {
-        let mut records = Vec::new();
+        let mut batch = ChangeBatch::default();
         let mut responses = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let result = self.alter_one(&topic.name, partition, request.allow_replication_factor_change);
+                let result = self.alter_one(
+                    &topic.name,
+                    partition,
+                    request.allow_replication_factor_change,
+                    &mut batch,
+                );
                 let (error_code, error_message) = code_and_message(&result);
                 partitions.push(ReassignablePartitionResponse {
                     partition_index: partition.partition_index,
                     error_code,
                     error_message,
                 });
-                records.extend(result.ok().flatten());
             }
             responses.push(ReassignableTopicResponse { name: topic.name.clone(), partitions });
         }
@@ -48,7 +52,7 @@ impl ReassignmentControl<'_> {
             responses,
             ..Default::default()
         };
-        Outcome::new(records, response)
+        Outcome::new(batch.records, response)
     }
 
     fn alter_one(
@@ -56,27 +60,28 @@ impl ReassignmentControl<'_> {
         name: &Str,
         requested: &ReassignablePartition,
         allow_replication_factor_change: bool,
-    ) -> Result<Option<MetadataRecord>, Rejection> {
+        batch: &mut ChangeBatch,
+    ) -> Result<(), Rejection> {
         let unknown = |message: String| Rejection::new(ErrorCode::UnknownTopicOrPartition, message);
         let topic =
             self.state.topic(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
         let index = requested.partition_index;
-        let partition = topic
-            .partitions
-            .get(&index)
+        let partition = &batch
+            .partition(topic, index)
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
         let change = PartitionChange::new(self.state, name, topic.id, index, partition);
-        match &requested.replicas {
-            None => self.cancel(name, index, partition, change),
+        let record = match &requested.replicas {
+            None => self.cancel(name, index, partition, change)?,
             Some(replicas) => {
                 let target: Vec<NodeId> = replicas.iter().copied().map(NodeId).collect();
                 check_assignment(self.state, &target, None)?;
                 if !allow_replication_factor_change {
                     check_same_size(partition, &target)?;
                 }
-                Ok(start(partition, target, change).build())
+                start(partition, target, change).build()
             }
-        }
+        };
+        batch.push(partition, record).map(drop).map_err(Rejection::bare)
     }
 
     fn cancel(

@@ -69,3 +69,13 @@ fn isr_change_is_fenced_after_an_earlier_entry_completes_a_reassignment() {
     let partition = cluster.partition("t", 0);
     assert_eq!((partition.leader, ids(&partition.isr)), (NodeId(2), vec![2, 3]));
 }
+
+/// The first entry removes broker 1 at once, so the second must add it as a new replica.
+#[test]
+fn two_reassignments_in_one_request_equal_two_requests() {
+    let (mut together, mut apart) = (cluster_with(&[1, 2]), cluster_with(&[1, 2]));
+    reassign(&mut together, &[&[2], &[1, 3]]);
+    reassign(&mut apart, &[&[2]]);
+    reassign(&mut apart, &[&[1, 3]]);
+    assert_eq!(together.partition("t", 0), apart.partition("t", 0));
+}
