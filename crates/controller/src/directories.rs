@@ -7,7 +7,7 @@ use ottla_protocol::api::assign_replicas_to_dirs::{
 };
 use ottla_protocol::records::metadata::MetadataRecord;
 
-use crate::partition_change::PartitionChange;
+use crate::partition_change::{ChangeBatch, PartitionChange};
 use crate::{Outcome, State};
 
 pub(crate) struct DirectoryControl<'a> {
@@ -16,14 +16,17 @@ pub(crate) struct DirectoryControl<'a> {
 
 impl DirectoryControl<'_> {
     /// Records the directories that a broker reports for its replicas. The caller has checked the broker's epoch.
+    ///
+    /// A broker may be unfenced before it reports that a replica has left an offline directory. The report then runs
+    /// the election that the unfencing would have run in the other order.
     pub fn assign(&self, request: &AssignReplicasToDirsRequest) -> Outcome<AssignReplicasToDirsResponse> {
         let broker = NodeId(request.broker_id);
-        let mut assigned = Assigned::default();
+        let mut batch = ChangeBatch::default();
         let directories = request.directories.iter().map(|directory| {
             let topics = directory.topics.iter().map(|topic| {
                 let partitions = topic.partitions.iter().map(|partition| {
                     let index = partition.partition_index;
-                    let result = self.assign_one(broker, directory.id, topic.topic_id, index, &mut assigned);
+                    let result = self.assign_one(broker, directory.id, topic.topic_id, index, &mut batch);
                     let error_code = result.err().unwrap_or_default().code();
                     AssignReplicasToDirsResponsePartitionData { partition_index: index, error_code }
                 });
@@ -35,8 +38,7 @@ impl DirectoryControl<'_> {
         });
         let response =
             AssignReplicasToDirsResponse { directories: directories.collect(), ..Default::default() };
-        assigned.records.extend(assigned.lost);
-        Outcome::new(assigned.records, response)
+        Outcome::new(batch.records, response)
     }
 
     fn assign_one(
@@ -45,27 +47,24 @@ impl DirectoryControl<'_> {
         directory: Uuid,
         topic_id: Uuid,
         index: i32,
-        assigned: &mut Assigned,
+        batch: &mut ChangeBatch,
     ) -> Result<(), ErrorCode> {
         let topic = self.state.topic_by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-        let partition = topic.partitions.get(&index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let partition = &batch.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         if !partition.replicas.contains(&broker) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let change = || PartitionChange::new(self.state, &topic.name, topic_id, index, partition);
         let is_online =
             |directory| self.state.broker(broker).is_some_and(|known| known.has_online_directory(directory));
-        let mut moved = match partition.directory(broker) {
-            // The replica's former directory is offline, so its data is lost.
-            Some(former) if !is_online(former) => change().recreated(broker),
-            _ => change(),
-        };
-        moved.directories.push((broker, directory));
-        assigned.records.extend(moved.build());
-        if !is_online(directory) {
-            assigned.lost.extend(change().with_topics_election().without(broker).build());
+        let mut change = PartitionChange::new(self.state, &topic.name, topic_id, index, partition);
+        if partition.directory(broker).is_some_and(|former| !is_online(former)) {
+            // The controller cannot know whether the data was copied from the former directory or lost with it.
+            change = change.with_topics_election().recreated(broker);
         }
-        Ok(())
+        if !is_online(directory) {
+            change = change.with_topics_election().without(broker);
+        }
+        batch.push(partition, change.in_directory(broker, directory).build()).map(drop)
     }
 
     /// Returns the changes to the partitions in a broker's failed directories.
@@ -83,11 +82,4 @@ impl DirectoryControl<'_> {
         }
         records
     }
-}
-
-#[derive(Default)]
-struct Assigned {
-    records: Vec<MetadataRecord>,
-    /// For replicas in directories that are not online: they follow after the assignments.
-    lost: Vec<MetadataRecord>,
 }

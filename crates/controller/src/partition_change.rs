@@ -39,8 +39,8 @@ pub(crate) struct PartitionChange<'a> {
     pub recovery_state: LeaderRecoveryState,
     /// A replica that may have lost records.
     lost: Option<NodeId>,
-    /// Directories that replicas move to.
-    pub directories: Vec<(NodeId, Uuid)>,
+    /// A replica, and the log directory that its broker has reported for it.
+    reported: Option<(NodeId, Uuid)>,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -66,7 +66,7 @@ impl<'a> PartitionChange<'a> {
             adding: partition.adding_replicas.clone(),
             recovery_state: partition.leader_recovery_state,
             lost: None,
-            directories: Vec::new(),
+            reported: None,
         }
     }
 
@@ -85,14 +85,19 @@ impl<'a> PartitionChange<'a> {
         self
     }
 
-    /// As [`Self::without`]; the broker does not have what it had, and is no eligible leader any more.
+    /// Like [`Self::without`], for a broker that may have lost records and must also leave the ELR.
     pub fn without_lost(self, lost: NodeId) -> Self {
         Self { lost: Some(lost), ..self.without(lost) }
     }
 
-    /// Removes a replica that the broker has recreated empty from the eligible leader replicas.
+    /// Removes a replica from the ELR, because its broker may have recreated it empty.
     pub fn recreated(self, replica: NodeId) -> Self {
         Self { lost: Some(replica), ..self }
+    }
+
+    /// Records the log directory of a replica. The election already uses it.
+    pub fn in_directory(self, replica: NodeId, directory: Uuid) -> Self {
+        Self { reported: Some((replica, directory)), ..self }
     }
 
     /// Treats a broker that is about to be unfenced as active.
@@ -268,8 +273,16 @@ impl<'a> PartitionChange<'a> {
         if self.gone == Some(replica) {
             return false;
         }
-        (self.back == Some(replica) || self.state.is_active(replica))
-            && self.state.has_online_directory(replica, self.partition)
+        self.state.broker(replica).is_some_and(|broker| {
+            (self.back == Some(replica) || broker.is_active())
+                && self.directory(replica).is_none_or(|directory| broker.has_online_directory(directory))
+        })
+    }
+
+    /// Returns the log directory of a replica after this change, or `None` if the replica is being added.
+    fn directory(&self, replica: NodeId) -> Option<Uuid> {
+        let reported = self.reported.filter(|(id, _)| *id == replica);
+        reported.map(|(_, directory)| directory).or_else(|| self.partition.directory(replica))
     }
 
     /// Before 3.6 brokers only noticed a smaller ISR by a new leader epoch.
@@ -308,11 +321,7 @@ impl<'a> PartitionChange<'a> {
         let partition = self.partition;
         if self.state.has_directories() {
             let directory = |&replica: &NodeId| {
-                let moved =
-                    self.directories.iter().find(|(id, _)| *id == replica).map(|(_, directory)| *directory);
-                let at = partition.replicas.iter().position(|&id| id == replica);
-                let known = || at.and_then(|at| partition.directories.get(at)).copied();
-                moved.or_else(known).unwrap_or_else(|| self.state.default_directory(replica))
+                self.directory(replica).unwrap_or_else(|| self.state.default_directory(replica))
             };
             let directories: Vec<Uuid> = self.replicas.iter().map(directory).collect();
             if directories != partition.directories {

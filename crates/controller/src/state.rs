@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataVersion};
-use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
+use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, TopicImage};
 use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
@@ -102,11 +102,6 @@ impl State<'_> {
         let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
         !broker.directories.is_empty()
             && broker.directories.iter().all(|directory| cordoned.contains(directory))
-    }
-
-    pub fn has_online_directory(&self, id: NodeId, partition: &PartitionRegistration) -> bool {
-        let Some(broker) = self.broker(id) else { return false };
-        partition.directory(id).is_none_or(|directory| broker.has_online_directory(directory))
     }
 
     /// Returns the directory for a new replica. The controller can choose only if the broker has exactly one.

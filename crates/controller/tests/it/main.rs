@@ -2,6 +2,7 @@
 
 mod brokers;
 mod cluster;
+mod disk_changes;
 mod invariants;
 mod repeated_partitions;
 mod requests;
