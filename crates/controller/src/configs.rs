@@ -182,7 +182,8 @@ impl ConfigControl<'_> {
         let ids = |nodes: &[NodeId]| Some(nodes.iter().map(|node| node.0).collect());
         let mut records = Vec::new();
         let one = self.state.topic(topic).into_iter();
-        for known in one.chain(self.state.topics().filter(|_| topic.is_empty())) {
+        let all = topic.is_empty().then(|| self.state.topics()).into_iter().flatten();
+        for known in one.chain(all) {
             for (&partition_id, partition) in known.partitions.iter() {
                 let is_known = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
                 if is_known && !partition.leader.is_some() {
