@@ -48,6 +48,7 @@ use crate::outcome::code_and_message;
 use crate::producer_ids::ProducerIdControl;
 use crate::reassignment::ReassignmentControl;
 use crate::replication::ReplicationControl;
+use crate::topic_names::MetricNames;
 use crate::topics::TopicControl;
 use crate::{ControllerConfig, Outcome, Random, Rejection, State};
 
@@ -64,6 +65,7 @@ pub const ELECTIONS_PER_ROUND: usize = 1000;
 pub struct Controller {
     config: ControllerConfig,
     image: MetadataImage,
+    metric_names: MetricNames,
     next_offset: Offset,
     heartbeats: Heartbeats,
     /// Offsets of the brokers' registration records.
@@ -85,7 +87,8 @@ impl Controller {
         for broker in image.cluster.brokers() {
             heartbeats.register(now, broker.id, broker.fenced);
         }
-        Self { config, image, next_offset, heartbeats, registered_at, random }
+        let metric_names = MetricNames::new(&image.topics);
+        Self { config, image, metric_names, next_offset, heartbeats, registered_at, random }
     }
 
     pub fn image(&self) -> &MetadataImage {
@@ -137,6 +140,7 @@ impl Controller {
             self.follow(now, Offset(offset), record);
         }
         self.image = delta.apply(self.image.provenance);
+        self.metric_names.update(delta.changes(), &self.image.topics);
         self.next_offset = Offset(base.0 + records.len() as i64);
         Ok(())
     }
@@ -169,7 +173,7 @@ impl Controller {
 
     pub fn create_topics(&mut self, request: &CreateTopicsRequest) -> Outcome<CreateTopicsResponse> {
         let state = State { image: &self.image, config: &self.config };
-        TopicControl { state }.create(request, &mut self.random)
+        TopicControl { state }.create(request, &self.metric_names, &mut self.random)
     }
 
     pub fn delete_topics(&self, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {

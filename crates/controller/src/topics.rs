@@ -16,6 +16,7 @@ use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveT
 use crate::configs::{ConfigChange, ConfigControl};
 use crate::outcome::{code_and_message, each_once};
 use crate::partition_change::ids;
+use crate::topic_names::MetricNames;
 use crate::{Outcome, Random, Rejection, State, placement, topic_names};
 
 /// The most partitions one request may create: they are one atomic batch.
@@ -32,6 +33,7 @@ impl TopicControl<'_> {
     pub fn create(
         &self,
         request: &CreateTopicsRequest,
+        names: &MetricNames,
         random: &mut Random,
     ) -> Outcome<CreateTopicsResponse> {
         if self.partitions_wanted(request) > PARTITIONS_PER_REQUEST_MAX {
@@ -42,11 +44,10 @@ impl TopicControl<'_> {
             let topics = request.topics.iter().map(|topic| rejected(&topic.name, &rejection)).collect();
             return Outcome::answer(CreateTopicsResponse { topics, ..Default::default() });
         }
-        let collisions = self.collisions(&request.topics);
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
-            let result = is_once.and_then(|()| self.create_one(topic, &collisions, &mut records, random));
+            let result = is_once.and_then(|()| self.create_one(topic, names, &mut records, random));
             topics.push(result.unwrap_or_else(|rejection| rejected(&topic.name, &rejection)));
         }
         if request.validate_only {
@@ -67,11 +68,11 @@ impl TopicControl<'_> {
     fn create_one(
         &self,
         topic: &CreatableTopic,
-        collisions: &BTreeMap<String, &str>,
+        names: &MetricNames,
         records: &mut Vec<MetadataRecord>,
         random: &mut Random,
     ) -> Result<CreatableTopicResult, Rejection> {
-        self.check_new_name(&topic.name, collisions)?;
+        self.check_new_name(&topic.name, names)?;
         let overrides = self.check_configs(topic)?;
         let changes = overrides.iter().map(|(name, value)| ConfigChange::set(name.clone(), value.clone()));
         let changes: Vec<ConfigChange> = changes.collect();
@@ -105,19 +106,7 @@ impl TopicControl<'_> {
         })
     }
 
-    /// Existing topics whose name in metrics a new one would have, too, by that name.
-    fn collisions(&self, new: &[CreatableTopic]) -> BTreeMap<String, &str> {
-        let new: BTreeSet<String> =
-            new.iter().filter_map(|topic| topic_names::in_metrics(&topic.name)).collect();
-        if new.is_empty() {
-            return BTreeMap::new();
-        }
-        let existing = self.state.image.topics.iter();
-        let named = existing.filter_map(|topic| Some((topic_names::in_metrics(&topic.name)?, &*topic.name)));
-        named.filter(|(name, _)| new.contains(name)).collect()
-    }
-
-    fn check_new_name(&self, name: &Str, collisions: &BTreeMap<String, &str>) -> Result<(), Rejection> {
+    fn check_new_name(&self, name: &Str, names: &MetricNames) -> Result<(), Rejection> {
         if **name == *CLUSTER_METADATA_TOPIC {
             let message = format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
             return Err(Rejection::new(ErrorCode::InvalidRequest, message));
@@ -131,7 +120,7 @@ impl TopicControl<'_> {
                 format!("Topic '{name}' already exists."),
             ));
         }
-        if let Some(other) = topic_names::in_metrics(name).and_then(|name| collisions.get(&name)) {
+        if let Some(other) = names.collision(name) {
             let message = format!("Topic '{name}' collides with existing topic: {other}");
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
