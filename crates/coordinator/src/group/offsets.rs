@@ -1,6 +1,6 @@
 //! Committed offsets of a group, and offsets of transactions that are still open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_model::{Millis, Offset, ProducerId, Uuid};
 use ottla_protocol::Str;
@@ -68,6 +68,17 @@ impl Offsets {
 
     pub fn topics(&self) -> impl Iterator<Item = (&Str, &BTreeMap<i32, OffsetAndMetadata>)> {
         self.topics.iter()
+    }
+
+    /// Returns the offsets of the topics in `names`. Iterates over whichever has fewer topics.
+    pub fn of_topics<'a>(
+        &'a self,
+        names: &BTreeSet<&Str>,
+    ) -> Vec<(&'a Str, &'a BTreeMap<i32, OffsetAndMetadata>)> {
+        match names.len() < self.topics.len() {
+            true => names.iter().filter_map(|name| self.topics.get_key_value(*name)).collect(),
+            false => self.topics.iter().filter(|(name, _)| names.contains(name)).collect(),
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Str, i32, &OffsetAndMetadata)> {

@@ -185,10 +185,9 @@ impl GroupCoordinator {
             }
         };
         for (group_id, group) in &self.groups {
-            group
-                .offsets
-                .iter()
-                .for_each(|(topic, partition, value)| note(group_id, topic, partition, value));
+            for (topic, partitions) in group.offsets.of_topics(&names) {
+                partitions.iter().for_each(|(partition, value)| note(group_id, topic, *partition, value));
+            }
         }
         for ((group, topic, partition), value) in self.transactions.iter() {
             note(group, topic, *partition, value);
