@@ -1,5 +1,6 @@
 //! Reports to the controller which log directory stores each replica (AssignReplicasToDirs, KIP-858).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,10 @@ use ottla_protocol::api::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsRequestDirectoryData,
     AssignReplicasToDirsRequestPartitionData, AssignReplicasToDirsRequestTopicData,
 };
+use ottla_runtime::watch;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::broker::context::BrokerContext;
 use crate::controller::ControllerError;
@@ -20,19 +22,21 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The most replicas that Apache Kafka's controller accepts in one request.
 const ASSIGNMENTS_MAX: usize = 2_250;
 
-/// A topic id, a partition index and a directory id.
-type Assignment = (Uuid, i32, Uuid);
+/// Directory ids by topic id and partition index.
+type Assignments = BTreeMap<(Uuid, i32), Uuid>;
 
 /// The queue of assignments that the controller has not accepted yet.
 pub struct DirAssignments {
     broker: Arc<BrokerContext>,
     runtime: Handle,
-    assignments: Mutex<Assignments>,
+    queue: Mutex<Queue>,
+    /// Whether the queue is being sent and no request has failed so far.
+    progressing: (watch::Sender<bool>, watch::Receiver<bool>),
 }
 
 #[derive(Default)]
-struct Assignments {
-    waiting: Vec<Assignment>,
+struct Queue {
+    waiting: Assignments,
     /// Whether a task is sending the waiting assignments.
     sending: bool,
 }
@@ -40,67 +44,76 @@ struct Assignments {
 impl DirAssignments {
     /// Must be called inside a runtime.
     pub fn new(broker: Arc<BrokerContext>) -> Arc<Self> {
-        Arc::new(Self { broker, runtime: Handle::current(), assignments: Mutex::default() })
+        let progressing = watch::channel(false);
+        Arc::new(Self { broker, runtime: Handle::current(), queue: Mutex::default(), progressing })
     }
 
     /// Queues an assignment. It replaces a waiting assignment of the same replica.
     pub fn submit(self: &Arc<Self>, topic_id: Uuid, partition: i32, dir: Uuid) {
-        let mut assignments = self.assignments.lock();
-        assignments.waiting.retain(|(topic, index, _)| (*topic, *index) != (topic_id, partition));
-        assignments.waiting.push((topic_id, partition, dir));
-        if !std::mem::replace(&mut assignments.sending, true) {
-            let queue = Arc::clone(self);
-            self.runtime.spawn(async move { queue.send_all().await });
+        let mut queue = self.queue.lock();
+        queue.waiting.insert((topic_id, partition), dir);
+        if !std::mem::replace(&mut queue.sending, true) {
+            self.progressing.0.send_replace(true);
+            let assignments = Arc::clone(self);
+            self.runtime.spawn(async move { assignments.send_all().await });
         }
+    }
+
+    /// Waits until the controller has accepted all queued assignments, or until a request fails. Failed requests are
+    /// retried in the background.
+    pub async fn flush(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.progressing.1.clone().wait_for(|progressing| !progressing).await;
     }
 
     async fn send_all(&self) {
-        loop {
-            let batch: Vec<Assignment> = {
-                let mut assignments = self.assignments.lock();
-                if assignments.waiting.is_empty() {
-                    assignments.sending = false;
+        while let Some(batch) = self.next_batch() {
+            let result = self.broker.controller.assign_replicas_to_dirs(request(&self.broker, &batch)).await;
+            let error = match result {
+                Err(ControllerError::Stopping) => {
+                    self.progressing.0.send_replace(false);
                     return;
                 }
-                let count = assignments.waiting.len().min(ASSIGNMENTS_MAX);
-                assignments.waiting.drain(..count).collect()
-            };
-            match self.broker.controller.assign_replicas_to_dirs(request(&self.broker, &batch)).await {
-                Err(ControllerError::Stopping) => return,
                 // Partition-level errors are ignored: such a partition has been deleted or has moved again.
                 Ok(response) if response.error_code == 0 => continue,
-                Ok(response) => {
-                    debug!(code = response.error_code, "the controller rejected AssignReplicasToDirs")
-                }
-                Err(error) => debug!(%error, "AssignReplicasToDirs request failed"),
+                Ok(response) => format!("the controller returned error code {}", response.error_code),
+                Err(error) => error.to_string(),
+            };
+            match self.progressing.0.send_replace(false) {
+                true => warn!(%error, "cannot report the log directories of replicas: retrying"),
+                false => debug!(%error, "still cannot report the log directories of replicas"),
             }
             tokio::time::sleep(RETRY_AFTER).await;
-            let mut assignments = self.assignments.lock();
-            let newer = std::mem::take(&mut assignments.waiting);
-            let is_newer =
-                |old: &Assignment| newer.iter().any(|(topic, index, _)| (*topic, *index) == (old.0, old.1));
-            assignments.waiting = batch.into_iter().filter(|old| !is_newer(old)).collect();
-            assignments.waiting.extend(newer);
+            let mut queue = self.queue.lock();
+            for (replica, dir) in batch {
+                queue.waiting.entry(replica).or_insert(dir);
+            }
         }
+    }
+
+    /// Removes the assignments for one request from the queue. If there are none, the sending task must exit.
+    fn next_batch(&self) -> Option<Assignments> {
+        let mut queue = self.queue.lock();
+        if queue.waiting.is_empty() {
+            queue.sending = false;
+            self.progressing.0.send_replace(false);
+            return None;
+        }
+        Some(std::iter::from_fn(|| queue.waiting.pop_first()).take(ASSIGNMENTS_MAX).collect())
     }
 }
 
-fn request(broker: &BrokerContext, batch: &[Assignment]) -> AssignReplicasToDirsRequest {
-    let mut directories: Vec<AssignReplicasToDirsRequestDirectoryData> = Vec::new();
-    for (topic_id, partition_index, dir) in batch {
-        let at = directories.iter().position(|known| known.id == *dir).unwrap_or_else(|| {
-            directories.push(AssignReplicasToDirsRequestDirectoryData { id: *dir, topics: Vec::new() });
-            directories.len() - 1
-        });
-        let topics = &mut directories[at].topics;
-        let partition = AssignReplicasToDirsRequestPartitionData { partition_index: *partition_index };
-        match topics.iter_mut().find(|topic| topic.topic_id == *topic_id) {
-            Some(topic) => topic.partitions.push(partition),
-            None => topics.push(AssignReplicasToDirsRequestTopicData {
-                topic_id: *topic_id,
-                partitions: vec![partition],
-            }),
+fn request(broker: &BrokerContext, batch: &Assignments) -> AssignReplicasToDirsRequest {
+    let mut by_dir: BTreeMap<Uuid, Vec<AssignReplicasToDirsRequestTopicData>> = BTreeMap::new();
+    for (&(topic_id, partition_index), dir) in batch {
+        let topics = by_dir.entry(*dir).or_default();
+        let partition = AssignReplicasToDirsRequestPartitionData { partition_index };
+        match topics.last_mut() {
+            Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
+            _ => topics.push(AssignReplicasToDirsRequestTopicData { topic_id, partitions: vec![partition] }),
         }
     }
+    let directory = |(id, topics)| AssignReplicasToDirsRequestDirectoryData { id, topics };
+    let directories = by_dir.into_iter().map(directory).collect();
     AssignReplicasToDirsRequest { broker_id: broker.node_id.0, broker_epoch: broker.epoch().0, directories }
 }
