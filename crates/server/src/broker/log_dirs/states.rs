@@ -180,6 +180,11 @@ impl LogDirs {
         self.assignments.submit(topic_id, partition, dir);
     }
 
+    /// Waits until the controller has accepted all reports of [`Self::assign`], or until one fails.
+    pub async fn flush_assignments(&self) {
+        self.assignments.flush().await;
+    }
+
     /// Reports the directories of all online replicas, after `metadata.version` has begun to track them.
     pub fn assign_all(&self) {
         for handle in self.partitions.table().partitions().filter(|handle| !handle.view().is_offline()) {
