@@ -181,10 +181,14 @@ impl BrokerLifecycle {
     ///
     /// Failed log directories are reported first. If the controller learned of them in the same heartbeat, it would
     /// make the broker the leader of their partitions.
+    ///
+    /// Replicas that have changed their directory are also reported first. Apache Kafka's controller elects leaders
+    /// when it unfences a broker, but not when it learns that a replica has left an offline directory.
     pub async fn unfence(&self) -> Result<(), LifecycleError> {
         while !self.log_dirs.failed().is_empty() && self.heartbeat().await?.error_code != 0 {
             tokio::time::sleep(EAGER_INTERVAL).await;
         }
+        self.log_dirs.flush_assignments().await;
         self.intent.send_replace(Intent::Serve);
         let mut metadata = self.metadata.clone();
         loop {
