@@ -1,21 +1,26 @@
-//! The table that looks up a partition by topic id or name. It is replaced as a whole when the metadata changes, and is
-//! read without a lock.
+//! The table that looks up a partition by topic id or name. It is read without a lock. A metadata change publishes a
+//! new table, which shares most of its memory with the previous one.
 
+use std::borrow::Borrow;
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use foldhash::fast::{FixedState, RandomState};
-use hashbrown::HashMap;
+use hashbrown::HashTable;
 use ottla_model::{ErrorCode, Uuid};
 
 use super::replica::PartitionHandle;
 
-/// All topics of the cluster, with the partitions that this broker hosts.
+/// The number of parts of a [`SplitMap`]. A change copies this many pointers and one part: 80 of 10,000 topics.
+const PARTS: usize = 128;
+
+/// All topics of the cluster, with the partitions that this broker hosts. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct PartitionTable {
     /// A fixed hasher keeps the iteration order over all partitions deterministic. This is safe because clients cannot
     /// choose topic ids to cause collisions.
-    by_id: HashMap<Uuid, Arc<TopicPartitions>, FixedState>,
-    by_name: HashMap<Arc<str>, Arc<TopicPartitions>, RandomState>,
+    by_id: SplitMap<Uuid, FixedState>,
+    by_name: SplitMap<Arc<str>, RandomState>,
 }
 
 /// A topic and the handles of the partitions that this broker hosts, indexed by partition.
@@ -51,7 +56,7 @@ impl PartitionTable {
     pub fn remove(&mut self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         let topic = self.by_id.remove(&id)?;
         // A topic of the same name may have been created since.
-        if self.by_name.get(&topic.name).is_some_and(|known| known.id == id) {
+        if self.by_name.get(&*topic.name).is_some_and(|known| known.id == id) {
             self.by_name.remove(&topic.name);
         }
         Some(topic)
@@ -70,5 +75,100 @@ impl TopicPartitions {
             Some(None) => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),
         }
+    }
+}
+
+/// A copy-on-write hash map of topics. Clones share its parts, and a change copies only the part that it affects.
+///
+/// A lookup hashes the key once and follows one more pointer than in a plain hash map, whatever the number of topics. A
+/// persistent trie would follow one pointer per level, for every partition of every produce and fetch request.
+#[derive(Clone)]
+struct SplitMap<K, S> {
+    hasher: S,
+    parts: [Arc<Part<K>>; PARTS],
+}
+
+type Part<K> = HashTable<(K, Arc<TopicPartitions>)>;
+
+impl<K, S: Default> Default for SplitMap<K, S> {
+    fn default() -> Self {
+        let empty = Arc::new(HashTable::new());
+        Self { hasher: S::default(), parts: std::array::from_fn(|_| Arc::clone(&empty)) }
+    }
+}
+
+impl<K: Clone + Eq + Hash, S: BuildHasher> SplitMap<K, S> {
+    fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&Arc<TopicPartitions>>
+    where
+        K: Borrow<Q>,
+    {
+        let hash = self.hasher.hash_one(key);
+        self.parts[part_of(hash)].find(hash, |(known, _)| known.borrow() == key).map(|(_, topic)| topic)
+    }
+
+    fn insert(&mut self, key: K, topic: Arc<TopicPartitions>) {
+        let hash = self.hasher.hash_one(&key);
+        let part = Arc::make_mut(&mut self.parts[part_of(hash)]);
+        let entry = part.entry(hash, |(known, _)| *known == key, |(known, _)| self.hasher.hash_one(known));
+        entry.insert((key, topic));
+    }
+
+    fn remove(&mut self, key: &K) -> Option<Arc<TopicPartitions>> {
+        let hash = self.hasher.hash_one(key);
+        let part = Arc::make_mut(&mut self.parts[part_of(hash)]);
+        let ((_, topic), _) = part.find_entry(hash, |(known, _)| known == key).ok()?.remove();
+        Some(topic)
+    }
+
+    fn values(&self) -> impl Iterator<Item = &Arc<TopicPartitions>> {
+        self.parts.iter().flat_map(|part| part.iter()).map(|(_, topic)| topic)
+    }
+}
+
+/// Selects a part by the middle bits of a hash, because each part uses the lowest and highest bits itself.
+fn part_of(hash: u64) -> usize {
+    (hash >> 32) as usize % PARTS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(name: &str, id: u128) -> TopicPartitions {
+        TopicPartitions { name: name.into(), id: Uuid::from_u128(id), partitions: vec![None] }
+    }
+
+    fn table_of(count: u128) -> PartitionTable {
+        let mut table = PartitionTable::default();
+        (0..count).for_each(|id| table.insert(topic(&format!("t-{id}"), id)));
+        table
+    }
+
+    fn has(table: &PartitionTable, name: &str) -> bool {
+        table.by_name(name, 0).err() == Some(ErrorCode::NotLeaderOrFollower)
+    }
+
+    #[test]
+    fn changes_do_not_affect_an_earlier_table() {
+        let before = table_of(1_000);
+        let mut after = before.clone();
+        (0..500).for_each(|id| drop(after.remove(Uuid::from_u128(id)).unwrap()));
+        after.insert(topic("new", 1_000));
+        for id in 0..1_000 {
+            let (name, uuid) = (format!("t-{id}"), Uuid::from_u128(id));
+            assert!(has(&before, &name) && before.topic_by_id(uuid).is_some());
+            assert_eq!((has(&after, &name), after.topic_by_id(uuid).is_some()), (id >= 500, id >= 500));
+        }
+        assert!(has(&after, "new") && !has(&before, "new"));
+    }
+
+    #[test]
+    fn change_copies_only_a_small_part_of_the_table() {
+        let before = table_of(10_000);
+        let mut after = before.clone();
+        after.insert(topic("new", 10_000));
+        // The two maps hold one reference to a topic each, and every copied part adds one.
+        let copied = before.by_id.values().filter(|topic| Arc::strong_count(topic) > 2).count();
+        assert!((1..500).contains(&copied), "{copied} topics were copied");
     }
 }
