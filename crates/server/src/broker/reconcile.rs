@@ -4,6 +4,7 @@
 //! Runs on the thread that publishes images, one image at a time, and may block on the disk. Invariant: after an image
 //! has been applied, the table contains all of its topics and a handle for every partition that this broker hosts.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use ottla_commit_log::{Disposition, Log, StorageError};
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
-use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind};
+use ottla_metadata::{MetadataChanges, TopicChange};
 use ottla_model::{BrokerEpoch, ConfigResourceType, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_replication::Registration;
@@ -292,16 +293,15 @@ impl Reconciler {
         table: &mut PartitionTable,
     ) -> Vec<(Str, Uuid)> {
         let (mut deleted, mut gone) = (Vec::new(), Vec::new());
-        for id in changes.topics.keys() {
+        for (id, change) in &changes.topics {
             let topic = image.topics.by_id(*id);
             let is_assigned_here = |handle: &&Arc<PartitionHandle>| {
                 let registration = topic.and_then(|topic| topic.partitions.get(&handle.name.partition));
                 registration.is_some_and(|known| known.replicas.contains(&self.broker.node_id))
             };
             let Some(known) = table.topic_by_id(*id) else { continue };
-            gone.extend(
-                known.partitions.iter().flatten().filter(|handle| !is_assigned_here(handle)).cloned(),
-            );
+            let changed = change.partitions.iter().filter_map(|index| known.partitions.get(*index as usize));
+            gone.extend(changed.flatten().filter(|handle| !is_assigned_here(handle)).cloned());
             if topic.is_none() {
                 deleted.push((Str::from(&*known.name), *id));
                 table.remove(*id);
@@ -311,6 +311,7 @@ impl Reconciler {
         deleted
     }
 
+    /// Applies the partitions that `change` lists. Replaces the topic's entry in `table` only if its handles change.
     fn apply_topic(
         &mut self,
         image: &MetadataImage,
@@ -321,18 +322,20 @@ impl Reconciler {
         let known = table.topic_by_id(topic.id).cloned();
         let settings = TopicSettings::resolve(layers, &image.configs.topic(&topic.name));
         let count = topic.partitions.keys().next_back().map_or(0, |last| *last as usize + 1);
-        let mut partitions = vec![None; count];
-        for (index, registration) in &topic.partitions {
+        let mut partitions = match &known {
+            Some(known) => Cow::Borrowed(&known.partitions[..]),
+            None => Cow::Owned(Vec::new()),
+        };
+        if partitions.len() < count {
+            partitions.to_mut().resize(count, None);
+        }
+        for index in &change.partitions {
+            let Some(registration) = topic.partitions.get(index) else { continue };
             let slot = *index as usize;
-            let handle = known.as_ref().and_then(|known| known.partitions.get(slot).cloned().flatten());
             let is_assigned_here = registration.replicas.contains(&self.broker.node_id);
-            partitions[slot] = match handle {
-                Some(handle) if is_assigned_here => {
-                    if change.partitions.contains(index) || change.kind == TopicChangeKind::Created {
-                        self.apply_registration(&handle, registration);
-                    }
-                    Some(handle)
-                }
+            match &partitions[slot] {
+                Some(handle) if is_assigned_here => self.apply_registration(handle, registration),
+                Some(_) => partitions.to_mut()[slot] = None,
                 // Do not create a second log if the first may be in an offline directory or partially created.
                 None if is_assigned_here
                     && !self.log_dirs.may_be_offline(registration)
@@ -342,17 +345,16 @@ impl Reconciler {
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
                             self.apply_registration(&handle, registration);
-                            Some(handle)
+                            partitions.to_mut()[slot] = Some(handle);
                         }
                         Err(error) => {
                             error!(partition = %name, %error, "cannot open the partition's log");
                             self.failed_creations.insert((topic.id, *index));
-                            None
                         }
                     }
                 }
-                _ => None,
-            };
+                None => {}
+            }
         }
         if let Some(coordinators) = self.coordinators_of(&topic.name) {
             for (index, registration) in &topic.partitions {
@@ -361,7 +363,9 @@ impl Reconciler {
                 coordinators.follow(*index, handle.filter(|_| leads), registration.leader_epoch);
             }
         }
-        table.insert(TopicPartitions { name: Arc::clone(&topic.name), id: topic.id, partitions });
+        if let Cow::Owned(partitions) = partitions {
+            table.insert(TopicPartitions { name: Arc::clone(&topic.name), id: topic.id, partitions });
+        }
     }
 
     /// Creates a partition from a log that was found on disk, or from a new log. On failure, reports the replica to the
@@ -551,10 +555,14 @@ impl Reconciler {
                 warn!(broker = %resource.name, "ignoring invalid dynamic configs: {}", ignored.join(", "));
             }
         }
-        for topic in image.topics.iter() {
-            if !broker_changed && !changes.configs.contains(&ConfigResource::topic(&topic.name)) {
-                continue;
-            }
+        let topics: Vec<&Arc<TopicImage>> = if broker_changed {
+            image.topics.iter().collect()
+        } else {
+            let changed =
+                changes.configs.iter().filter(|resource| resource.kind == ConfigResourceType::Topic);
+            changed.filter_map(|resource| image.topics.by_name(&resource.name)).collect()
+        };
+        for topic in topics {
             let settings = TopicSettings::resolve(layers, &image.configs.topic(&topic.name));
             let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
