@@ -148,8 +148,12 @@ enum Outcome {
 
 fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcome {
     let mut outcome = Outcome::AllAccepted;
-    for (partition, change) in changes.into_values() {
-        let result = match find(response, partition.topic_id, partition.name.partition) {
+    let mut results = BTreeMap::new();
+    for topic in &response.topics {
+        results.extend(topic.partitions.iter().map(|data| ((topic.topic_id, data.partition_index), data)));
+    }
+    for (key, (partition, change)) in changes {
+        let result = match results.get(&key) {
             Some(data) => result_of(data),
             None => AlterOutcome::Rejected(ErrorCode::UnknownServerError),
         };
@@ -168,15 +172,6 @@ fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcom
         });
     }
     outcome
-}
-
-fn find(
-    response: &AlterPartitionResponse,
-    topic_id: Uuid,
-    index: i32,
-) -> Option<&AlterPartitionResponsePartitionData> {
-    let topic = response.topics.iter().find(|topic| topic.topic_id == topic_id)?;
-    topic.partitions.iter().find(|partition| partition.partition_index == index)
 }
 
 fn result_of(data: &AlterPartitionResponsePartitionData) -> AlterOutcome {

@@ -52,6 +52,8 @@ pub struct SessionState {
     by_topic_id: bool,
     partitions: Vec<Option<SessionPartition>>,
     places: HashMap<(TopicKey, i32), u32, RandomState>,
+    /// The indexes of the empty entries of `partitions`.
+    free: Vec<u32>,
     /// The index at which reading starts. It rotates so that no partition starves.
     first: u32,
     /// Whether the last response was large and contained all available data. If so, the next one waits until as much
@@ -158,6 +160,7 @@ impl ReplicaSession {
             by_topic_id,
             partitions: Vec::new(),
             places: HashMap::default(),
+            free: Vec::new(),
             first: 0,
             collects: false,
             unsettled: Vec::new(),
@@ -188,6 +191,7 @@ impl SessionState {
                     && let Some(mut forgotten) = self.partitions[place as usize].take()
                 {
                     forgotten.unsubscribe();
+                    self.free.push(place);
                 }
             }
         }
@@ -197,13 +201,12 @@ impl SessionState {
             let place = match self.places.get(&key) {
                 Some(place) => *place,
                 None => {
-                    if self.places.len() == self.partitions.len() {
+                    let place = self.free.pop().unwrap_or_else(|| {
                         self.partitions.push(None);
-                    }
-                    let free = self.partitions.iter().rposition(Option::is_none);
-                    let place = free.expect("invariant: the session has a free entry for a new partition");
-                    self.places.insert(key.clone(), place as u32);
-                    place as u32
+                        self.partitions.len() as u32 - 1
+                    });
+                    self.places.insert(key.clone(), place);
+                    place
                 }
             };
             match &mut self.partitions[place as usize] {
