@@ -48,8 +48,9 @@ pub struct FollowerProgress {
     pub log_start: Offset,
     /// -1 before its first fetch in this epoch.
     pub log_end: Offset,
-    /// When it last had everything.
+    /// The last time at which it had all of the leader's records.
     pub last_caught_up: Millis,
+    /// The time of its last fetch that reported this partition.
     last_fetch: Millis,
     /// The leader's log end at that fetch.
     leader_end_at_last_fetch: Offset,
@@ -200,8 +201,12 @@ impl Leader {
             self.log_end
         );
         for follower in &mut self.followers {
-            // The follower was caught up until now. Idle followers do not report each partition individually.
-            if follower.log_end == self.log_end && follower.last_fetch > Millis(0) {
+            // An in-sync follower does not report an idle partition, so assume that it was caught up until now.
+            // `sessions_fetched` corrects this if its session had stopped fetching.
+            if follower.log_end == self.log_end
+                && follower.last_fetch > Millis(0)
+                && self.isr.contains(&follower.replica)
+            {
                 follower.last_caught_up = now;
                 follower.leader_end_at_last_fetch = self.log_end;
             }
@@ -290,6 +295,20 @@ impl Leader {
         }
         self.pending = Some(Pending::Expand(replica));
         self.wanted()
+    }
+
+    /// Limits the time until which each follower counts as caught up to its last fetch, as in Apache Kafka. Call it
+    /// before [`Self::shrink`].
+    ///
+    /// `last_fetch` returns the time of the latest fetch of a follower's sessions while they included this partition,
+    /// whether or not the request named it. It is called only for followers that are behind the log end.
+    pub fn sessions_fetched(&mut self, last_fetch: impl Fn(NodeId) -> Option<Millis>) {
+        for follower in &mut self.followers {
+            if follower.log_end != self.log_end && follower.last_fetch > Millis(0) {
+                let in_session = last_fetch(follower.replica).unwrap_or(follower.last_fetch);
+                follower.last_caught_up = follower.last_caught_up.min(follower.last_fetch.max(in_session));
+            }
+        }
     }
 
     /// Requests removing followers that have lagged for too long from the ISR. Call it at intervals of half of

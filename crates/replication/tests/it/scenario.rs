@@ -3,10 +3,12 @@
 //! A leader is node 1: `lead replicas=1,2,3 isr=1,2 epoch=0 at=0 end=5 hw=5 min=1 lag=30 [start=0]
 //! [durable [synced=0]]`, `append END`, `synced OFFSET`,
 //! `fetch NODE OFFSET [start=0] [broker=-1] [ineligible]`, `shrink`, `accept isr=1,2 [epoch=] [at=]`, `refuse CODE`,
+//! `session NODE` (an incremental fetch that does not name the partition),
 //! `register replicas= isr= at=`, `time MS`, `low [dead=2]`.
 //! A follower: `follow epoch=0 end=5 last=0`, `answer records|diverging EPOCH END|CODE`, `advance END EPOCH`,
 //! `await-sync`, `synced-to OFFSET`, `time MS`, `cut leader=EPOCH:END [local=EPOCH:END] end=N`.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
@@ -31,6 +33,8 @@ struct World {
     now: Millis,
     leader: Option<Leader>,
     asked: Option<AlterIsr>,
+    /// The time of the last fetch of each follower's session.
+    sessions: BTreeMap<NodeId, Millis>,
     follower: Option<FollowerState>,
 }
 
@@ -93,7 +97,13 @@ impl World {
                     Err(_) => "no replica\n".to_owned(),
                 }
             }
+            "session" => {
+                self.sessions.insert(NodeId(number(words.at(1)) as i32), now);
+                String::new()
+            }
             "shrink" => {
+                let sessions = self.sessions.clone();
+                self.leader().sessions_fetched(|replica| sessions.get(&replica).copied());
                 let alter = self.leader().shrink(now);
                 self.tell(LeaderActions { alter, ..LeaderActions::default() })
             }
