@@ -3,9 +3,10 @@
 //! A waiter registers and then re-reads the partition. A writer updates the partition and then checks for waiters. A
 //! fence between the two steps on both sides guarantees that at least one side sees the other.
 
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering, fence};
 use std::sync::{Arc, Weak};
 
+use ottla_model::{Millis, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -57,6 +58,8 @@ pub enum Urgency {
 pub struct Followers {
     any: AtomicBool,
     subscriptions: Mutex<Vec<Arc<Subscription>>>,
+    /// For each follower, the time of its last fetch in a session that no longer includes the partition.
+    unsubscribed: Mutex<Vec<(NodeId, Millis)>>,
 }
 
 /// A partition's membership in one fetch session.
@@ -71,6 +74,9 @@ pub struct Subscription {
 /// The changed partitions that a fetch session must read.
 #[derive(Default)]
 pub struct ReadyList {
+    replica: NodeId,
+    /// When the session's latest fetch arrived, on the monotonic clock.
+    last_fetch: AtomicI64,
     state: Mutex<ReadyState>,
     /// Notified when the list has accumulated the awaited number of bytes.
     pub changed: Notify,
@@ -104,6 +110,20 @@ impl Followers {
         let mut subscriptions = self.subscriptions.lock();
         subscriptions.retain(|known| !Arc::ptr_eq(known, subscription));
         self.any.store(!subscriptions.is_empty(), Ordering::Relaxed);
+        let (replica, time) = subscription.ready.last_fetch();
+        let mut unsubscribed = self.unsubscribed.lock();
+        match unsubscribed.iter_mut().find(|(known, _)| *known == replica) {
+            Some((_, known)) => *known = time.max(*known),
+            None => unsubscribed.push((replica, time)),
+        }
+    }
+
+    /// Returns when `replica` last fetched in a session that included the partition.
+    pub fn last_fetch(&self, replica: NodeId) -> Option<Millis> {
+        let (subscriptions, unsubscribed) = (self.subscriptions.lock(), self.unsubscribed.lock());
+        let all =
+            subscriptions.iter().map(|known| known.ready.last_fetch()).chain(unsubscribed.iter().copied());
+        all.filter(|(known, _)| *known == replica).map(|(_, time)| time).max()
     }
 
     /// Notifies all subscribed sessions of a change.
@@ -152,6 +172,20 @@ impl Subscription {
 }
 
 impl ReadyList {
+    /// Returns an empty list for a session that `replica` opens at `now`.
+    pub fn new(replica: NodeId, now: Millis) -> Self {
+        Self { replica, last_fetch: AtomicI64::new(now.0), ..Self::default() }
+    }
+
+    /// Records that a fetch of the session has arrived.
+    pub fn record_fetch(&self, now: Millis) {
+        self.last_fetch.store(now.0, Ordering::Relaxed);
+    }
+
+    fn last_fetch(&self) -> (NodeId, Millis) {
+        (self.replica, Millis(self.last_fetch.load(Ordering::Relaxed)))
+    }
+
     /// Moves the listed indexes to `into`, in arrival order. Returns whether the follower needs a response immediately.
     pub fn take(&self, into: &mut Vec<u32>) -> bool {
         let mut state = self.state.lock();
