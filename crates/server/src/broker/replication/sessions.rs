@@ -129,6 +129,7 @@ impl ReplicaSessions {
         state.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         state.last_used = now;
         let named = state.change(request);
+        session.ready.record_fetch(now);
         drop(state);
         Ok(ReplicaFetch { session, session_id: id, full: false, named })
     }
@@ -166,7 +167,7 @@ impl ReplicaSession {
             unsettled: Vec::new(),
             unsettled_due: now,
         };
-        Self { replica, ready: Arc::default(), state: Mutex::new(state) }
+        Self { replica, ready: Arc::new(ReadyList::new(replica, now)), state: Mutex::new(state) }
     }
 
     pub fn lock(&self) -> MutexGuard<'_, SessionState> {
