@@ -681,9 +681,9 @@ impl Partition {
 
     /// Proposes to remove followers from the ISR that have lagged for too long.
     pub fn check_followers(&mut self, now: Millis) {
-        if let Role::Leads(leader) = &mut self.role
-            && let Some(alter) = leader.shrink(now)
-        {
+        let Role::Leads(leader) = &mut self.role else { return };
+        leader.sessions_fetched(|replica| self.handle.followers.last_fetch(replica));
+        if let Some(alter) = leader.shrink(now) {
             let wanted: Vec<i32> = alter.isr.iter().map(|(id, _)| id.0).collect();
             info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "shrinking ISR: followers lag");
             self.context.isr_changes.submit(&self.handle, alter);
