@@ -329,7 +329,84 @@ impl ReplicaFetch {
 
 #[cfg(test)]
 mod tests {
+    use ottla_commit_log::SimDisk;
+    use ottla_model::{BrokerEpoch, Offset, PartitionEpoch};
+    use ottla_protocol::api::fetch::{FetchTopic, ForgottenTopic};
+    use ottla_record::ValidBatch;
+    use ottla_replication::{FollowerFetch, Registration};
+
     use super::*;
+    use crate::broker::partition::tests::{durable_partition, registration, stamped};
+    use crate::broker::partition::{Acks, Completion, Partition, ProduceTicket, StagedAppend};
+
+    /// Follower 2 opens a session at the log end at time 1,000, and then `continues` it. A record is appended at time
+    /// 100,000. Returns whether the ISR check right after it removes the follower.
+    async fn follower_is_removed(continues: fn(&ReplicaSessions, i32)) -> bool {
+        let (shard, slot) = durable_partition(&SimDisk::new()).await;
+        let run = move |partition: &mut Partition| {
+            let (replica, opened, appended) = (NodeId(2), Millis(1_000), Millis(100_000));
+            let replicas = vec![NodeId(1), replica];
+            partition
+                .apply(&Registration { isr: replicas.clone(), replicas, ..registration(NodeId(1)) }, opened);
+            let sessions = ReplicaSessions::new(1);
+            let topics = vec![FetchTopic { partitions: vec![Default::default()], ..Default::default() }];
+            let request = FetchRequest { session_epoch: 0, topics, ..Default::default() };
+            let ReplicaFetch { session, session_id, .. } =
+                sessions.begin(replica, request, true, opened).unwrap();
+            session.lock().partition(0).unwrap().watch(&partition.handle, &session.ready, 0);
+            drop(session);
+            let (offset, broker_epoch) = (Offset::ZERO, BrokerEpoch::NONE);
+            partition.fetched(FollowerFetch { replica, broker_epoch, offset, log_start: offset }, opened);
+            continues(&sessions, session_id);
+            let completion = Completion::Produce { ticket: ProduceTicket::new(1, Arc::default()), index: 0 };
+            let batch = ValidBatch::trusted(stamped(0, 0));
+            partition
+                .stage(StagedAppend { batch, acks: Acks::None, deadline: Millis::MAX, completion }, appended);
+            partition.write_staged(appended);
+            partition.check_followers(appended + 1);
+            !partition.is_settled(PartitionEpoch(0))
+        };
+        shard.run(move |state| run(state.partition(slot).unwrap())).await
+    }
+
+    /// Sends an incremental fetch that names no partition, and removes the partitions `forgotten` from the session.
+    fn fetch(
+        sessions: &ReplicaSessions,
+        (session_id, session_epoch): (i32, i32),
+        forgotten: &[i32],
+        now: i64,
+    ) {
+        let forgotten_topics_data =
+            vec![ForgottenTopic { partitions: forgotten.to_vec(), ..Default::default() }];
+        let request = FetchRequest { session_id, session_epoch, forgotten_topics_data, ..Default::default() };
+        sessions.begin(NodeId(2), request, true, Millis(now)).unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn follower_that_hung_while_idle_leaves_the_isr_at_the_first_check_after_an_append() {
+        assert!(follower_is_removed(|sessions, id| fetch(sessions, (id, 1), &[], 70_000)).await);
+        assert!(!follower_is_removed(|sessions, id| fetch(sessions, (id, 1), &[], 70_001)).await);
+    }
+
+    /// A follower drops a partition from its session while it syncs it, and replaces its session when it reconnects.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn session_counts_for_a_partition_until_the_partition_leaves_it() {
+        let left_recently = |sessions: &ReplicaSessions, id| {
+            fetch(sessions, (id, 1), &[], 99_000);
+            fetch(sessions, (id, 2), &[0], 99_500);
+        };
+        let closed_recently = |sessions: &ReplicaSessions, id| {
+            fetch(sessions, (id, 1), &[], 99_000);
+            fetch(sessions, (id, -1), &[], 99_500);
+        };
+        let left_long_ago = |sessions: &ReplicaSessions, id| {
+            fetch(sessions, (id, 1), &[0], 2_000);
+            fetch(sessions, (id, 2), &[], 99_500);
+        };
+        assert!(!follower_is_removed(left_recently).await);
+        assert!(!follower_is_removed(closed_recently).await);
+        assert!(follower_is_removed(left_long_ago).await);
+    }
 
     #[test]
     fn idle_follower_session_is_removed() {
