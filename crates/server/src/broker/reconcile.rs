@@ -305,6 +305,7 @@ impl Reconciler {
             if topic.is_none() {
                 deleted.push((Str::from(&*known.name), *id));
                 table.remove(*id);
+                self.fetchers.tiered_topics.forget(*id);
             }
         }
         self.delete(gone);
@@ -344,6 +345,7 @@ impl Reconciler {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
+                            self.fetchers.tiered_topics.set_tiered(&handle, settings.is_tiered);
                             self.apply_registration(&handle, registration);
                             partitions.to_mut()[slot] = Some(handle);
                         }
@@ -567,6 +569,7 @@ impl Reconciler {
             let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
+                self.fetchers.tiered_topics.set_tiered(handle, settings.is_tiered);
                 let settings = settings.clone();
                 handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
                 // `num.replica.fetchers` may have changed.

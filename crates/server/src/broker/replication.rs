@@ -7,6 +7,7 @@ mod fetchers;
 mod isr_changes;
 mod quota;
 mod sessions;
+mod tiered_topics;
 
 use std::sync::Arc;
 

@@ -21,6 +21,8 @@ pub struct TopicSettings {
     pub throttled_leaders: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`
     pub throttled_followers: ThrottledReplicas,
+    /// `remote.storage.enable`, which this broker does not support.
+    pub is_tiered: bool,
 }
 
 /// The side of replication that a throttle applies to.
@@ -119,6 +121,7 @@ impl TopicSettings {
             min_insync_replicas: long("min.insync.replicas").max(1) as usize,
             throttled_leaders: ThrottledReplicas(list("leader.replication.throttled.replicas")),
             throttled_followers: ThrottledReplicas(list("follower.replication.throttled.replicas")),
+            is_tiered: value("remote.storage.enable").and_then(|value| value.as_bool()).unwrap_or_default(),
         }
     }
 }

@@ -21,6 +21,7 @@ use tracing::{debug, info, warn};
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::fetcher_session::{FetchLimits, FetchSession};
 use super::quota::ReplicationQuotas;
+use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::Side;
 use crate::broker::partition::{
@@ -50,6 +51,7 @@ pub struct Fetcher {
     leader: NodeId,
     broker: Arc<BrokerContext>,
     quotas: Arc<ReplicationQuotas>,
+    tiered_topics: Arc<TieredTopics>,
     session: FetchSession,
     client: Option<NodeClient>,
     inbox: Arc<Inbox>,
@@ -83,12 +85,14 @@ impl Fetcher {
         leader: NodeId,
         broker: Arc<BrokerContext>,
         quotas: Arc<ReplicationQuotas>,
+        tiered_topics: Arc<TieredTopics>,
         inbox: Arc<Inbox>,
     ) -> Self {
         Self {
             leader,
             broker,
             quotas,
+            tiered_topics,
             session: FetchSession::default(),
             client: None,
             inbox,
@@ -346,6 +350,9 @@ impl Fetcher {
                 None
             }
             Step::Retry(error) => {
+                if error == ErrorCode::OffsetMovedToTieredStorage {
+                    self.tiered_topics.offset_moved(&followed.handle, self.leader);
+                }
                 debug!(partition = %name, leader, %error, "fetch failed for the partition: retrying");
                 self.session.touch(key);
                 None

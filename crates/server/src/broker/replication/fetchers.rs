@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use super::fetcher::Fetcher;
 use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::quota::ReplicationQuotas;
+use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
 use crate::broker::partition::PartitionHandle;
 
@@ -24,6 +25,7 @@ pub struct ReplicaFetchers {
     broker: Arc<BrokerContext>,
     quotas: Arc<ReplicationQuotas>,
     network: Arc<RpcNetwork>,
+    pub tiered_topics: Arc<TieredTopics>,
     /// Needed because metadata is published by threads outside the runtime.
     runtime: Handle,
     state: Mutex<State>,
@@ -43,7 +45,14 @@ impl ReplicaFetchers {
         quotas: Arc<ReplicationQuotas>,
         network: Arc<RpcNetwork>,
     ) -> Arc<Self> {
-        Arc::new(Self { broker, quotas, network, runtime: Handle::current(), state: Mutex::default() })
+        Arc::new(Self {
+            broker,
+            quotas,
+            network,
+            tiered_topics: Arc::default(),
+            runtime: Handle::current(),
+            state: Mutex::default(),
+        })
     }
 
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
@@ -92,7 +101,8 @@ impl ReplicaFetchers {
         let inbox = state.fetchers.entry(fetcher).or_insert_with(|| {
             let inbox = Arc::<Inbox>::default();
             let (broker, quotas) = (Arc::clone(&self.broker), Arc::clone(&self.quotas));
-            let task = Fetcher::new(fetcher.0, broker, quotas, Arc::clone(&inbox));
+            let task =
+                Fetcher::new(fetcher.0, broker, quotas, Arc::clone(&self.tiered_topics), Arc::clone(&inbox));
             self.runtime.spawn(task.run(fetcher.1, Arc::clone(&self.network)));
             inbox
         });

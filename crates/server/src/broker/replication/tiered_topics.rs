@@ -1,0 +1,61 @@
+//! Reports the tiered topics that have replicas on this broker, which does not support tiered storage.
+//!
+//! Tiering is a topic config, so an Apache Kafka cluster can place such a replica here whatever this broker's own
+//! configs are. The replica is served like any other. Each problem is logged once per topic.
+
+use std::collections::HashSet;
+
+use ottla_model::{NodeId, Uuid};
+use parking_lot::Mutex;
+use tracing::error;
+
+use crate::broker::partition::PartitionHandle;
+
+/// The problems that have been logged, by topic id.
+#[derive(Default)]
+pub struct TieredTopics {
+    reported: Mutex<HashSet<(Uuid, Problem)>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Problem {
+    Hosted,
+    CannotCatchUp,
+}
+
+impl TieredTopics {
+    /// Records whether the topic of a local replica has `remote.storage.enable=true`, and logs an error if it does.
+    pub fn set_tiered(&self, replica: &PartitionHandle, is_tiered: bool) {
+        if !is_tiered {
+            self.forget(replica.topic_id);
+        } else if self.reported.lock().insert((replica.topic_id, Problem::Hosted)) {
+            error!(
+                topic = %replica.name.topic,
+                "this broker has a replica of a tiered topic (remote.storage.enable=true), but does not support tiered \
+                 storage. While it leads a partition, nothing is copied to remote storage, and records that are only \
+                 there cannot be read and may be deleted. Reassign the topic's replicas to Apache Kafka brokers"
+            );
+        }
+    }
+
+    /// Logs an error after `leader` has responded to a fetch with OFFSET_MOVED_TO_TIERED_STORAGE.
+    pub fn offset_moved(&self, replica: &PartitionHandle, leader: NodeId) {
+        if self.reported.lock().insert((replica.topic_id, Problem::CannotCatchUp)) {
+            error!(
+                topic = %replica.name.topic,
+                partition = replica.name.partition,
+                leader = leader.0,
+                "cannot replicate a tiered topic: the leader has moved the next records to remote storage, which this \
+                 broker cannot read. The replica will not join the ISR, and a reassignment to this broker will not \
+                 complete. Cancel the reassignment, or reassign the topic's replicas to Apache Kafka brokers"
+            );
+        }
+    }
+
+    /// Forgets a topic that was deleted or is no longer tiered.
+    pub fn forget(&self, topic_id: Uuid) {
+        let mut reported = self.reported.lock();
+        reported.remove(&(topic_id, Problem::Hosted));
+        reported.remove(&(topic_id, Problem::CannotCatchUp));
+    }
+}
