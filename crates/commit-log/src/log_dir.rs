@@ -3,11 +3,11 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_model::{BrokerEpoch, Millis, Offset, TopicPartition, Uuid};
 use parking_lot::Mutex;
@@ -48,12 +48,14 @@ pub(crate) struct DirShared {
     recovery_points: Mutex<OffsetCheckpoint>,
     /// What the cleaner's checkpoint says on the disk.
     cleaner_offsets: Mutex<OffsetCheckpoint>,
-    /// Held from before the published offsets are read until they are on the disk.
-    checkpoint_lock: Mutex<()>,
+    /// The log start checkpoint on the disk. Locked from before the offsets are read until they are written.
+    log_starts: Mutex<OffsetCheckpoint>,
+    /// The high watermark checkpoint on the disk. Locked in the same way.
+    high_watermarks: Mutex<OffsetCheckpoint>,
     /// The greatest number that the name of a directory in here has had.
     last_number: Mutex<u128>,
-    /// Whether the checkpoints on disk may still list deleted logs.
-    names_removed: AtomicBool,
+    /// Deleted logs that are no longer in `cleaner_offsets`, but may still be in its file.
+    stale_cleaner_entries: Mutex<BTreeSet<TopicPartition>>,
 }
 
 /// A directory that cannot be used.
@@ -108,9 +110,10 @@ impl LogDir {
                 logs: Mutex::default(),
                 recovery_points: Mutex::default(),
                 cleaner_offsets: Mutex::default(),
-                checkpoint_lock: Mutex::default(),
+                log_starts: Mutex::default(),
+                high_watermarks: Mutex::default(),
                 last_number: Mutex::default(),
-                names_removed: AtomicBool::default(),
+                stale_cleaner_entries: Mutex::default(),
             }),
         })
     }
@@ -178,6 +181,8 @@ impl LogDir {
         let high_watermarks = self.read_offsets(REPLICATION_CHECKPOINT)?;
         *self.shared.cleaner_offsets.lock() = self.read_offsets(CLEANER_CHECKPOINT)?;
         *self.shared.recovery_points.lock() = recovery_points.clone();
+        *self.shared.log_starts.lock() = log_starts.clone();
+        *self.shared.high_watermarks.lock() = high_watermarks.clone();
         let mut loaded = LoadedDir {
             logs: Vec::new(),
             future_logs: Vec::new(),
@@ -244,10 +249,6 @@ impl LogDir {
             }
         }
         loaded.logs.sort_unstable_by(|a, b| a.partition().cmp(b.partition()));
-        let is_removed = |partition: &TopicPartition| !self.shared.logs.lock().contains_key(partition);
-        if recovery_points.keys().chain(log_starts.keys()).chain(high_watermarks.keys()).any(is_removed) {
-            self.forget_removed()?;
-        }
         Ok(loaded)
     }
 
@@ -363,10 +364,7 @@ impl LogDir {
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
-        let names_removed = &self.shared.names_removed;
-        if names_removed.swap(false, Ordering::Relaxed) {
-            self.write_checkpoints().inspect_err(|_| names_removed.store(true, Ordering::Relaxed))?;
-        }
+        self.remove_checkpoint_entries(partition)?;
         self.disk().create_dir(&path).during("create", || path.clone())?;
         let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
         let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options)?;
@@ -376,9 +374,8 @@ impl LogDir {
         Ok(log)
     }
 
-    /// Takes logs out of service: their directories are renamed to `-delete` and their checkpoint entries go. Readers
-    /// that have them open finish. Remove the returned directories with [`Self::remove_dir`] after
-    /// `file.delete.delay.ms`.
+    /// Takes logs out of service: their directories are renamed to `-delete`. Readers that have them open finish.
+    /// Remove the returned directories with [`Self::remove_dir`] after `file.delete.delay.ms`.
     pub fn delete_logs(&self, logs: Vec<Log>) -> Result<Vec<PathBuf>, StorageError> {
         self.retire_logs(logs, "-delete")
     }
@@ -395,7 +392,8 @@ impl LogDir {
         Ok(self.retire_logs(vec![log], "-stray")?.pop().unwrap_or(path))
     }
 
-    /// However many logs go, names and checkpoints are synced once.
+    /// Renames the logs' directories with one sync. The checkpoints list the logs until they are next written, so a
+    /// deletion does not take longer with more logs.
     fn retire_logs(&self, logs: Vec<Log>, suffix: &str) -> Result<Vec<PathBuf>, StorageError> {
         let mut paths = Vec::with_capacity(logs.len());
         for mut log in logs {
@@ -403,33 +401,45 @@ impl LogDir {
             let to = self.rename_dir(log.path(), &partition, suffix)?;
             log.moved_to(to.clone());
             self.shared.logs.lock().remove(&partition);
-            self.shared.cleaner_offsets.lock().remove(&partition);
+            if self.shared.cleaner_offsets.lock().remove(&partition).is_some() {
+                self.shared.stale_cleaner_entries.lock().insert(partition);
+            }
             paths.push(to);
         }
         self.sync()?;
-        self.forget_removed()?;
         Ok(paths)
     }
 
-    /// Rewrites the checkpoints, because entries of a deleted log would be applied to a new log of the same name. A
-    /// full disk must not prevent deleting logs to free space, so in that case the checkpoints are written before the
-    /// next log is created.
-    fn forget_removed(&self) -> Result<(), StorageError> {
-        match self.write_checkpoints() {
-            Err(error) if !error.is_disk_fault() => {
-                tracing::warn!(dir = %self.path().display(), %error, "cannot rewrite the checkpoints; retrying before the next log is created");
-                self.shared.names_removed.store(true, Ordering::Relaxed);
-                Ok(())
-            }
-            written => written,
+    /// Rewrites the checkpoints that still have an offset of an earlier log with this name. After a crash, that offset
+    /// would be applied to the new log.
+    fn remove_checkpoint_entries(&self, partition: &TopicPartition) -> Result<(), StorageError> {
+        let is_listed = |on_disk: &Mutex<OffsetCheckpoint>| {
+            on_disk.lock().get(partition).is_some_and(|offset| *offset != Offset::ZERO)
+        };
+        if is_listed(&self.shared.recovery_points) {
+            self.checkpoint_recovery_points()?;
         }
+        if is_listed(&self.shared.log_starts) {
+            self.checkpoint_log_starts()?;
+        }
+        if is_listed(&self.shared.high_watermarks) {
+            self.checkpoint_high_watermarks()?;
+        }
+        if self.shared.stale_cleaner_entries.lock().contains(partition) {
+            self.remove_stale_cleaner_entries()?;
+        }
+        Ok(())
     }
 
-    fn write_checkpoints(&self) -> Result<(), StorageError> {
-        self.checkpoint_recovery_points()?;
-        self.checkpoint_log_starts()?;
-        self.checkpoint_high_watermarks()?;
-        self.shared.write_offsets(CLEANER_CHECKPOINT, &self.shared.cleaner_offsets.lock())
+    /// Rewrites the cleaner's checkpoint if it may still list deleted logs.
+    fn remove_stale_cleaner_entries(&self) -> Result<(), StorageError> {
+        let offsets = self.shared.cleaner_offsets.lock();
+        let mut stale = self.shared.stale_cleaner_entries.lock();
+        if !stale.is_empty() {
+            self.shared.write_offsets(CLEANER_CHECKPOINT, &offsets)?;
+            stale.clear();
+        }
+        Ok(())
     }
 
     /// Returns a number that no other directory here has. It is a counter, not random, so that simulations repeat.
@@ -463,24 +473,29 @@ impl LogDir {
         let offsets = self.shared.published(|log| Some(log.get(&log.recovery_point)));
         self.shared.write_offsets(RECOVERY_POINT_CHECKPOINT, &offsets)?;
         *on_disk = offsets;
-        Ok(())
+        drop(on_disk);
+        self.remove_stale_cleaner_entries()
     }
 
     /// Writes the log starts that differ from the first segment's base.
     pub fn checkpoint_log_starts(&self) -> Result<(), StorageError> {
-        let _alone = self.shared.checkpoint_lock.lock();
+        let mut on_disk = self.shared.log_starts.lock();
         let starts = self.shared.published(|log| {
             let first = log.segments.load().first().map(|first| first.base_offset)?;
             Some(log.get(&log.log_start)).filter(|start| *start > first)
         });
-        self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)
+        self.shared.write_offsets(LOG_START_CHECKPOINT, &starts)?;
+        *on_disk = starts;
+        Ok(())
     }
 
     /// Writes the high watermarks. Every `replica.high.watermark.checkpoint.interval.ms`, on any thread.
     pub fn checkpoint_high_watermarks(&self) -> Result<(), StorageError> {
-        let _alone = self.shared.checkpoint_lock.lock();
+        let mut on_disk = self.shared.high_watermarks.lock();
         let offsets = self.shared.published(|log| Some(log.get(&log.high_watermark)));
-        self.shared.write_offsets(REPLICATION_CHECKPOINT, &offsets)
+        self.shared.write_offsets(REPLICATION_CHECKPOINT, &offsets)?;
+        *on_disk = offsets;
+        Ok(())
     }
 
     /// Up to where a compacted log is clean; `None` if it never was.

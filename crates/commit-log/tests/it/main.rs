@@ -5,6 +5,7 @@ mod compaction;
 mod crash;
 mod derived_files;
 mod gaps;
+mod deleted_logs;
 mod golden;
 mod invariants;
 mod life;
