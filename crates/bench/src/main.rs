@@ -24,6 +24,7 @@ mod payload;
 mod report;
 mod subject;
 mod throughput;
+mod topic_changes;
 
 use std::path::{Path, PathBuf};
 
@@ -108,8 +109,8 @@ fn main() -> Result<()> {
     }
     let options = Options::parse();
     if options.list {
-        let clusters = cluster::CELLS.map(str::to_owned);
-        for name in cells::names().into_iter().chain(clusters).chain(client::names()) {
+        let others = [topic_changes::CELL].into_iter().chain(cluster::CELLS).map(str::to_owned);
+        for name in cells::names().into_iter().chain(others).chain(client::names()) {
             println!("{name}");
         }
         return Ok(());

@@ -1,5 +1,7 @@
 //! What is measured: a process with a data directory, and what /proc says about it.
 
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -237,6 +239,30 @@ impl Subject {
         let fields: Vec<&str> = text.rsplit_once(')').context("parse stat")?.1.split_whitespace().collect();
         let ticks = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
         Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+    }
+
+    /// Returns the CPU time that the process uses while `work` runs. Unlike [`Self::cpu`], this is not rounded to clock
+    /// ticks, but it omits threads that exit in the meantime.
+    pub fn cpu_during(&self, work: impl FnOnce() -> Result<()>) -> Result<Duration> {
+        let before = self.thread_cpu_ns()?;
+        work()?;
+        let used =
+            |(thread, ns): (OsString, u64)| ns.saturating_sub(before.get(&thread).copied().unwrap_or(0));
+        Ok(Duration::from_nanos(self.thread_cpu_ns()?.into_iter().map(used).sum()))
+    }
+
+    /// Returns the CPU time of each thread so far, by thread id.
+    fn thread_cpu_ns(&self) -> Result<HashMap<OsString, u64>> {
+        let mut threads = HashMap::new();
+        for entry in fs::read_dir(format!("/proc/{}/task", self.pid()?)).context("list the node's threads")? {
+            let entry = entry?;
+            // A thread may exit after it was listed.
+            let Ok(text) = fs::read_to_string(entry.path().join("schedstat")) else { continue };
+            let ns = text.split_whitespace().next().context("parse schedstat")?.parse()?;
+            threads.insert(entry.file_name(), ns);
+        }
+        ensure!(!threads.is_empty(), "this kernel has no /proc/PID/task/TID/schedstat");
+        Ok(threads)
     }
 
     /// A field of /proc/…/status in MiB, such as `VmRSS` or `VmHWM`.
