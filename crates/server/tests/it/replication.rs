@@ -443,7 +443,7 @@ async fn leader_throttles_follower_only_outside_the_isr() {
 }
 
 /// The test's side of a fetcher's connection.
-struct FakeLeader(TcpStream);
+pub struct FakeLeader(TcpStream);
 
 enum Received {
     Fetch(FetchRequest),
@@ -451,11 +451,11 @@ enum Received {
 }
 
 impl FakeLeader {
-    async fn accept(listener: &TcpListener) -> Self {
+    pub async fn accept(listener: &TcpListener) -> Self {
         Self(listener.accept().await.unwrap().0)
     }
 
-    async fn reply<M: Message>(&mut self, header: &(ApiKey, RequestHeader), response: &M) {
+    pub async fn reply<M: Message>(&mut self, header: &(ApiKey, RequestHeader), response: &M) {
         let (key, header) = header;
         let version = header.request_api_version;
         for segment in encode_response(*key, version, header.correlation_id, response).unwrap() {
@@ -506,7 +506,7 @@ impl FakeLeader {
     }
 
     /// Waits for a fetch that names the partition. Sends empty responses to fetches that name no partition.
-    async fn fetched(&mut self, topic_id: Uuid) -> ((ApiKey, RequestHeader), FetchPartition, (i32, i32)) {
+    pub async fn fetched(&mut self, topic_id: Uuid) -> ((ApiKey, RequestHeader), FetchPartition, (i32, i32)) {
         loop {
             let (header, request) = self.next().await;
             let Received::Fetch(request) = request else { panic!("expected a Fetch request") };
@@ -533,7 +533,7 @@ impl FakeLeader {
     }
 }
 
-fn fetch_response(topic_id: Uuid, partition: Option<PartitionData>) -> FetchResponse {
+pub fn fetch_response(topic_id: Uuid, partition: Option<PartitionData>) -> FetchResponse {
     let topic = partition.map(|partition| FetchableTopicResponse {
         topic_id,
         partitions: vec![partition],

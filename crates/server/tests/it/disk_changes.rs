@@ -1,0 +1,101 @@
+//! Tests a broker that returns after one of its two log directories was given up or replaced.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_commit_log::RealDisk;
+use ottla_metadata::MetadataImage;
+use ottla_model::{Millis, NodeId};
+use ottla_protocol::ApiKey;
+use ottla_runtime::random;
+use ottla_server::api::{Intervention, RequestContext, RequestHook};
+use ottla_server::environment::Environment;
+use ottla_server::node::RunningNode;
+use ottla_server::storage::{self, FormatOptions};
+use tempfile::TempDir;
+
+use crate::cluster::within;
+use crate::node::TestNode;
+use crate::quorum::{config, create};
+
+const BROKER: NodeId = NodeId(2);
+const PARTITIONS: i32 = 4;
+
+/// Delays AssignReplicasToDirs, so that a heartbeat that is sent at the same time overtakes it.
+#[derive(Debug)]
+struct SlowAssignments;
+
+impl RequestHook for SlowAssignments {
+    fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
+        (request.api_key == ApiKey::AssignReplicasToDirs)
+            .then_some(Intervention::Delay(Duration::from_millis(200)))
+    }
+}
+
+/// Starts [`BROKER`] on the directories `a` and `names` in `home`, and formats those that are new.
+async fn start_broker(controller: &TestNode, home: &Path, names: &[&str]) -> RunningNode {
+    let dirs: Vec<String> =
+        ["a"].iter().chain(names).map(|name| home.join(name).display().to_string()).collect();
+    let properties = format!(
+        "node.id={BROKER}\nprocess.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:0\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+         controller.quorum.bootstrap.servers={}\nlog.dirs={}\n",
+        controller.running.addresses[0].1,
+        dirs.join(",")
+    );
+    let config = config(home, &properties);
+    let cluster_id = controller.running.node.cluster_id().to_owned();
+    let options = FormatOptions { cluster_id, ignore_formatted: true, ..Default::default() };
+    storage::format(&RealDisk, &config, &options, Millis(1), random::uuid).unwrap();
+    within(RunningNode::start(config)).await.unwrap()
+}
+
+/// Runs a broker on the directories `a` and `b`, stops it, calls `change`, and restarts it on `a` and `names`. Checks
+/// that it leads all partitions at the moment at which it is unfenced.
+async fn restart_after(change: impl FnOnce(&Path), names: &[&str]) {
+    let environment = Environment { hook: Some(Arc::new(SlowAssignments)), ..Environment::default() };
+    let roles = "process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:0\n";
+    let controller = TestNode::start_in(environment, roles).await;
+    let home = TempDir::new().unwrap();
+    let broker = start_broker(&controller, home.path(), &["b"]).await;
+    let created = controller.client_of("CONTROLLER").await.send(&create("t", PARTITIONS), 7).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    let mut metadata = broker.node.metadata().clone();
+    let is_assigned = |image: &MetadataImage| {
+        let topic = image.topics.by_name("t");
+        topic.is_some_and(|topic| topic.partitions.values().all(|known| !known.directories[0].is_reserved()))
+    };
+    while !is_assigned(&metadata.image()) {
+        within(metadata.changed()).await;
+    }
+    broker.stop().await;
+    assert!(home.path().join("b/t-1").exists() && home.path().join("b/t-3").exists());
+
+    change(home.path());
+    let broker = start_broker(&controller, home.path(), names).await;
+    let image = broker.node.image();
+    let leaders: Vec<NodeId> =
+        image.topics.by_name("t").unwrap().partitions.values().map(|p| p.leader).collect();
+    assert_eq!(leaders, [BROKER; PARTITIONS as usize]);
+    drop(image);
+    broker.stop().await;
+    controller.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_leads_partitions_that_were_moved_out_of_a_removed_directory() {
+    let move_all = |home: &Path| {
+        for name in ["t-1", "t-3"] {
+            fs::rename(home.join("b").join(name), home.join("a").join(name)).unwrap();
+        }
+    };
+    restart_after(move_all, &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broker_leads_partitions_whose_disk_was_replaced() {
+    restart_after(|home| fs::remove_dir_all(home.join("b")).unwrap(), &["b"]).await;
+}
