@@ -6,6 +6,7 @@ mod clients;
 mod clients_suite;
 mod commands;
 mod crashes;
+mod disk_changes;
 mod failures;
 mod faults;
 mod groups;
@@ -53,6 +54,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("faults", faults::TESTS),
     ("failures", failures::TESTS),
     ("mixed", mixed::TESTS),
+    ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),
     ("hostile", hostile::TESTS),

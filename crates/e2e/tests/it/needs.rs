@@ -28,6 +28,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("failures::unclean_election", ApacheKafka),
     ("mixed::*", ApacheKafka),
     ("mixed::*", Root),
+    ("disk_changes::*", ApacheKafka),
+    ("disk_changes::*", Root),
     ("intruders::*", Root),
     ("operations::migration", ApacheKafka),
 ];
