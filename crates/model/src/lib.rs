@@ -3,14 +3,17 @@
 //! This crate contains only conversions, text formats and a seeded random number generator. It depends on no other
 //! Ottla crate and has no I/O, clock or source of entropy.
 
+mod address;
 mod config_resource;
 mod error_code;
 mod ids;
 mod offset;
 pub mod properties;
 pub mod random;
+pub mod text;
 mod uuid;
 
+pub use address::Address;
 pub use config_resource::ConfigResourceType;
 pub use error_code::ErrorCode;
 pub use ids::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, ProducerEpoch, ProducerId, TopicPartition};

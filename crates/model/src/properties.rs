@@ -37,20 +37,20 @@ pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     logical_lines(text).into_iter().map(property).collect()
 }
 
-/// Decodes a properties file as UTF-8, falling back to ISO 8859-1, which older files use.
+/// Decodes a properties file; see [`crate::text::decode`].
 pub fn decode(bytes: Vec<u8>) -> String {
-    String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().map(|&b| char::from(b)).collect())
+    crate::text::decode(&bytes)
 }
 
-/// Returns the logical lines, each with its first line number. Drops comments and leading whitespace, and joins
-/// continuation lines.
+/// Returns the logical lines, each with its first line number. Drops comments, byte order marks and leading
+/// whitespace, and joins continuation lines.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let blank = |c: char| matches!(c, ' ' | '\t' | '\x0c');
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.split('\n').enumerate();
     let mut logical = Vec::new();
     while let Some((at, line)) = lines.next() {
-        let line = line.trim_start_matches(blank);
+        let line = line.trim_start_matches('\u{feff}').trim_start_matches(blank);
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
@@ -150,5 +150,11 @@ mod tests {
             "line 2: \\u must be followed by 4 hex digits"
         );
         assert_eq!(decode(b"caf\xe9".to_vec()), "café");
+    }
+
+    #[test]
+    fn byte_order_mark_is_not_part_of_a_name_or_comment() {
+        let properties = parse("\u{feff}a=1\r\u{feff}# b=2\r\n\u{feff}c=3").unwrap();
+        assert_eq!(properties.iter().map(|p| (p.line, &*p.name)).collect::<Vec<_>>(), [(1, "a"), (3, "c")]);
     }
 }
