@@ -25,6 +25,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("commit-log", &["model", "record"]),
     ("transport", &[]),
     ("runtime", &["model"]),
+    ("providers", &["model"]),
     ("rpc", &["model", "protocol", "transport"]),
     ("admin", &["model", "protocol", "record", "metadata", "client"]),
     (
@@ -42,9 +43,10 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "transport",
             "runtime",
             "rpc",
+            "providers",
         ],
     ),
-    ("client", &["model", "protocol", "record", "transport", "rpc"]),
+    ("client", &["model", "protocol", "record", "transport", "rpc", "providers"]),
     (
         "cli",
         &["model", "protocol", "record", "metadata", "commit-log", "runtime", "server", "client", "admin"],
