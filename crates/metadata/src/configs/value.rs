@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_model::Address;
+
 use super::def::{ConfigType, Valid};
 
 /// A typed value. `List` holds the trimmed entries, `Password` the secret in clear.
@@ -34,7 +36,7 @@ impl ConfigError {
 impl ConfigValue {
     /// Reads `text` as a value of `kind`, without checking what is allowed.
     pub fn parse(name: &str, kind: ConfigType, text: &str) -> Result<Self, ConfigError> {
-        let trimmed = text.trim_matches(|c: char| c <= ' ');
+        let trimmed = java_trim(text);
         let not_a_number = || ConfigError::invalid(name, text, format_args!("Not a number of type {kind}"));
         Ok(match kind {
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => Self::Boolean(true),
@@ -48,7 +50,9 @@ impl ConfigValue {
             ConfigType::Long => Self::Long(trimmed.parse().map_err(|_| not_a_number())?),
             ConfigType::Double => Self::Double(parse_java_double(trimmed).ok_or_else(not_a_number)?),
             ConfigType::List if trimmed.is_empty() => Self::List(Vec::new()),
-            ConfigType::List => Self::List(trimmed.split(',').map(|entry| entry.trim().to_owned()).collect()),
+            ConfigType::List => {
+                Self::List(trimmed.split(',').map(|entry| java_trim(entry).to_owned()).collect())
+            }
             ConfigType::Class => Self::Class(trimmed.to_owned()),
             ConfigType::Password => Self::Password(trimmed.to_owned()),
         })
@@ -288,15 +292,14 @@ fn is_quorum_voter(entry: &str) -> bool {
         .is_some_and(|(id, address)| id.parse::<i32>().is_ok() && split_host_port(address).is_some())
 }
 
-/// Splits `host:port`; an IPv6 address stands in brackets, which are taken off.
+/// Returns the host and port to connect to for an [`Address`].
 pub fn split_host_port(address: &str) -> Option<(&str, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = match host.strip_prefix('[') {
-        Some(inner) => inner.strip_suffix(']')?,
-        None if host.contains(':') => return None,
-        None => host,
-    };
-    (!host.is_empty()).then_some((host, port.parse().ok()?))
+    Address::parse(address).map(|address| (address.host_or_localhost(), address.port))
+}
+
+/// Trims as Java does. U+0085 and U+00A0 stay, because UTF-8 that is read as ISO 8859-1 can end with them.
+fn java_trim(text: &str) -> &str {
+    text.trim_matches(|c: char| c <= ' ')
 }
 
 /// What `Double.parseDouble` accepts of the decimal forms.
@@ -363,9 +366,8 @@ mod tests {
     fn addresses_and_durations() {
         assert_eq!(split_host_port("[::1]:9092"), Some(("::1", 9092)));
         assert_eq!(split_host_port("kafka:9092"), Some(("kafka", 9092)));
-        assert!(
-            [":9092", "kafka", "kafka:", "::1:9", "k:99999"].iter().all(|a| split_host_port(a).is_none())
-        );
+        assert_eq!(split_host_port("A://:9092"), Some(("localhost", 9092)));
+        assert!(["kafka", "kafka:", "k k:9", "k:99999"].iter().all(|a| split_host_port(a).is_none()));
         assert_eq!(iso_8601_millis("P1DT1H1M1.5S"), Some(90_061_500));
         assert_eq!(iso_8601_millis("pt0s"), Some(0));
         assert!(
