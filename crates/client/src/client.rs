@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
-use ottla_model::{ErrorCode, NodeId};
+use ottla_model::{Address, ErrorCode, NodeId};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::{ApiKey, Request, Str};
 pub(crate) use ottla_rpc::api_versions_request as probe;
@@ -598,7 +598,7 @@ pub(crate) fn random() -> f64 {
     (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// Parses the bootstrap addresses and returns them with their kind. An IPv6 address is written in brackets.
+/// Parses the bootstrap addresses and returns them with their kind.
 fn bootstrap(config: &ClientConfig) -> Result<(Peers, Vec<Server>)> {
     let (peers, name) = match config.list("bootstrap.controllers").is_empty() {
         true => (Peers::Brokers, "bootstrap.servers"),
@@ -616,10 +616,8 @@ fn bootstrap(config: &ClientConfig) -> Result<(Peers, Vec<Server>)> {
         return Err(invalid("").into());
     }
     let parse = |server: &str| {
-        let (host, port) = server.rsplit_once(':')?;
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        Some((Arc::from(host), port.parse().ok()?))
-            .filter(|(host, port): &Server| !host.is_empty() && *port != 0)
+        let address = Address::parse(server).filter(|address| address.port != 0)?;
+        Some((Arc::from(address.host_or_localhost()), address.port))
     };
     let servers = servers.into_iter().map(|server| parse(server).ok_or_else(|| invalid(server).into()));
     Ok((peers, servers.collect::<Result<_>>()?))

@@ -224,7 +224,7 @@ fn peers_that_are_no_brokers_are_named_as_such() {
 
 #[test]
 fn invalid_configs_are_reported_before_connecting() {
-    for servers in ["", "nohost", "host:", "host:99999", ":9092"] {
+    for servers in ["", "nohost", "host:", "host:99999", "host:0", "${HOST}:9092"] {
         let error = Client::new(&ClientConfig::new(servers)).unwrap_err();
         assert!(error.to_string().contains("must be host:port"), "{error}");
     }
