@@ -5,13 +5,11 @@
 //! Apache Kafka's clients that are not supported.
 
 mod builder;
+mod file;
 mod table;
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
-
-use ottla_model::properties;
 
 pub use builder::{Acks, Compression, ConfigBuilder, OffsetReset};
 pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, refusal, setting};
@@ -57,6 +55,14 @@ pub enum ConfigError {
         /// The I/O error, or the line number and the syntax problem.
         reason: String,
     },
+    /// A reference to a config provider, such as `${env:NAME}`, could not be resolved.
+    #[error("{name}: {reason}")]
+    Provider {
+        /// The config name.
+        name: String,
+        /// The provider, variable, file or key that is missing.
+        reason: String,
+    },
 }
 
 /// The configuration of a producer, consumer or admin client, using Kafka's config names.
@@ -97,29 +103,6 @@ impl ClientConfig {
             config.set(name.as_ref(), value.as_ref())?;
         }
         Ok(config)
-    }
-
-    /// Parses the text of a Java properties file.
-    ///
-    /// # Errors
-    /// [`ConfigError::Syntax`] for malformed text, and the errors of [`Self::set`].
-    pub fn from_properties(text: &str) -> Result<Self, ConfigError> {
-        let properties = properties::parse(text).map_err(|error| ConfigError::Syntax(error.to_string()))?;
-        Self::from_pairs(properties.into_iter().map(|property| (property.name, property.value)))
-    }
-
-    /// Reads a Java properties file, encoded in UTF-8 or ISO 8859-1.
-    ///
-    /// # Errors
-    /// [`ConfigError::File`] if the file cannot be read or parsed, and the errors of [`Self::set`].
-    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        let path = path.as_ref();
-        let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
-        let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-        Self::from_properties(&properties::decode(bytes)).map_err(|error| match error {
-            ConfigError::Syntax(reason) => failed(reason),
-            error => error,
-        })
     }
 
     /// Sets a config. Whitespace around the value is removed.

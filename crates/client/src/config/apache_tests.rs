@@ -14,7 +14,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("*", "receive.buffer.bytes", "the system's buffers grow with need, Kafka's 32 and 64 KiB do not"),
     ("*", "send.buffer.bytes", "the same"),
     ("*", "enable.metrics.push", "no metrics are pushed, and so none are promised"),
-    ("*", "client.dns.lookup", "one of Kafka's two ways"),
     ("*", "security.protocol", "one of Kafka's four ways"),
     ("*", "group.protocol", "one of Kafka's two ways"),
     ("*", "partition.assignment.strategy", "names instead of Java's classes"),

@@ -54,7 +54,7 @@ pub const SETTINGS: [&[Setting]; 3] = [COMMON, PRODUCER, CONSUMER];
 pub const COMMON: &[Setting] = &[
     row("bootstrap.servers", List, "", "host:port of the brokers from which the rest of the cluster is discovered"),
     row("bootstrap.controllers", List, "", "host:port of controllers, for an Admin that bypasses the brokers (KIP-919)"),
-    row("client.dns.lookup", OneOf(&["use_all_dns_ips"]), "use_all_dns_ips", "all addresses of a host name are tried; canonical names are not resolved"),
+    row("client.dns.lookup", OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"]), "use_all_dns_ips", "with either value all addresses of a host name are tried; canonical names matter only to TLS and SASL"),
     row("client.id", Text, "", "the name that identifies this client in broker logs, metrics and quotas"),
     row("client.rack", Text, "", "the rack of this client; a consumer can fetch from a replica in the same rack"),
     row("connections.max.idle.ms", Int(-1, LONG), "540000", "idle time after which a connection is closed; -1: never"),
@@ -129,12 +129,13 @@ pub fn setting(name: &str) -> Option<&'static Setting> {
 }
 
 /// The configs of Apache Kafka's clients that this client rejects because they would have no effect, each with the
-/// reason. A name that ends with a dot is a prefix.
+/// reason. A name that ends with a dot is a prefix. A properties file may contain most of them; see
+/// [`ClientConfig::load`](super::ClientConfig::load).
 #[rustfmt::skip]
 pub const REFUSED: &[(&str, &str)] = &[
     ("bootstrap.resolve.timeout.ms", "host names are resolved when connecting; use socket.connection.setup.timeout.ms"),
     ("buffer.memory.allocation.strategy", "buffers are allocated as batches need them"),
-    ("config.providers", "config values are used literally"),
+    ("config.providers", "providers apply only to properties files"),
     ("group.remote.assignor", "the consumer group protocol (KIP-848) is not implemented"),
     ("interceptor.classes", "Java classes cannot be loaded; use RebalanceListener or Producer::send_with"),
     ("internal.throw.on.fetch.stable.offset.unsupported", "it is internal to Kafka Streams"),

@@ -1,0 +1,147 @@
+//! Reads a client's configuration from a properties file, which it may share with Java applications and other clients.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use ottla_model::{properties, text};
+use ottla_providers::{Providers, is_provider_config};
+
+use super::{COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, setting};
+
+/// Unsupported configs that determine where and how a producer writes, so that they cannot be ignored.
+const REQUIRED_BY_PRODUCERS: [&str; 2] = ["partitioner.class", "transactional.id"];
+
+impl ClientConfig {
+    /// Parses the text of a Java properties file with [`Self::load`], and logs its warnings.
+    ///
+    /// # Errors
+    /// [`ConfigError::Syntax`] for malformed text, and the errors of [`Self::load`].
+    pub fn from_properties(text: &str) -> Result<Self, ConfigError> {
+        let properties = properties::parse(text).map_err(|error| ConfigError::Syntax(error.to_string()))?;
+        let pairs = properties.into_iter().map(|property| (property.name, property.value));
+        let (config, warnings) = Self::load(pairs, &[PRODUCER, CONSUMER])?;
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(config)
+    }
+
+    /// Reads a Java properties file like [`Self::from_properties`]. It is encoded in UTF-8, UTF-16 or ISO 8859-1.
+    ///
+    /// # Errors
+    /// [`ConfigError::File`] if the file cannot be read or parsed, and the errors of [`Self::load`].
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
+        let path = path.as_ref();
+        let failed = |reason: String| ConfigError::File { path: path.display().to_string(), reason };
+        let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+        Self::from_properties(&text::decode(&bytes)).map_err(|error| match error {
+            ConfigError::Syntax(reason) => failed(reason),
+            error => error,
+        })
+    }
+
+    /// Creates a configuration from the properties of a file, and returns it with warnings for the user.
+    ///
+    /// `clients` holds [`PRODUCER`], [`CONSUMER`], both, or neither for an admin client. The configs of other clients
+    /// are skipped. Unknown and unsupported configs are skipped with a warning. References to `config.providers` are
+    /// resolved in the rest. A later pair overrides an earlier one with the same name.
+    ///
+    /// # Errors
+    /// - [`ConfigError::Invalid`] for an invalid value, including any `security.protocol` except `PLAINTEXT`.
+    /// - [`ConfigError::Refused`] for a producer's `transactional.id` or `partitioner.class`.
+    /// - [`ConfigError::Provider`] for a reference that cannot be resolved.
+    pub fn load(
+        pairs: impl IntoIterator<Item = (String, String)>,
+        clients: &[&[Setting]],
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        let pairs: BTreeMap<String, String> = pairs.into_iter().collect();
+        let providers = Providers::new(&pairs);
+        let is_used =
+            |name: &str| clients.iter().copied().flatten().chain(COMMON).any(|row| row.name == name);
+        let is_producer = is_used("partitioner");
+        let (mut config, mut warnings, mut ignored) = (Self::default(), Vec::new(), Vec::new());
+        for (name, written) in pairs.iter().filter(|(name, _)| !is_provider_config(name)) {
+            let is_required =
+                is_producer && REQUIRED_BY_PRODUCERS.contains(&name.as_str()) && !written.trim().is_empty();
+            if setting(name).is_none() && !is_required {
+                // Escaping shows invisible characters that keep a name from being recognised.
+                ignored.push(name.escape_default().to_string());
+            }
+            // This client pushes no metrics, whatever the file says.
+            if (!is_used(name) && !is_required) || name == "enable.metrics.push" {
+                continue;
+            }
+            let unresolved = |reason| ConfigError::Provider { name: name.clone(), reason };
+            let resolved = providers.resolve(written).map_err(unresolved)?;
+            warnings.extend(resolved.warnings.iter().map(|warning| format!("{name}: {warning}")));
+            if name == "group.protocol" && resolved.value.trim().eq_ignore_ascii_case("consumer") {
+                warnings
+                    .push("group.protocol=consumer is not supported; using the classic protocol".to_owned());
+                continue;
+            }
+            config.set(name, resolved.value).map_err(|mut error| {
+                // A provided value may be a secret, so report the reference instead.
+                if let ConfigError::Invalid { value, .. } = &mut error {
+                    written.trim().clone_into(value);
+                }
+                error
+            })?;
+        }
+        if !ignored.is_empty() {
+            warnings.push(format!("ignoring unknown or unsupported configs: {}", ignored.join(", ")));
+        }
+        Ok((config, warnings))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENVIRONMENT: &str = "config.providers=env\n\
+        config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
+
+    fn load(text: &str, clients: &[&[Setting]]) -> Result<(ClientConfig, Vec<String>), ConfigError> {
+        let properties = properties::parse(&format!("{ENVIRONMENT}{text}")).unwrap();
+        ClientConfig::load(properties.into_iter().map(|property| (property.name, property.value)), clients)
+    }
+
+    #[test]
+    fn references_are_resolved_unless_the_allow_list_excludes_them() {
+        let text = format!("\u{feff}{ENVIRONMENT}group.id=${{env:CARGO_PKG_NAME}}");
+        assert_eq!(ClientConfig::from_properties(&text).unwrap().text("group.id"), "ottla-client");
+        let text = "config.providers.env.param.allowlist.pattern=KAFKA_.*\nclient.id=${env:PATH}";
+        let (config, warnings) = load(text, &[]).unwrap();
+        assert_eq!(config.text("client.id"), "${env:PATH}");
+        let why = "PATH does not match allowlist.pattern KAFKA_.*";
+        assert_eq!(warnings, [format!("client.id: ${{env:PATH}} is not replaced: {why}")]);
+    }
+
+    #[test]
+    fn configs_without_effect_do_not_fail() {
+        let text = "sasl.jaas.config=${env:NOT_SET}\nschema.registry.url=x\ngroup.id=${env:NOT_SET}\nacks=2\n\
+                    transactional.id=t\nenable.metrics.push=true\nretries=x\nretries=1";
+        let (config, warnings) = load(text, &[]).unwrap();
+        assert_eq!(Ok(config), ClientConfig::from_pairs([("retries", "1")]));
+        let names = "sasl.jaas.config, schema.registry.url, transactional.id";
+        assert_eq!(warnings, [format!("ignoring unknown or unsupported configs: {names}")]);
+        let (config, warnings) = load("group.protocol=CONSUMER", &[CONSUMER]).unwrap();
+        assert_eq!((config.text("group.protocol"), warnings.len()), ("classic", 1));
+    }
+
+    #[test]
+    fn configs_that_cannot_be_honoured_fail_without_showing_provided_values() {
+        let error = |text, clients| load(text, clients).unwrap_err().to_string();
+        assert!(error("security.protocol=SASL_SSL", &[]).contains("TLS and SASL are not implemented"));
+        assert!(error("transactional.id=t", &[PRODUCER]).contains("transactions are not implemented"));
+        assert!(error("partitioner.class=x.Y", &[PRODUCER]).contains("Java classes cannot be loaded"));
+        assert_eq!(
+            error("group.id=${env:NOT_SET}", &[CONSUMER]),
+            "group.id: environment variable NOT_SET is not set"
+        );
+        assert_eq!(
+            error("retries=${env:PATH}", &[]),
+            "retries=${env:PATH}: must be a number from 0 to 2147483647"
+        );
+    }
+}
