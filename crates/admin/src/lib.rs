@@ -8,6 +8,7 @@
 pub mod configs;
 mod error;
 pub mod groups;
+pub mod json;
 pub mod offsets;
 pub mod pattern;
 pub mod quorum;

@@ -2,6 +2,7 @@
 
 use ottla_client::Admin;
 use ottla_client::admin::{QuorumDescription, VoterEndpoint};
+use ottla_model::Address;
 pub use ottla_protocol::api::describe_quorum::ReplicaState;
 
 use crate::{Error, Result};
@@ -81,12 +82,10 @@ impl QuorumView {
     }
 }
 
-/// Parses `LISTENER://host:port`, with an IPv6 address in brackets. The listener and the host may be empty.
+/// Parses `LISTENER://host:port`. The host may be empty.
 pub fn parse_endpoint(text: &str) -> Option<VoterEndpoint> {
-    let (listener, address) = text.split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    Some(VoterEndpoint { listener: listener.into(), host: host.into(), port: port.parse().ok()? })
+    let address = Address::parse(text).filter(|address| !address.listener.is_empty())?;
+    Some(VoterEndpoint { listener: address.listener.into(), host: address.host.into(), port: address.port })
 }
 
 /// Formats an endpoint as [`parse_endpoint`] reads it.

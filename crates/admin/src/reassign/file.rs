@@ -34,9 +34,9 @@ type Result<T> = std::result::Result<T, FileError>;
 /// The rules by which a file is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Apache Kafka's rules: `version` is optional, and `log_dirs` has one entry per replica.
+    /// Apache Kafka's rules: `log_dirs` has one entry per replica.
     Apache,
-    /// `version` is required, and `log_dirs` may only contain `any`.
+    /// `log_dirs` may only contain `any`.
     BrokersOnly,
 }
 
@@ -53,7 +53,7 @@ impl ReassignmentFile {
     /// Parses a file.
     pub fn parse(text: &str, dialect: Dialect) -> Result<Self> {
         let number = |value: &Value| i32::try_from(value.as_i64()?).ok();
-        let document = document(text, dialect)?;
+        let document = document(text)?;
         let mut file = Self::default();
         for entry in entries(&document, "partitions") {
             let partition =
@@ -126,7 +126,7 @@ pub fn to_json(assignment: &Assignment, log_dirs: Option<&Placement>) -> Value {
 
 /// Parses the file of `--topics-to-move-json-file`.
 pub fn parse_topics(text: &str) -> Result<Vec<String>> {
-    let document = document(text, Dialect::Apache)?;
+    let document = document(text)?;
     let topics = entries(&document, "topics").map(|entry| field(entry, "topic", string));
     let topics = topics.collect::<Result<Vec<_>>>()?;
     match duplicates(topics.iter().map(String::as_str))[..] {
@@ -147,9 +147,11 @@ fn invalid<T>(message: String) -> Result<T> {
     Err(FileError::Content(message))
 }
 
-fn document(text: &str, dialect: Dialect) -> Result<Value> {
-    let value: Value = serde_json::from_str(text).map_err(|error| FileError::Format(error.to_string()))?;
-    match value.get("version").map_or((dialect == Dialect::Apache).then_some(1), Value::as_i64) {
+/// Parses the JSON document with which `text` starts. Its `version` is optional.
+fn document(text: &str) -> Result<Value> {
+    let parsed = crate::json::first_document(text.as_bytes());
+    let (value, _) = parsed.map_err(|error| FileError::Format(error.to_string()))?;
+    match value.get("version").map_or(Some(1), Value::as_i64) {
         Some(1) => Ok(value),
         _ => Err(FileError::Format(format!("Not supported version field value {}", value["version"]))),
     }
@@ -186,6 +188,16 @@ mod tests {
     }
 
     #[test]
+    fn version_is_optional_and_text_after_the_document_is_ignored() {
+        let text =
+            r#"{"partitions":[{"topic":"a","partition":0,"replicas":[1]}],"topics":[{"topic":"a"}]} Next"#;
+        for dialect in [Dialect::Apache, Dialect::BrokersOnly] {
+            assert_eq!(target(text, dialect), Ok(Assignment::from([(TopicPartition::new("a", 0), vec![1])])));
+        }
+        assert_eq!(parse_topics(text), Ok(vec!["a".to_owned()]));
+    }
+
+    #[test]
     fn invalid_files_are_rejected_with_apache_messages() {
         let message = |text| target(text, Dialect::Apache).unwrap_err().to_string();
         assert_eq!(message(r#"{"version":2}"#), "Not supported version field value 2");
@@ -204,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn brokers_only_dialect_requires_a_version_and_rejects_log_dirs() {
+    fn brokers_only_dialect_rejects_log_dirs_and_invalid_files() {
         let plan = Assignment::from([
             (TopicPartition::new("a", 0), vec![1, 2]),
             (TopicPartition::new("a", 1), vec![2]),
@@ -217,7 +229,6 @@ mod tests {
             "[]",
             r#"{"version":2,"partitions":[]}"#,
             r#"{"version":1,"partitions":[]}"#,
-            r#"{"partitions":[{"topic":"a","partition":0,"replicas":[1]}]}"#,
             r#"{"version":1,"partitions":[{"topic":"a","partition":0}]}"#,
             r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,1]}]}"#,
             r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1],"log_dirs":["/data"]}]}"#,
