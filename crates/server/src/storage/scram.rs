@@ -17,12 +17,12 @@ const ITERATIONS_MIN: i32 = 4096;
 const ITERATIONS_MAX: i32 = 16_384;
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`; `salt` (base64) and `iterations` may be given too. `new_salt`
-/// draws a salt otherwise.
+/// draws a salt otherwise. Errors quote nothing of `text`, because any part of it may belong to the password.
 pub fn parse(
     text: &str,
     new_salt: impl FnOnce() -> Vec<u8>,
 ) -> Result<UserScramCredentialRecord, FormatError> {
-    let wrong = |why: &str| FormatError::Usage(format!("--add-scram {text}: {why}"));
+    let wrong = |why: &str| FormatError::Usage(format!("--add-scram: {why}"));
     let (mechanism, rest) =
         text.split_once('=').ok_or_else(|| wrong("expected MECHANISM=[name=…,password=…]"))?;
     let number = match mechanism {
@@ -45,7 +45,7 @@ pub fn parse(
                 let parsed = value.parse().ok().filter(valid);
                 iterations = parsed.ok_or_else(|| wrong("iterations must be between 4096 and 16384"))?;
             }
-            other => return Err(wrong(&format!("{other} is not an argument of --add-scram"))),
+            _ => return Err(wrong("unknown argument; expected name, password, salt or iterations")),
         }
     }
     let name = name.filter(|name| !name.is_empty()).ok_or_else(|| wrong("name is missing"))?;
@@ -135,18 +135,18 @@ mod tests {
     }
 
     #[test]
-    fn invalid_arguments_are_named_in_the_error() {
+    fn errors_name_the_cause_but_not_the_password() {
         for (text, why) in [
-            ("alice", "expected MECHANISM"),
-            ("SCRAM-MD5=[name=a,password=b]", "mechanism"),
-            ("SCRAM-SHA-256=name=a", "[ ]"),
-            ("SCRAM-SHA-256=[password=b]", "name is missing"),
+            ("hunter2", "expected MECHANISM"),
+            ("SCRAM-MD5=[name=a,password=hunter2]", "mechanism"),
+            ("SCRAM-SHA-256=name=a,password=hunter2", "[ ]"),
+            ("SCRAM-SHA-256=[password=hunter2]", "name is missing"),
             ("SCRAM-SHA-256=[name=a]", "password is missing"),
-            ("SCRAM-SHA-512=[name=a,password=b,iterations=10]", "iterations"),
-            ("SCRAM-SHA-512=[name=a,password=b,x=10]", "x is not"),
+            ("SCRAM-SHA-512=[name=a,password=hunter2,iterations=10]", "iterations"),
+            ("SCRAM-SHA-512=[name=a,password=b,hunter2=10]", "unknown argument"),
         ] {
             let error = parse(text, Vec::new).unwrap_err().to_string();
-            assert!(error.contains(why), "{error}");
+            assert!(error.contains(why) && !error.contains("hunter2"), "{error}");
         }
     }
 }
