@@ -7,7 +7,9 @@
 //! configs.
 
 pub mod dynamic;
+mod encoding;
 mod error;
+mod ignored;
 mod listeners;
 pub mod log_levels;
 mod node;
@@ -17,8 +19,11 @@ mod providers;
 mod reference;
 mod rules;
 mod support;
+#[cfg(test)]
+mod support_tests;
 
 pub use error::ServerConfigError;
+pub use ignored::ignored_dynamic_configs;
 pub use listeners::{Endpoint, SecurityProtocol};
 pub use node::{
     BrokerLifecycleConfig, FetchConfig, GroupCoordinatorConfig, LogManagerConfig, MetadataLogConfig,
@@ -29,7 +34,7 @@ pub use properties::{Properties, Property};
 
 use std::path::Path;
 
-use ottla_model::properties::decode;
+use ottla_model::text::decode_as_java;
 
 /// The properties used when no file is given: one node with both roles, listening on loopback only.
 pub const DEFAULT_PROPERTIES: &str = "\
@@ -56,12 +61,7 @@ pub fn load(
 ) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
     let mut properties = match file {
         None => Properties::parse("built-in default", DEFAULT_PROPERTIES)?,
-        Some(path) => {
-            let name = path.display().to_string();
-            let bytes = std::fs::read(path)
-                .map_err(|error| ServerConfigError::one(format!("cannot read {name}: {error}")))?;
-            Properties::parse(&name, &decode(bytes))?
-        }
+        Some(path) => parse_file(path)?,
     };
     for argument in overrides {
         let Some((name, value)) = argument.split_once('=') else {
@@ -69,11 +69,34 @@ pub fn load(
         };
         properties.set("--override", name.trim(), value.trim());
     }
-    let problems = providers::resolve(&mut properties);
-    match problems.is_empty() {
-        true => ServerConfig::from_properties(&properties),
-        false => Err(ServerConfigError { problems }),
+    let mut warnings = Vec::new();
+    let problems = providers::resolve(&mut properties, &mut warnings);
+    if !problems.is_empty() {
+        return Err(ServerConfigError { problems });
     }
+    encoding::keep_utf8_directories(&mut properties, &mut warnings);
+    match ServerConfig::from_properties(&properties) {
+        Ok((config, ignored)) => Ok((config, [warnings, ignored].concat())),
+        // A reference that was not replaced, or a misread character, may be the cause of the errors.
+        Err(mut error) => {
+            error.problems.extend(warnings.iter().map(|warning| format!("note: {warning}")));
+            Err(error)
+        }
+    }
+}
+
+/// Reads a node's file for a tool that needs only some of its configs. Validates nothing and uses no providers.
+pub fn read_unchecked(file: &Path) -> Result<Properties, ServerConfigError> {
+    let mut properties = parse_file(file)?;
+    encoding::keep_utf8_directories(&mut properties, &mut Vec::new());
+    Ok(properties)
+}
+
+fn parse_file(path: &Path) -> Result<Properties, ServerConfigError> {
+    let name = path.display().to_string();
+    let bytes = std::fs::read(path)
+        .map_err(|error| ServerConfigError::one(format!("cannot read {name}: {error}")))?;
+    Properties::parse(&name, &decode_as_java(&bytes))
 }
 
 impl ServerConfig {
@@ -87,7 +110,10 @@ impl ServerConfig {
         rules::check(&config, properties, &mut problems);
         support::reject_unsupported(&config, properties, &mut problems);
         match problems.is_empty() {
-            true => Ok((config, support::warnings(properties))),
+            true => {
+                let warnings = support::warnings(&config, properties);
+                Ok((config, warnings))
+            }
             false => Err(ServerConfigError { problems }),
         }
     }
@@ -108,7 +134,7 @@ mod tests {
         assert!(config.quorum.voters.is_empty());
     }
 
-    /// The properties of Apache Kafka's sample file produce no warning.
+    /// The properties of Apache Kafka's sample file produce no warning, except for a thread count that is ignored.
     #[test]
     fn the_file_that_comes_with_kafka_is_read_as_it_is() {
         let text = "process.roles=broker,controller\nnode.id=1\n\
@@ -126,7 +152,9 @@ mod tests {
              log.retention.check.interval.ms=300000\n";
         let (config, warnings) =
             ServerConfig::from_properties(&Properties::parse("f", text).unwrap()).unwrap();
-        assert_eq!(warnings, Vec::<String>::new());
+        let is_ignored = |name: &&str| ottla_metadata::configs::broker(name).unwrap().support.is_ignored();
+        let threads = ["num.network.threads", "num.io.threads"].into_iter().filter(is_ignored);
+        assert_eq!(warnings.len(), threads.count(), "{warnings:?}");
         let advertised: Vec<String> = config.advertised_listeners.iter().map(Endpoint::to_string).collect();
         assert_eq!(advertised, ["PLAINTEXT://localhost:9092", "CONTROLLER://localhost:9093"]);
     }
@@ -140,13 +168,6 @@ mod tests {
             error.to_string(),
             "--override: num.partitions=0: Value must be at least 1 (an INT, at least 1)"
         );
-    }
-
-    #[test]
-    fn ignored_config_logs_a_warning_unless_it_has_its_default() {
-        let overrides = ["request.timeout.ms=20000".to_owned(), "log.initial.task.delay.ms=30000".to_owned()];
-        let (_, warnings) = load(None, &overrides).unwrap();
-        assert_eq!(warnings, ["--override: request.timeout.ms is not supported and is ignored"]);
     }
 
     #[test]

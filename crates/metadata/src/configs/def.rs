@@ -32,10 +32,11 @@ pub enum Support {
     Honoured,
     /// The config takes effect, with the limitation that the sentence describes.
     Partial(&'static str),
-    /// The value is validated and has no effect. A static value other than the default logs a warning.
-    Warned,
-    /// The value is validated and has no effect. No warning is logged.
+    /// The value is validated and has no effect. Setting it, in the file or dynamically, logs a warning.
     Ignored,
+    /// Like [`Self::Ignored`], for a config that only tunes the internals of the Java broker. Those in the file share
+    /// one warning.
+    JvmTuning,
     /// A value other than the default is an error, for the given reason.
     Rejected(&'static str),
 }
@@ -44,6 +45,11 @@ impl Support {
     /// Returns whether the config is honoured, fully or partially.
     pub fn takes_effect(self) -> bool {
         matches!(self, Self::Honoured | Self::Partial(_))
+    }
+
+    /// Returns whether the config is ignored with a warning.
+    pub fn is_ignored(self) -> bool {
+        matches!(self, Self::Ignored | Self::JvmTuning)
     }
 }
 

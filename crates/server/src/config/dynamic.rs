@@ -4,10 +4,11 @@
 //! `rules`.
 
 use ottla_metadata::configs::{
-    self, AlterOperation, BrokerTarget, ConfigMap, Layers, NotDynamic, broker_or_listener, broker_synonyms,
-    split_listener_prefix,
+    self, AlterOperation, BrokerTarget, ConfigMap, ConfigValue, Layers, NotDynamic, broker_or_listener,
+    broker_synonyms, split_listener_prefix,
 };
 
+use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
 use super::properties::Properties;
 
@@ -24,12 +25,14 @@ const THREAD_COUNTS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// Configs that are dynamic in Kafka but need a restart in Ottla.
-pub(super) const NOT_WHILE_RUNNING: &[&str] =
-    &["listeners", "listener.security.protocol.map", "num.network.threads"];
+/// Configs that are dynamic in Kafka, but that Ottla reads from the file only.
+pub(super) const READ_AT_START: &[&str] = &["config.providers", "num.io.threads", "num.network.threads"];
 
-/// Configs that are dynamic in Kafka and whose change Ottla rejects, because it ignores them.
-pub(super) const WITHOUT_EFFECT: &[&str] = &["max.connection.creation.rate"];
+/// Those of [`READ_AT_START`] whose change is rejected.
+pub(super) const NOT_WHILE_RUNNING: &[&str] = &["num.network.threads"];
+
+/// The dynamic configs that determine a broker's listeners.
+pub const LISTENER_CONFIGS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
 /// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers. The error
 /// text is returned to the client with INVALID_REQUEST.
@@ -64,19 +67,32 @@ pub fn check_broker_change(
             ));
         }
     }
-    for name in WITHOUT_EFFECT {
-        if after.contains_key(*name) && next.broker(name) != now.broker(name) {
-            return Err(format!("{name} cannot be changed: it is not supported"));
-        }
+    // A problem that exists already, such as a TLS listener that Apache Kafka stored, must not block other changes.
+    let known = problems(config, now);
+    if let Some(problem) = problems(config, &next).into_iter().find(|problem| !known.contains(problem)) {
+        return Err(problem.strip_prefix("dynamic configuration: ").unwrap_or(&problem).to_owned());
     }
-    check_rules(config, &next)?;
+    check_listeners(config, now, &next)?;
     check_threads(now, &next)
 }
 
-/// Applies the start-up validation to the configs that would be in effect.
-fn check_rules(config: &ServerConfig, next: &Layers) -> Result<(), String> {
+/// Returns `config` with the dynamic values of [`LISTENER_CONFIGS`], and a message for each invalid entry. A listener
+/// without a valid entry in the protocol map has no [`ServerConfig::security_protocol`].
+pub fn with_dynamic_listeners(config: &ServerConfig, layers: &Layers) -> (ServerConfig, Vec<String>) {
     let mut effective = config.static_broker.clone();
-    for layer in [&next.dynamic_default, &next.dynamic_broker] {
+    for name in LISTENER_CONFIGS {
+        if let Some(value) = layers.dynamic_broker.get(name) {
+            effective.insert(name.into(), value.clone());
+        }
+    }
+    let mut problems = Vec::new();
+    (ServerConfig::typed(&properties_of(&effective), &mut problems), problems)
+}
+
+/// Applies the start-up validation to the configs that are in effect with `layers`.
+fn problems(config: &ServerConfig, layers: &Layers) -> Vec<String> {
+    let mut effective = config.static_broker.clone();
+    for layer in [&layers.dynamic_default, &layers.dynamic_broker] {
         for (name, value) in layer {
             // Remove the synonyms from lower layers, which this value overrides.
             if split_listener_prefix(name).0.is_none() {
@@ -87,27 +103,49 @@ fn check_rules(config: &ServerConfig, next: &Layers) -> Result<(), String> {
             effective.insert(name.clone(), value.clone());
         }
     }
+    ServerConfig::from_properties(&properties_of(&effective)).err().map_or(Vec::new(), |error| error.problems)
+}
+
+fn properties_of(configs: &ConfigMap) -> Properties {
     let mut properties = Properties::default();
-    for (name, value) in &effective {
+    for (name, value) in configs {
         properties.set("dynamic configuration", name, value);
     }
-    let problems = ServerConfig::from_properties(&properties).err();
-    match problems.and_then(|error| error.problems.into_iter().next()) {
-        None => Ok(()),
-        Some(problem) => Err(problem.strip_prefix("dynamic configuration: ").unwrap_or(&problem).to_owned()),
+    properties
+}
+
+/// Checks, as Kafka does, that no advertised listener is removed and that every listener still accepts connections.
+fn check_listeners(config: &ServerConfig, now: &Layers, next: &Layers) -> Result<(), String> {
+    let (old, new) = (with_dynamic_listeners(config, now).0, with_dynamic_listeners(config, next).0);
+    for Endpoint { listener, protocol, .. } in &old.advertised_listeners {
+        let is_kept = new.listeners.iter().any(|endpoint| endpoint.listener == *listener);
+        if !is_kept && *protocol == SecurityProtocol::Plaintext {
+            return Err(format!("listener {listener} cannot be removed, because the broker advertises it"));
+        }
     }
+    for endpoint in new.broker_listeners() {
+        for base in ["max.connections", "max.connection.creation.rate"] {
+            let name = format!("listener.name.{}.{base}", endpoint.listener.to_ascii_lowercase());
+            let is_zero = |layers: &Layers| layers.broker(&name) == Some(ConfigValue::Int(0));
+            if is_zero(next) && !is_zero(now) {
+                return wrapped(format!("Invalid {base} 0"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns an error that is wrapped twice as in Kafka. Clients may match on the inner text.
+fn wrapped(text: String) -> Result<(), String> {
+    Err(format!(
+        "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic \
+         configuration"
+    ))
 }
 
 fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
     let count =
         |layers: &Layers, name: &str| layers.broker(name).and_then(|value| value.as_i64()).unwrap_or(0);
-    // Kafka wraps these errors twice, and clients may match on the inner text.
-    let wrapped = |text: String| {
-        Err(format!(
-            "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic \
-             configuration"
-        ))
-    };
     for name in THREAD_COUNTS {
         let (old, new) = (count(now, name), count(next, name));
         let failed = format!("Dynamic thread count update validation failed for {name}={new}");
@@ -212,6 +250,7 @@ mod tests {
             (all, "min.insync.replicas", "2"),
             (all, "leader.replication.throttled.rate", "6000"),
             (one, "acks.durability", "fsync"),
+            (all, "max.connection.creation.rate", "10"),
         ] {
             assert_eq!(change(target, name, value), Ok(()), "{name}={value}");
         }
@@ -262,6 +301,13 @@ mod tests {
                 "min.insync.replicas",
                 "0",
                 "Invalid value 0 for configuration min.insync.replicas: Value must be at least 1",
+            ),
+            (
+                one,
+                "listener.name.plaintext.max.connections",
+                "0",
+                "Invalid value org.apache.kafka.common.config.ConfigException: Invalid max.connections 0 for \
+                 configuration Invalid dynamic configuration",
             ),
             (all, "log.retention.ms", "0", "log.retention.ms=0: must be unlimited (-1) or at least 1"),
         ] {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_model::Address;
+
 /// How a listener's bytes are protected; the numbers are those of registration records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i16)]
@@ -53,20 +55,11 @@ pub struct Endpoint {
 impl Endpoint {
     /// Reads `NAME://host:port`; the protocol is filled in later from the map.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (name, address) = text.trim().split_once("://")?;
-        let (host, port) = address.rsplit_once(':')?;
-        let host = match host.strip_prefix('[') {
-            Some(inner) => inner.strip_suffix(']')?,
-            None if host.contains([':', '/']) => return None,
-            None => host,
-        };
-        if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.".contains(&b)) {
-            return None;
-        }
+        let address = Address::parse(text.trim()).filter(|address| !address.listener.is_empty())?;
         Some(Self {
-            listener: name.to_ascii_uppercase(),
-            host: host.to_owned(),
-            port: port.parse().ok()?,
+            listener: address.listener.to_ascii_uppercase(),
+            host: address.host.to_owned(),
+            port: address.port,
             protocol: SecurityProtocol::Plaintext,
         })
     }
@@ -91,11 +84,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints() {
+    fn listener_needs_a_name_and_a_valid_address() {
         let parsed = |text: &str| Endpoint::parse(text).map(|e| (e.to_string(), e.is_wildcard()));
         assert_eq!(parsed("PLAINTEXT://:9092"), Some(("PLAINTEXT://:9092".into(), true)));
         assert_eq!(parsed(" in-side://[::1]:0"), Some(("IN-SIDE://[::1]:0".into(), false)));
-        for bad in ["", "PLAINTEXT", "PLAINTEXT://x", "://x:1", "A://x:99999", "A://::1:1", "A B://x:1"] {
+        assert_eq!(parsed("A://::1:1"), Some(("A://[::1]:1".into(), false)));
+        for bad in ["", "PLAINTEXT", "PLAINTEXT://x", "://x:1", "x:1", "A://x:99999", "A:// x:1", "A B://x:1"]
+        {
             assert_eq!(parsed(bad), None, "{bad}");
         }
     }

@@ -234,7 +234,7 @@ impl ServerConfig {
             for text in values.list(setting) {
                 let Some(mut endpoint) = Endpoint::parse(&text) else {
                     problems.push(format!(
-                        "{}: {text} is not a listener (NAME://host:port)",
+                        "{}: {text} is not a listener (NAME://host:port, where a host has only letters, digits and -%._:)",
                         values.place(setting)
                     ));
                     continue;

@@ -39,6 +39,10 @@ impl Properties {
         }
     }
 
+    pub fn remove(&mut self, name: &str) {
+        self.entries.retain(|entry| entry.name != name);
+    }
+
     pub fn get(&self, name: &str) -> Option<&Property> {
         self.entries.iter().find(|entry| entry.name == name)
     }

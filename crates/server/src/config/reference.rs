@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_metadata::configs::{self, ConfigDef, Support, UpdateMode};
 
 use super::DEFAULT_PROPERTIES;
-use super::dynamic::{NOT_WHILE_RUNNING, WITHOUT_EFFECT};
+use super::dynamic::{NOT_WHILE_RUNNING, READ_AT_START};
 
 /// The text above this line of the page is written by hand.
 const MARKER: &str = "<!-- Generated from here on. Run `UPDATE_EXPECT=1 cargo test -p ottla-server --lib config::reference`. -->\n";
@@ -36,10 +36,15 @@ fn reference() -> String {
 
     page.push_str("\n## Apache Kafka's broker configs\n");
     statuses(&mut page, &kafkas(configs::all_broker(), configs::ottla_broker()), is_dynamic);
-    let fixed: Vec<String> =
-        NOT_WHILE_RUNNING.iter().chain(WITHOUT_EFFECT).map(|name| format!("`{name}`")).collect();
-    let intro = "Apache Kafka can change these configs while it runs, but Ottla rejects the change:";
-    writeln!(page, "\n### Dynamic in Apache Kafka only\n\n{intro}\n{}", wrapped(&fixed)).unwrap();
+    let list = |names: &[&str]| wrapped(&names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>());
+    writeln!(
+        page,
+        "\n### Dynamic in Apache Kafka only\n\nOttla reads these configs from the file only, and ignores a dynamic \
+         value with a warning:\n{}\n\nIt rejects a request that changes {}.",
+        list(READ_AT_START),
+        list(NOT_WHILE_RUNNING)
+    )
+    .unwrap();
 
     page.push_str("\n## Apache Kafka's topic configs\n");
     statuses(&mut page, &kafkas(configs::all_topic(), configs::ottla_topic()), |_| false);
@@ -52,15 +57,12 @@ fn kafkas(all: impl Iterator<Item = &'static ConfigDef>, own: &[ConfigDef]) -> V
 }
 
 fn is_dynamic(def: &ConfigDef) -> bool {
-    // Providers are resolved once, when the file is read.
-    def.mode != UpdateMode::ReadOnly
-        && !NOT_WHILE_RUNNING.contains(&def.name)
-        && def.name != "config.providers"
+    def.mode != UpdateMode::ReadOnly && !READ_AT_START.contains(&def.name)
 }
 
 /// Appends one section for each status that occurs in `table`.
 fn statuses(page: &mut String, table: &[&ConfigDef], is_marked: fn(&ConfigDef) -> bool) {
-    let (mut honoured, mut warned, mut ignored) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut honoured, mut ignored, mut tuning) = (Vec::new(), Vec::new(), Vec::new());
     let (mut partial, mut rejected) = (Notes::new(), Notes::new());
     for def in table {
         let mark = if def.support.takes_effect() && is_marked(def) { " †" } else { "" };
@@ -68,18 +70,17 @@ fn statuses(page: &mut String, table: &[&ConfigDef], is_marked: fn(&ConfigDef) -
         match def.support {
             Support::Honoured => honoured.push(name),
             Support::Partial(note) => partial.entry(note).or_default().push(name),
-            Support::Warned => warned.push(family(def, table).unwrap_or(name)),
             Support::Ignored => ignored.push(family(def, table).unwrap_or(name)),
+            Support::JvmTuning => tuning.push(name),
             Support::Rejected(reason) => rejected.entry(reason).or_default().push(name),
         }
     }
-    warned.dedup();
     ignored.dedup();
     for (title, body) in [
         ("Honoured", wrapped(&honoured)),
         ("Honoured in part", notes("Limitation", &partial)),
-        ("Ignored with a warning", wrapped(&warned)),
-        ("Ignored without a warning", wrapped(&ignored)),
+        ("Ignored with a warning", wrapped(&ignored)),
+        ("JVM tuning, ignored with one shared warning", wrapped(&tuning)),
         ("Rejected", notes("Reason", &rejected)),
     ] {
         if !body.is_empty() {
@@ -124,8 +125,14 @@ fn wrapped(names: &[String]) -> String {
 
 /// Appends the code under `path` to `code`, without tests and without the files that only validate configs.
 fn read_code(path: &Path, code: &mut String) {
-    let skipped =
-        ["config/dynamic.rs", "config/reference.rs", "config/rules.rs", "config/support.rs", "tests.rs"];
+    let skipped = [
+        "config/dynamic.rs",
+        "config/reference.rs",
+        "config/rules.rs",
+        "config/support.rs",
+        "config/support_tests.rs",
+        "tests.rs",
+    ];
     if path.is_dir() {
         for entry in std::fs::read_dir(path).unwrap() {
             read_code(&entry.unwrap().path(), code);
@@ -155,10 +162,15 @@ fn configuration_page_matches_the_config_table() {
 #[test]
 fn every_honoured_config_is_named_by_the_server_or_the_controller() {
     let mut code = String::new();
-    for directory in ["src", "../controller/src"] {
+    for directory in ["src", "../controller/src", "../providers/src"] {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
-    let is_named = |name: &str| code.contains(&format!("\"{name}\""));
+    let is_quoted = |name: &str| code.contains(&format!("\"{name}\""));
+    // The two configs of a quota window are named by their common prefix.
+    let is_named = |name: &str| {
+        is_quoted(name)
+            || [".num", ".size.seconds"].iter().any(|end| name.strip_suffix(end).is_some_and(is_quoted))
+    };
     let is_default_of_topics = |name: &str| {
         configs::all_topic()
             .any(|def| is_named(def.name) && def.synonyms.iter().any(|synonym| synonym.name == name))

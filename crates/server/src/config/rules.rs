@@ -14,7 +14,7 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
             None => format!("{setting}: {why}"),
         });
     };
-    roles(config, properties, &mut reject);
+    roles(config, &mut reject);
     if config.controller_listener_names.is_empty() {
         reject("controller.listener.names", "must name at least one listener".to_owned());
         return;
@@ -31,18 +31,12 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
 
 type Reject<'a> = &'a mut dyn FnMut(&str, String);
 
-fn roles(config: &ServerConfig, properties: &Properties, reject: Reject<'_>) {
+fn roles(config: &ServerConfig, reject: Reject<'_>) {
     if !config.roles.broker && !config.roles.controller {
         reject("process.roles", "must be set to broker, controller, or both".to_owned());
     }
     if config.log_dirs.is_empty() {
         reject("log.dirs", "must name at least one directory".to_owned());
-    }
-    if properties.get("zookeeper.connect").is_some() && properties.get("process.roles").is_none() {
-        reject(
-            "zookeeper.connect",
-            "ZooKeeper mode was removed in Kafka 4.0; set process.roles instead".to_owned(),
-        );
     }
 }
 

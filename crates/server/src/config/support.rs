@@ -1,13 +1,19 @@
 //! Classifies each given config as invalid, unknown, ignored or rejected, following the config table.
 
 use ottla_metadata::configs::{self, ConfigDef, ConfigType, Support, split_listener_prefix};
+use ottla_providers::is_provider_config;
 
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
-use super::providers::is_provider_setting;
 
 /// The authorizer's configs, which are not in Kafka's table.
 const AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
+
+/// The configs that are honoured with the prefix `listener.name.<listener>.`.
+const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
+
+/// The only `replica.selector.class` that is built in.
+const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Returns a message for each invalid value and each missing required config.
 pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
@@ -20,6 +26,14 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
             let why = text.strip_prefix(&prefix).unwrap_or(&text);
             problems.push(format!("{}: {why} ({})", shown(property, def), allowed(def)));
         }
+    }
+    if let (Some(Property { name, place, .. }), None) =
+        (properties.get("zookeeper.connect"), properties.get("process.roles"))
+    {
+        problems.push(format!(
+            "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0; migrate the cluster to KRaft with Apache Kafka \
+             3.9, and set process.roles"
+        ));
     }
     for def in configs::all_broker().filter(|def| def.required) {
         // broker.id is the old name of node.id, and may stand alone.
@@ -39,8 +53,7 @@ pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties,
     for (endpoint, protocol) in opened.chain(reached) {
         if protocol.is_tls() || protocol.is_sasl() {
             problems.push(format!(
-                "listeners: {endpoint} uses {}, which is not supported; the node does not start, because it would have \
-                 to run the listener unprotected",
+                "listeners: {endpoint} uses {}, which is not supported, and the listener must not run unprotected",
                 protocol.name()
             ));
         }
@@ -58,25 +71,42 @@ pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties,
     }
 }
 
-/// Returns a warning for each config that is unknown, per-listener, or [`Support::Warned`] and not at its default.
-pub(super) fn warnings(properties: &Properties) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for property in properties.iter() {
-        let Property { name, place, .. } = property;
+/// Returns whether the value of a node's config matters, because it is honoured or can be rejected.
+pub(super) fn has_effect(name: &str) -> bool {
+    match split_listener_prefix(name) {
+        // Kafka looks for the prefix in lower case only.
+        (Some(listener), base) => PER_LISTENER.contains(&base) && !listener.contains(char::is_uppercase),
+        (None, _) => configs::broker(name).is_some_and(|def| !def.support.is_ignored()),
+    }
+}
+
+/// Returns a warning for each config that is unknown or ignored. Those that only tune the JVM share one warning.
+pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<String> {
+    let (mut warnings, mut tuning) = (Vec::new(), Vec::new());
+    for Property { name, place, .. } in properties.iter() {
         match configs::broker_or_listener(name) {
+            _ if has_effect(name) || is_provider_config(name) => (),
             None if AUTHORIZER.contains(&name.as_str()) => {
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
-            None if is_provider_setting(name) => (),
-            None => warnings.push(format!("{place}: {name} is not a known config and is ignored")),
-            Some(def) => {
-                let changed = def.parse(&property.value).ok() != def.default_value().ok().flatten();
-                let per_listener = split_listener_prefix(name).0.is_some();
-                if per_listener || changed && def.support == Support::Warned {
-                    warnings.push(format!("{place}: {name} is not supported and is ignored"));
-                }
-            }
+            // Escaping shows invisible characters that keep a name from being recognised.
+            None => warnings
+                .push(format!("{place}: {} is not a known config and is ignored", name.escape_default())),
+            Some(def) if def.support == Support::JvmTuning => tuning.push(name.as_str()),
+            Some(_) => warnings.push(format!("{place}: {name} is not supported and is ignored")),
         }
+    }
+    if !tuning.is_empty() {
+        warnings.push(format!("ignoring configs that only tune Apache Kafka's JVM: {}", tuning.join(", ")));
+    }
+    if let Some(class) = config.replication.selector_class.as_deref().filter(|class| *class != RACK_SELECTOR)
+    {
+        let instead = match class.ends_with("RackAwareReplicaSelector") {
+            true => RACK_SELECTOR,
+            false => "the leader for all reads",
+        };
+        warnings
+            .push(format!("replica.selector.class={class} cannot be loaded and is ignored; using {instead}"));
     }
     warnings
 }

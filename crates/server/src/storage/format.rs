@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_commit_log::disk::write_file_atomically;
 use ottla_commit_log::{Disk, IoContext, MetaProperties, OpenDirError, StorageError, read_meta_properties};
 use ottla_metadata::features::{self, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SupportedFeature};
-use ottla_model::{Millis, NodeId, Uuid};
+use ottla_model::{Address, Millis, NodeId, Uuid};
 use ottla_protocol::EncodeError;
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, UserScramCredentialRecord};
 use ottla_raft::{Endpoint, ReplicaKey, VersionRange, Voter, VoterSet};
@@ -61,12 +61,11 @@ impl std::str::FromStr for InitialController {
         let parse = || {
             let (id, rest) = text.split_once('@')?;
             let (address, directory) = rest.rsplit_once(':')?;
-            let (host, port) = address.rsplit_once(':')?;
-            let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+            let address = Address::parse(address)?;
             Some(Self {
                 id: NodeId(id.parse().ok().filter(|id| *id >= 0)?),
-                host: host.to_string(),
-                port: port.parse().ok()?,
+                host: address.host_or_localhost().to_owned(),
+                port: address.port,
                 directory: directory.parse().ok()?,
             })
         };
