@@ -16,6 +16,7 @@ use crate::broker::coordinator_runtime::Coordinators;
 use crate::broker::internal_topics;
 use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer};
 use crate::broker::parts::Broker;
+use crate::config::Endpoint;
 use crate::controller::{ControllerError, ControllerHandle};
 use crate::metadata::{MetadataHandle, Publisher};
 use ottla_runtime::loops::{self, Loop};
@@ -111,6 +112,15 @@ impl BrokerRole {
             }
         );
         Ok(Self { broker: Arc::clone(broker), registration, lifecycle, heartbeats: None, background: None })
+    }
+
+    /// Amends the registration if `listeners` are not the registered ones. Call it before [`Self::join`].
+    pub async fn advertise(&mut self, listeners: Vec<Endpoint>) -> Result<(), StartError> {
+        if listeners != self.registration.listeners {
+            self.registration.listeners = listeners;
+            self.lifecycle.register(&self.registration).await?;
+        }
+        Ok(())
     }
 
     /// Unfences the broker, which makes it visible to clients and other brokers. Clients may be served once this
