@@ -1,9 +1,13 @@
 //! Listeners and their connections. Passes each request to the pipeline in [`crate::api`].
 
 mod connection;
+mod descriptors;
+mod dynamic;
 mod limits;
 mod listeners;
 mod stopping;
 
-pub use limits::{LimitsPublisher, accept_limits, descriptors_max};
-pub use listeners::{ClosedPort, Network, OpenPort, Peers};
+pub use descriptors::{DescriptorShares, descriptors_max};
+pub use dynamic::DynamicListeners;
+pub use limits::{ConnectionQuotas, Peers};
+pub use listeners::{ClosedPort, Network, OpenPort};

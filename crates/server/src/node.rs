@@ -7,21 +7,23 @@
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
 
+mod config_publisher;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use ottla_commit_log::{FileCache, LogContext, TailBudget};
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
-use ottla_transport::{AcceptLimits, ListenError};
+use ottla_transport::ListenError;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use self::config_publisher::ConfigPublisher;
 use crate::api::{self, Authorizer, ListenerContext, RequestHook};
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
@@ -31,7 +33,10 @@ use crate::config::{Endpoint, ServerConfig};
 use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
 use crate::metadata::MetadataHandle;
-use crate::net::{ClosedPort, LimitsPublisher, Network, OpenPort, Peers, accept_limits, descriptors_max};
+use crate::net::{
+    ClosedPort, ConnectionQuotas, DescriptorShares, DynamicListeners, Network, OpenPort, Peers,
+    descriptors_max,
+};
 use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
 use crate::storage::{self, Directories};
@@ -64,7 +69,7 @@ pub enum StartError {
 /// A started node, with the handles needed to stop it.
 pub struct RunningNode {
     pub node: Arc<Node>,
-    /// The name and bound address of each listener.
+    /// The name and bound address of each listener that was open when the node started.
     pub addresses: Vec<(String, SocketAddr)>,
     network: Arc<Network>,
     fault: watch::Receiver<Option<String>>,
@@ -85,8 +90,9 @@ impl RunningNode {
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
-        let network = Arc::new(Network::new(&config.network, accept_limits(&config.layers())));
-        let Ports { addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
+        let quotas = ConnectionQuotas::new(DescriptorShares::of(descriptors_max()), config.layers());
+        let network = Arc::new(Network::new(&config.network, quotas));
+        let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
         let opened_ports: Vec<(String, u16)> =
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
         let context = LogContext {
@@ -107,14 +113,18 @@ impl RunningNode {
         })?;
         drop(quorum_guard);
         let client = ControllerClient::new(&config, running.controller.clone(), rpc_network);
-        let broker = new_broker(&config, &directories, client.clone(), machine, &running.metadata);
+        let broker =
+            new_broker(&config, &directories, client.clone(), Arc::clone(&machine), &running.metadata);
         let node = Node::new(broker, running.metadata.clone(), running.controller.clone());
-        let serve = |ports| serve(&node, &network, ports, &authorizer, hook.as_ref());
+        let serve = {
+            let (node, network) = (Arc::clone(&node), Arc::clone(&network));
+            move |ports| serve(&node, &network, ports, &authorizer, hook.as_ref())
+        };
         let registration = Registration {
             node_id: config.node_id,
             cluster_id: directories.cluster_id.clone(),
             incarnation,
-            listeners: advertised(&config, &opened_ports),
+            listeners: advertised(&config, &clients),
             rack: config.rack.clone(),
             directories: directories.data.iter().map(|directory| directory.id).collect(),
             previous_epoch: BrokerEpoch::NONE,
@@ -129,11 +139,22 @@ impl RunningNode {
         drop(quorum_guard);
         let mut fault = running.fault;
         let mut broker_role = None;
+        let publisher = ConfigPublisher::new(&node.broker().context, &network);
         if config.roles.broker {
-            let limits = Arc::clone(&network.accept_limits);
-            let (role, clients) = start_broker(&node, registration, limits, clients, &mut fault).await?;
+            let mut listeners = DynamicListeners::new(&node.broker().context, &network, machine);
+            let changed = Arc::clone(&publisher.changed);
+            let (role, clients) =
+                start_broker(&node, registration, publisher, &mut listeners, clients, &mut fault).await?;
             broker_role = Some(role);
+            let open: Vec<_> =
+                clients.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
+            addresses.retain(|known| config.is_controller_listener(&known.0) || open.contains(known));
+            addresses.extend(Vec::from_iter(open.into_iter().filter(|port| !addresses.contains(port))));
             serve(clients);
+            tokio::spawn(listeners.follow(changed, serve));
+        } else {
+            // If the quorum thread has exited, `failed` reports why.
+            let _ = node.controller().add_publisher(publisher).await;
         }
         let roles = match (config.roles.broker, config.roles.controller) {
             (true, true) => "broker and controller",
@@ -230,15 +251,18 @@ fn new_broker(
 async fn start_broker(
     node: &Node,
     registration: Registration,
-    limits: Arc<ArcSwap<AcceptLimits>>,
-    clients: Vec<ClosedPort>,
+    publisher: Box<ConfigPublisher>,
+    listeners: &mut DynamicListeners,
+    mut clients: Vec<ClosedPort>,
     fault: &mut watch::Receiver<Option<String>>,
 ) -> Result<(BrokerRole, Vec<OpenPort>), StartError> {
     let start = async {
         let mut role =
             BrokerRole::start(node.broker(), registration, node.metadata(), node.controller()).await?;
-        let limits = LimitsPublisher::new(Arc::clone(&node.broker().context), limits);
-        node.controller().add_publisher(Box::new(limits)).await.map_err(lifecycle::StartError::from)?;
+        node.controller().add_publisher(publisher).await.map_err(lifecycle::StartError::from)?;
+        // Dynamic listeners are known only now that the metadata is current.
+        listeners.apply_at_start(&mut clients).await;
+        role.advertise(advertised(&node.broker().context.config, &clients)).await?;
         // Listen before the broker is announced, so that an early client waits briefly instead of failing to connect.
         let clients = open(clients)?;
         role.join().await?;
@@ -277,12 +301,9 @@ fn serve(
     hook: Option<&Arc<dyn RequestHook>>,
 ) {
     let config = &node.broker().context.config;
-    let broker_ports =
-        ports.iter().filter(|port| !config.is_controller_listener(&port.endpoint.listener)).count();
     for port in ports {
         let name = &port.endpoint.listener;
         let is_controller = config.is_controller_listener(name);
-        let is_between_brokers = *name == config.inter_broker_listener && broker_ports > 1;
         let kind = if is_controller { Listener::Controller } else { Listener::Broker };
         let context = ListenerContext {
             node: Arc::clone(node),
@@ -292,22 +313,25 @@ fn serve(
             authorizer: Arc::clone(authorizer),
             hook: hook.cloned(),
         };
-        let peers = if is_controller || is_between_brokers { Peers::Nodes } else { Peers::Clients };
+        let peers = match kind {
+            Listener::Controller => Peers::Quorum,
+            Listener::Broker if *name == config.inter_broker_listener => Peers::Brokers,
+            Listener::Broker => Peers::Clients,
+        };
         network.serve(port, Arc::new(context), peers);
     }
 }
 
-/// Returns the advertised broker endpoints, with port 0 replaced by the port that was bound.
-fn advertised(config: &ServerConfig, opened_ports: &[(String, u16)]) -> Vec<Endpoint> {
-    let opened =
-        |listener: &str| opened_ports.iter().find(|(name, _)| name == listener).map(|(_, port)| *port);
-    config
-        .advertised_listeners
-        .iter()
-        .filter(|endpoint| !config.is_controller_listener(&endpoint.listener))
-        .map(|endpoint| Endpoint {
-            port: if endpoint.port == 0 { opened(&endpoint.listener).unwrap_or(0) } else { endpoint.port },
-            ..endpoint.clone()
-        })
-        .collect()
+/// Returns the advertised endpoints of the broker's `ports`, with port 0 replaced by the port that was bound.
+fn advertised(config: &ServerConfig, ports: &[ClosedPort]) -> Vec<Endpoint> {
+    let endpoints: Vec<&Endpoint> = match config.static_broker.contains_key("advertised.listeners") {
+        true => config.advertised_listeners.iter().collect(),
+        false => ports.iter().map(|port| &port.endpoint).collect(),
+    };
+    let with_port = |endpoint: &Endpoint| {
+        let bound = ports.iter().find(|port| port.endpoint.listener == endpoint.listener)?;
+        let port = if endpoint.port == 0 { bound.address.port() } else { endpoint.port };
+        Some(Endpoint { port, ..endpoint.clone() })
+    };
+    endpoints.into_iter().filter_map(with_port).collect()
 }

@@ -19,7 +19,7 @@ mod stalls;
 pub use budget::{Budget, Charge};
 pub use buffer::BufferPool;
 pub use connection::{Connection, ConnectionLimits, FrameError, Received};
-pub use listener::{AcceptLimits, Admission, Admitted, ListenError};
+pub use listener::{Admission, Admitted, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment};
 pub use stalls::Stalls;

@@ -1,6 +1,7 @@
 //! Listening sockets and connection limits.
 
 use std::collections::HashMap;
+use std::hash::Hash;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -30,23 +31,6 @@ impl ListenError {
             io::ErrorKind::AddrInUse => Self::InUse { address },
             _ => Self::Bind { address, source },
         }
-    }
-}
-
-/// Limits on the number of open connections.
-#[derive(Clone, Debug)]
-pub struct AcceptLimits {
-    /// `max.connections`
-    pub connections_max: usize,
-    /// `max.connections.per.ip`
-    pub per_ip_max: usize,
-    /// `max.connections.per.ip.overrides`
-    pub per_ip_overrides: HashMap<IpAddr, usize>,
-}
-
-impl Default for AcceptLimits {
-    fn default() -> Self {
-        Self { connections_max: usize::MAX, per_ip_max: usize::MAX, per_ip_overrides: HashMap::new() }
     }
 }
 
@@ -147,46 +131,59 @@ impl Acceptor for TcpAcceptor {
     }
 }
 
-/// Counts open connections against [`AcceptLimits`].
-#[derive(Debug, Default)]
-pub struct Admission {
-    open: Mutex<HashMap<IpAddr, usize>>,
+/// Counts open connections in scopes of type `S`, such as a listener or a peer's address.
+#[derive(Debug)]
+pub struct Admission<S> {
+    /// Has no entry for a scope without connections.
+    open: Mutex<HashMap<S, usize>>,
 }
 
-impl Admission {
-    /// Counts a new connection, or returns `None` if a limit is reached.
-    pub fn admit(self: &Arc<Self>, peer: IpAddr, limits: &AcceptLimits) -> Option<Admitted> {
+impl<S> Default for Admission<S> {
+    fn default() -> Self {
+        Self { open: Mutex::default() }
+    }
+}
+
+impl<S: Clone + Eq + Hash> Admission<S> {
+    /// Counts a new connection in each scope of `limits`, or returns the first scope that is full with its limit.
+    pub fn admit(
+        self: &Arc<Self>,
+        limits: impl IntoIterator<Item = (S, usize)>,
+    ) -> Result<Admitted<S>, (S, usize)> {
         let mut open = self.open.lock();
-        let total: usize = open.values().sum();
-        let per_ip_max = limits.per_ip_overrides.get(&peer).copied().unwrap_or(limits.per_ip_max);
-        let of_peer = open.get(&peer).copied().unwrap_or(0);
-        if total >= limits.connections_max || of_peer >= per_ip_max {
-            return None;
+        let mut scopes = Vec::new();
+        for (scope, limit) in limits {
+            if open.get(&scope).copied().unwrap_or(0) >= limit {
+                return Err((scope, limit));
+            }
+            scopes.push(scope);
         }
-        open.insert(peer, of_peer + 1);
-        Some(Admitted { admission: Arc::clone(self), peer })
+        for scope in &scopes {
+            *open.entry(scope.clone()).or_default() += 1;
+        }
+        Ok(Admitted { admission: Arc::clone(self), scopes })
     }
 
-    /// Returns the number of open connections.
-    pub fn open(&self) -> usize {
-        self.open.lock().values().sum()
+    /// Returns the number of open connections in a scope.
+    pub fn count(&self, scope: &S) -> usize {
+        self.open.lock().get(scope).copied().unwrap_or(0)
     }
 }
 
 /// An admitted connection's slot, released when dropped.
 #[derive(Debug)]
-pub struct Admitted {
-    admission: Arc<Admission>,
-    peer: IpAddr,
+pub struct Admitted<S: Eq + Hash> {
+    admission: Arc<Admission<S>>,
+    scopes: Vec<S>,
 }
 
-impl Drop for Admitted {
+impl<S: Eq + Hash> Drop for Admitted<S> {
     fn drop(&mut self) {
         let mut open = self.admission.open.lock();
-        if let Some(count) = open.get_mut(&self.peer) {
-            *count -= 1;
-            if *count == 0 {
-                open.remove(&self.peer);
+        for scope in &self.scopes {
+            match open.get_mut(scope) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => _ = open.remove(scope),
             }
         }
     }
@@ -249,17 +246,15 @@ mod tests {
     }
 
     #[test]
-    fn limits_count_open_connections_per_address() {
+    fn connection_counts_in_all_of_its_scopes_until_it_is_dropped() {
         let admission = Arc::new(Admission::default());
-        let (one, two) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([127, 0, 0, 2]));
-        let limits =
-            AcceptLimits { connections_max: 3, per_ip_max: 1, per_ip_overrides: HashMap::from([(two, 5)]) };
-        let first = admission.admit(one, &limits).unwrap();
-        assert!(admission.admit(one, &limits).is_none());
-        let _second = admission.admit(two, &limits).unwrap();
-        let _third = admission.admit(two, &limits).unwrap();
-        assert!(admission.admit(two, &limits).is_none(), "the total is reached");
+        let admit = |peer| admission.admit([("all", 2), (peer, 1)]);
+        let first = admit("one").unwrap();
+        assert_eq!(admit("one").unwrap_err(), ("one", 1));
+        let _second = admit("two").unwrap();
+        assert_eq!(admit("three").unwrap_err(), ("all", 2));
         drop(first);
-        assert!(admission.admit(one, &limits).is_some());
+        assert_eq!((admission.count(&"all"), admission.count(&"one")), (1, 0));
+        assert!(admit("one").is_ok());
     }
 }

@@ -1,92 +1,237 @@
-//! The limits on the number of connections, which follow the dynamic broker configs.
+//! The limits on the number and the rate of connections, which follow the dynamic broker configs.
+//!
+//! As in Apache Kafka, controller listeners are counted apart from broker listeners, and a connection beyond the rate
+//! is delayed. A connection beyond a count is closed.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::collections::HashMap;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_metadata::configs::{ConfigValue, Layers};
-use ottla_metadata::{MetadataChanges, MetadataImage};
-use ottla_model::ConfigResourceType;
-use ottla_transport::AcceptLimits;
-use rustix::process::{Resource, getrlimit};
+use ottla_transport::{Admission, Admitted};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use tracing::warn;
 
-use crate::broker::context::BrokerContext;
-use crate::metadata::Publisher;
+use super::descriptors::DescriptorShares;
 
-/// The configs that limit connections.
-const CONFIGS: [&str; 3] = ["max.connections", "max.connections.per.ip", "max.connections.per.ip.overrides"];
+const CONNECTIONS_MAX: &str = "max.connections";
+const RATE_MAX: &str = "max.connection.creation.rate";
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-/// Updates the limits when one of their configs changes.
-pub struct LimitsPublisher {
-    broker: Arc<BrokerContext>,
-    limits: Arc<ArcSwap<AcceptLimits>>,
-    /// The values from which `limits` was built.
-    values: [Option<ConfigValue>; 3],
+/// One second's worth of connections is accepted at once, and no connection is delayed for longer.
+const RATE_WINDOW: Duration = Duration::from_secs(1);
+
+/// The peers of a listener. Clients cannot use up the connections that are reserved for nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peers {
+    Clients,
+    /// The inter-broker listener of a broker that has another listener for clients.
+    Brokers,
+    /// A controller listener.
+    Quorum,
 }
 
-impl LimitsPublisher {
-    /// Returns a publisher for `limits`, which were built from the static configs.
-    pub fn new(broker: Arc<BrokerContext>, limits: Arc<ArcSwap<AcceptLimits>>) -> Self {
-        let values = CONFIGS.map(|name| broker.config.layers().broker(name));
-        Self { broker, limits, values }
+/// A set of connections that has a limit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Scope {
+    /// All connections of the node.
+    Descriptors,
+    /// The connections of all listeners for [`Peers::Clients`].
+    Clients,
+    Listener(Arc<str>),
+    BrokerPeer(IpAddr),
+    ControllerPeer(IpAddr),
+}
+
+impl fmt::Display for Scope {
+    /// Names the limit for an operator.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Descriptors => "the number that the open file limit (ulimit -n) allows",
+            Self::Clients => CONNECTIONS_MAX,
+            Self::Listener(_) => "the listener's max.connections",
+            Self::BrokerPeer(_) | Self::ControllerPeer(_) => "max.connections.per.ip or its override",
+        })
     }
 }
 
-impl Publisher for LimitsPublisher {
-    fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
-        if changes.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
-            let layers = self.broker.layers_of(image);
-            let values = CONFIGS.map(|name| layers.broker(name));
-            // Building the limits may resolve host names, so do it only after a change.
-            if self.values != values {
-                self.values = values;
-                self.limits.store(Arc::new(accept_limits(&layers)));
-            }
+/// The connection limits of a node, and the connections that count against them.
+pub struct ConnectionQuotas {
+    shares: DescriptorShares,
+    configs: ArcSwap<Configs>,
+    open: Arc<Admission<Scope>>,
+    /// The time until which earlier connections have used up each scope's rate.
+    rate_used_until: Mutex<HashMap<Scope, Instant>>,
+}
+
+struct Configs {
+    layers: Layers,
+    per_ip_overrides: HashMap<IpAddr, usize>,
+}
+
+impl Configs {
+    fn number(&self, name: &str) -> usize {
+        let value = self.layers.broker(name).and_then(|value| value.as_i64());
+        value.map_or(usize::MAX, |value| value.max(0) as usize)
+    }
+
+    /// Returns a listener's own value of a config, or else the broker's.
+    fn of_listener(&self, listener: &str, name: &str) -> usize {
+        let own = format!("listener.name.{}.{name}", listener.to_ascii_lowercase());
+        // The prefix is not recognised if the listener's name contains a dot.
+        self.number(if listener.contains('.') { name } else { &own })
+    }
+}
+
+impl ConnectionQuotas {
+    pub fn new(shares: DescriptorShares, layers: Layers) -> Self {
+        let configs = ArcSwap::from_pointee(Configs { per_ip_overrides: per_ip_overrides(&layers), layers });
+        Self { shares, configs, open: Arc::default(), rate_used_until: Mutex::default() }
+    }
+
+    /// Applies changed configs to later connections. Blocks while it resolves the host names of changed overrides.
+    pub fn reconfigure(&self, layers: Layers) {
+        let old = self.configs.load_full();
+        let per_ip_overrides = match old.layers.broker(OVERRIDES) == layers.broker(OVERRIDES) {
+            true => old.per_ip_overrides.clone(),
+            false => per_ip_overrides(&layers),
+        };
+        self.configs.store(Arc::new(Configs { layers, per_ip_overrides }));
+    }
+
+    /// Counts a new connection, or returns the scope that is full and its limit.
+    pub fn admit(
+        &self,
+        listener: &Arc<str>,
+        peers: Peers,
+        ip: IpAddr,
+    ) -> Result<Admitted<Scope>, (Scope, usize)> {
+        let configs = self.configs.load();
+        // Nodes may use what clients leave, and half of the reserve. A quarter of it is for the quorum alone.
+        let reserve = match peers {
+            Peers::Clients => 0,
+            Peers::Brokers => self.shares.reserved / 4,
+            Peers::Quorum => self.shares.reserved / 2,
+        };
+        let per_ip = configs.per_ip_overrides.get(&ip).copied();
+        let peer = if peers == Peers::Quorum { Scope::ControllerPeer(ip) } else { Scope::BrokerPeer(ip) };
+        let clients = (peers == Peers::Clients).then(|| (Scope::Clients, configs.number(CONNECTIONS_MAX)));
+        self.open.admit(clients.into_iter().chain([
+            (Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, CONNECTIONS_MAX)),
+            (peer, per_ip.unwrap_or_else(|| configs.number("max.connections.per.ip"))),
+            (Scope::Descriptors, self.shares.client_connections + reserve),
+        ]))
+    }
+
+    /// Records a new connection, and returns how long it must wait to keep `max.connection.creation.rate`.
+    pub fn delay(&self, listener: &Arc<str>, peers: Peers, now: Instant) -> Duration {
+        let configs = self.configs.load();
+        let mut used_until = self.rate_used_until.lock();
+        let mut record = |scope, rate: usize| {
+            let cost = RATE_WINDOW.checked_div(u32::try_from(rate).unwrap_or(u32::MAX));
+            let until = used_until.entry(scope).or_insert(now);
+            *until = ((*until).max(now) + cost.unwrap_or(2 * RATE_WINDOW)).min(now + 2 * RATE_WINDOW);
+            until.saturating_duration_since(now + RATE_WINDOW)
+        };
+        let own = record(Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, RATE_MAX));
+        match peers {
+            Peers::Clients => own.max(record(Scope::Clients, configs.number(RATE_MAX))),
+            Peers::Brokers | Peers::Quorum => own,
         }
     }
+
+    /// Returns the number of open connections.
+    pub fn open(&self) -> usize {
+        self.open.count(&Scope::Descriptors)
+    }
 }
 
-/// Returns the maximum number of file descriptors that the process may have open.
-pub fn descriptors_max() -> usize {
-    let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+/// Parses `host:count`, separated by commas. As in Java, a host name resolves to its first address, and IPv4 is
+/// preferred.
+fn per_ip_overrides(layers: &Layers) -> HashMap<IpAddr, usize> {
+    let Some(ConfigValue::String(overrides)) = layers.broker(OVERRIDES) else { return HashMap::new() };
+    let entries = overrides.split(',').filter_map(|entry| {
+        let (host, count) = entry.trim().rsplit_once(':')?;
+        let addresses = (host.trim_matches(['[', ']']), 0).to_socket_addrs();
+        let found = addresses.ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+        if found.is_none() {
+            warn!(host, "{OVERRIDES}: cannot resolve host; ignoring its limit");
+        }
+        Some((found?.ip(), count.parse().ok()?))
+    });
+    entries.collect()
 }
 
-/// Returns the limits for connections from other nodes, which have a reserved quarter of the file descriptors.
-pub fn node_limits() -> AcceptLimits {
-    AcceptLimits { connections_max: descriptors_max() / 4, ..AcceptLimits::default() }
-}
+#[cfg(test)]
+mod tests {
+    use super::Peers::{Brokers, Clients, Quorum};
+    use super::*;
 
-/// Returns the limits for client connections: the broker's configs, capped by the file descriptor limit.
-pub fn accept_limits(layers: &Layers) -> AcceptLimits {
-    let number = |name: &str| {
-        layers.broker(name).and_then(|value| value.as_i64()).map_or(usize::MAX, |value| value.max(0) as usize)
-    };
-    let overrides = match layers.broker("max.connections.per.ip.overrides") {
-        Some(ConfigValue::String(text)) => text,
-        _ => String::new(),
-    };
-    AcceptLimits {
-        // Each connection may need a second descriptor for a log file that is being sent.
-        connections_max: number("max.connections").min(descriptors_max() / 2),
-        per_ip_max: number("max.connections.per.ip"),
-        // The format is `address:count`, separated by commas. As in Java, a host name resolves to its first address,
-        // and IPv4 is preferred.
-        per_ip_overrides: overrides
-            .split(',')
-            .filter_map(|entry| {
-                let (address, count) = entry.trim().rsplit_once(':')?;
-                let found =
-                    (address, 0).to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
-                if found.is_none() {
-                    warn!(
-                        address,
-                        "max.connections.per.ip.overrides: cannot resolve host; ignoring its limit"
-                    );
-                }
-                Some((found?.ip(), count.parse().ok()?))
-            })
-            .collect(),
+    fn quotas(descriptors: usize, configs: &[(&str, &str)]) -> ConnectionQuotas {
+        let static_broker =
+            configs.iter().map(|&(name, value)| (Arc::<str>::from(name), Arc::<str>::from(value))).collect();
+        ConnectionQuotas::new(
+            DescriptorShares::of(descriptors),
+            Layers { static_broker, ..Layers::default() },
+        )
+    }
+
+    /// Opens connections until one is rejected, and returns their number with the scope that is full. They stay open.
+    fn fill(quotas: &ConnectionQuotas, listener: &str, peers: Peers, ip: &str) -> (usize, Scope) {
+        let mut count = 0;
+        loop {
+            match quotas.admit(&listener.into(), peers, ip.parse().unwrap()) {
+                Ok(admitted) => std::mem::forget(admitted),
+                Err((scope, _)) => return (count, scope),
+            }
+            count += 1;
+        }
+    }
+
+    #[test]
+    fn clients_and_brokers_leave_descriptors_for_the_quorum() {
+        let quotas = quotas(1024, &[]);
+        assert_eq!(fill(&quotas, "A", Clients, "::1"), (640, Scope::Descriptors));
+        assert_eq!(fill(&quotas, "B", Brokers, "::1"), (32, Scope::Descriptors));
+        assert_eq!(fill(&quotas, "C", Quorum, "::1"), (32, Scope::Descriptors));
+    }
+
+    #[test]
+    fn client_listeners_share_max_connections_and_each_listener_has_its_own() {
+        let quotas = quotas(1024, &[("max.connections", "5"), ("listener.name.a.max.connections", "2")]);
+        assert_eq!(fill(&quotas, "A", Clients, "::1"), (2, Scope::Listener("A".into())));
+        assert_eq!(fill(&quotas, "B", Clients, "::1"), (3, Scope::Clients));
+        assert_eq!(fill(&quotas, "C", Brokers, "::1"), (5, Scope::Listener("C".into())));
+        assert_eq!(fill(&quotas, "D.E", Quorum, "::1"), (5, Scope::Listener("D.E".into())));
+    }
+
+    #[test]
+    fn limit_per_address_applies_to_all_listeners() {
+        let quotas = quotas(1024, &[("max.connections.per.ip", "2"), (OVERRIDES, "127.0.0.2:3, [::1]:4")]);
+        for (ip, limit) in [("127.0.0.1", 2), ("127.0.0.2", 3), ("::1", 4)] {
+            assert_eq!(fill(&quotas, "A", Clients, ip).0, limit);
+            assert_eq!(fill(&quotas, "B", Brokers, ip), (0, Scope::BrokerPeer(ip.parse().unwrap())));
+            assert_eq!(fill(&quotas, "C", Quorum, ip), (limit, Scope::ControllerPeer(ip.parse().unwrap())));
+        }
+    }
+
+    #[test]
+    fn connections_beyond_the_rate_are_delayed_by_at_most_a_second() {
+        let start = Instant::now();
+        let delays = |quotas: &ConnectionQuotas, listener: &str, peers, second| -> [u128; 5] {
+            let now = start + Duration::from_secs(second);
+            [(); 5].map(|()| quotas.delay(&listener.into(), peers, now).as_millis())
+        };
+        let limited = quotas(1024, &[(RATE_MAX, "5"), ("listener.name.a.max.connection.creation.rate", "2")]);
+        assert_eq!(delays(&limited, "A", Clients, 0), [0, 0, 500, 1000, 1000]);
+        assert_eq!(delays(&limited, "B", Clients, 0), [200, 400, 600, 800, 1000]);
+        assert_eq!(delays(&limited, "C", Brokers, 0), [0; 5]);
+        assert_eq!(delays(&limited, "B", Clients, 2), [0; 5]);
+        assert_eq!(delays(&quotas(1024, &[(RATE_MAX, "0")]), "A", Clients, 0), [1000; 5]);
+        assert_eq!(delays(&quotas(1024, &[]), "A", Clients, 0), [0; 5]);
     }
 }

@@ -1,19 +1,20 @@
 //! The listeners of a node: binds the ports, accepts connections, and closes them when the node stops.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use ottla_transport::{
-    AcceptLimits, Acceptor, Admission, BoundPort, Budget, BufferPool, Connection, ConnectionLimits,
-    ListenError, ListenOptions,
+    Acceptor, BoundPort, Budget, BufferPool, Connection, ConnectionLimits, ListenError, ListenOptions,
 };
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::limits::node_limits;
+use super::limits::{ConnectionQuotas, Peers};
 use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, NetworkConfig};
@@ -39,18 +40,18 @@ pub struct Network {
     frame_bytes_max: usize,
     /// `connections.max.idle.ms`
     idle_max: Duration,
-    clients: Arc<Admission>,
-    nodes: Arc<Admission>,
-    /// Follows the dynamic broker configs.
-    pub accept_limits: Arc<ArcSwap<AcceptLimits>>,
-    stopping: Arc<Stopping>,
+    pub quotas: ConnectionQuotas,
+    /// The listeners that are being served, by name.
+    served: Mutex<BTreeMap<Arc<str>, Served>>,
+    stopping: Stopping,
 }
 
-/// The peers of a listener. As in Apache Kafka, clients cannot use up the connections that are reserved for nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Peers {
-    Clients,
-    Nodes,
+/// A listener that is being served.
+struct Served {
+    peers: Peers,
+    /// Stops the accept loop and the listener's connections.
+    stopping: Arc<Stopping>,
+    accept_loop: JoinHandle<()>,
 }
 
 /// A port that is bound but not listening, so the operating system refuses connections to it.
@@ -63,17 +64,18 @@ pub struct ClosedPort {
 /// A port that is listening but not served yet. Connections wait in the listen backlog.
 pub struct OpenPort {
     pub endpoint: Endpoint,
+    pub address: SocketAddr,
     listener: Box<dyn Acceptor>,
 }
 
 impl ClosedPort {
     pub fn open(self) -> Result<OpenPort, ListenError> {
-        Ok(OpenPort { endpoint: self.endpoint, listener: self.port.listen()? })
+        Ok(OpenPort { endpoint: self.endpoint, address: self.address, listener: self.port.listen()? })
     }
 }
 
 impl Network {
-    pub fn new(config: &NetworkConfig, accept_limits: AcceptLimits) -> Self {
+    pub fn new(config: &NetworkConfig, quotas: ConnectionQuotas) -> Self {
         let budget_bytes =
             config.queued_request_bytes_max.map_or(REQUEST_BYTES_MAX, |bytes| bytes.max(1) as u64);
         Self {
@@ -84,10 +86,9 @@ impl Network {
                 ..0 => Duration::MAX / 4,
                 idle_ms => Duration::from_millis(idle_ms as u64),
             },
-            clients: Arc::default(),
-            nodes: Arc::default(),
-            accept_limits: Arc::new(ArcSwap::from_pointee(accept_limits)),
-            stopping: Arc::default(),
+            quotas,
+            served: Mutex::default(),
+            stopping: Stopping::default(),
         }
     }
 
@@ -98,9 +99,11 @@ impl Network {
         endpoint: &Endpoint,
         config: &NetworkConfig,
     ) -> Result<ClosedPort, ListenError> {
-        // Kafka's default sizes are too small for a fast network. Unless a larger size is configured, let the operating
-        // system choose, as with -1.
-        let size = |bytes: i32| usize::try_from(bytes).ok().filter(|bytes| *bytes > DEFAULT_SOCKET_BYTES);
+        // Kafka's default size, which its sample files also set, is too small for a fast network. It leaves the choice
+        // to the operating system, like -1.
+        let size = |bytes: i32| {
+            usize::try_from(bytes).ok().filter(|bytes| ![0, DEFAULT_SOCKET_BYTES].contains(bytes))
+        };
         let options = ListenOptions {
             host: &endpoint.host,
             port: endpoint.port,
@@ -115,9 +118,31 @@ impl Network {
         Ok(ClosedPort { endpoint: endpoint.clone(), address, port })
     }
 
-    /// Serves a port until the node stops.
+    /// Serves a port until it is closed or the node stops.
     pub fn serve(self: &Arc<Self>, port: OpenPort, context: Arc<ListenerContext>, peers: Peers) {
-        tokio::spawn(Arc::clone(self).accept_loop(port.listener, context, peers));
+        let mut served = self.served.lock();
+        if self.stopping.has_begun() {
+            return;
+        }
+        let (name, stopping) = (Arc::clone(&context.name), Arc::new(Stopping::default()));
+        let accept_loop =
+            tokio::spawn(Arc::clone(self).accept_loop(port.listener, context, peers, Arc::clone(&stopping)));
+        served.insert(name, Served { peers, stopping, accept_loop });
+    }
+
+    /// Closes a listener's port. Its connections close after the responses to their requests in flight.
+    pub async fn close(&self, listener: &str) {
+        let Some(served) = self.served.lock().remove(listener) else { return };
+        served.stopping.begin();
+        // The port is free once the loop has ended, even by a panic.
+        let _ = served.accept_loop.await;
+    }
+
+    /// Returns how a listener's connections are counted. The inter-broker listener serves clients too, unless the
+    /// broker has another listener.
+    fn counted_as(&self, peers: Peers) -> Peers {
+        let has_client_listener = || self.served.lock().values().any(|other| other.peers == Peers::Clients);
+        if peers == Peers::Brokers && !has_client_listener() { Peers::Clients } else { peers }
     }
 
     async fn accept_loop(
@@ -125,33 +150,32 @@ impl Network {
         listener: Box<dyn Acceptor>,
         context: Arc<ListenerContext>,
         peers: Peers,
+        stopping: Arc<Stopping>,
     ) {
         let mut warned: Option<Instant> = None;
         loop {
             let accepted = tokio::select! {
                 biased;
+                () = stopping.begun() => return,
                 accepted = listener.accept() => accepted,
-                () = self.stopping.begun() => return,
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let (admission, limits, limit_name) = match peers {
-                        Peers::Nodes => (&self.nodes, Arc::new(node_limits()), "a quarter"),
-                        Peers::Clients => (
-                            &self.clients,
-                            self.accept_limits.load_full(),
-                            "max.connections, max.connections.per.ip or half",
-                        ),
-                    };
-                    let Some(admitted) = admission.admit(peer.ip(), &limits) else {
-                        // Rate-limit the warning, because rejected clients retry.
-                        if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
-                            warned = Some(Instant::now());
-                            let open = admission.open();
-                            warn!(%peer, open, "rejecting connections: reached {limit_name} of the process's \
-                                open file limit");
+                    let peers = self.counted_as(peers);
+                    let delay = self.quotas.delay(&context.name, peers, Instant::now());
+                    if !delay.is_zero() && tokio::time::timeout(delay, stopping.begun()).await.is_ok() {
+                        return;
+                    }
+                    let admitted = match self.quotas.admit(&context.name, peers, peer.ip()) {
+                        Ok(admitted) => admitted,
+                        Err((scope, limit)) => {
+                            // Rate-limit the warning, because rejected clients retry.
+                            if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
+                                warned = Some(Instant::now());
+                                warn!(%peer, listener = %context.name, limit, "closing new connections: reached {scope}");
+                            }
+                            continue;
                         }
-                        continue;
                     };
                     let connection = Connection::new(
                         stream,
@@ -162,7 +186,7 @@ impl Network {
                         Arc::clone(&self.pool),
                         Arc::clone(&self.budget),
                     );
-                    let (context, stopping) = (Arc::clone(&context), Arc::clone(&self.stopping));
+                    let (context, stopping) = (Arc::clone(&context), Arc::clone(&stopping));
                     let idle_max = self.idle_max;
                     tokio::spawn(async move {
                         super::connection::serve(connection, peer, context, idle_max, stopping).await;
@@ -180,11 +204,19 @@ impl Network {
         }
     }
 
+    /// Waits until [`Self::stop`] is called.
+    pub async fn stopped(&self) {
+        self.stopping.begun().await;
+    }
+
     /// Stops accepting requests, and waits for the responses to those in flight, for at most `STOP_TIMEOUT`.
     pub async fn stop(&self) {
         self.stopping.begin();
+        for served in self.served.lock().values() {
+            served.stopping.begin();
+        }
         let deadline = Instant::now() + STOP_TIMEOUT;
-        while self.clients.open() + self.nodes.open() > 0 && Instant::now() < deadline {
+        while self.quotas.open() > 0 && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

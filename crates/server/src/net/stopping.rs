@@ -1,4 +1,4 @@
-//! The signal that the node is stopping.
+//! The signal that a node or one of its listeners is stopping.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,7 +17,7 @@ impl Stopping {
         self.has_begun.load(Ordering::Acquire)
     }
 
-    /// Waits until the node stops.
+    /// Waits until the stop begins.
     pub async fn begun(&self) {
         // Create the future before checking the flag, so that a stop in between is not missed.
         let begins = self.begins.notified();

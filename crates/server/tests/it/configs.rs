@@ -60,7 +60,7 @@ async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> (String,
     (entry.value.map(|value| value.to_string()).unwrap_or_default(), entry.config_source)
 }
 
-fn resource(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {
+pub fn resource(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> AlterConfigsResource {
     let config = |&(name, config_operation, value): &(&str, i8, Option<&str>)| AlterableConfig {
         name: name.into(),
         config_operation,
@@ -73,7 +73,7 @@ fn resource(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> Alter
     }
 }
 
-async fn alter(client: &mut Client, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
+pub async fn alter(client: &mut Client, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
     let responses = client.send(&request, 1).await.responses;
     responses
@@ -147,11 +147,28 @@ async fn connection_limits_follow_dynamic_configs() {
     let mut rejected = node.client().await;
     let ended = tokio::io::AsyncReadExt::read(rejected.stream(), &mut [0; 1]).await;
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-    // The controller listener is not subject to the limit.
-    node.client_of("CONTROLLER").await.send(&ApiVersionsRequest::default(), 0).await;
+    // The controller listener has the same limit, but its own count.
+    let mut controller = node.client_of("CONTROLLER").await;
+    controller.send(&ApiVersionsRequest::default(), 0).await;
+    let ended = tokio::io::AsyncReadExt::read(node.client_of("CONTROLLER").await.stream(), &mut [0; 1]).await;
+    assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     assert_eq!(set(&mut client, BROKER, "1", "max.connections.per.ip", "2").await, ok());
     let mut other = node.client().await;
     assert_eq!(value(&mut other, BROKER, "1", "max.connections.per.ip").await, ("2".into(), 2));
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_rejected_topic_config_fails_the_request() {
+    use ottla_metadata::configs::{Support, all_topic};
+    let node = TestNode::start("").await;
+    let mut client = node.client().await;
+    create(&mut client, "t", 1).await;
+    let rejected: Vec<_> = all_topic().filter(|def| matches!(def.support, Support::Rejected(_))).collect();
+    assert!(!rejected.is_empty());
+    for def in rejected {
+        assert_eq!(set(&mut client, TOPIC, "t", def.name, "true").await.0, 40, "{}", def.name);
+    }
     node.running.stop().await;
 }
 

@@ -8,6 +8,7 @@ mod connections;
 mod coordinator_runtime;
 mod disk_changes;
 mod golden_metadata;
+mod listeners;
 mod log_dir_moves;
 mod log_dirs;
 mod node;

@@ -96,6 +96,10 @@ impl TestNode {
 pub struct Client(TcpStream);
 
 impl Client {
+    pub async fn connect(address: std::net::SocketAddr) -> std::io::Result<Self> {
+        TcpStream::connect(address).await.map(Self)
+    }
+
     pub fn stream(&mut self) -> &mut TcpStream {
         &mut self.0
     }

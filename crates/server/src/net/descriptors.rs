@@ -1,0 +1,49 @@
+//! Divides the process's file descriptors, so that connections never take those of log files or of the quorum.
+
+use rustix::process::{Resource, getrlimit};
+
+/// Returns the maximum number of file descriptors that the process may have open.
+pub fn descriptors_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current;
+    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+}
+
+/// The shares of the file descriptor limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DescriptorShares {
+    pub log_files: usize,
+    /// For the metadata log, checkpoints, outbound connections and the connections of other nodes.
+    pub reserved: usize,
+    pub client_connections: usize,
+}
+
+impl DescriptorShares {
+    pub fn of(limit: usize) -> Self {
+        let log_files = (limit / 4).max(64);
+        let reserved = (limit / 8).min(128);
+        // Below 86 descriptors the shares exceed the limit, because a node must still accept some clients.
+        let client_connections = limit.saturating_sub(log_files + reserved).max(limit / 8);
+        Self { log_files, reserved, client_connections }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_get_what_log_files_and_the_reserve_leave() {
+        for (limit, log_files, reserved, client_connections) in [
+            (64, 64, 8, 8),
+            (160, 64, 20, 76),
+            (1000, 250, 125, 625),
+            (1024, 256, 128, 640),
+            (20_000, 5000, 128, 14_872),
+        ] {
+            assert_eq!(
+                DescriptorShares::of(limit),
+                DescriptorShares { log_files, reserved, client_connections }
+            );
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Opens and closes a broker's listeners as its dynamic `listeners` and `listener.security.protocol.map` change.
+//!
+//! As in Apache Kafka, listeners are matched by name, so an open listener keeps its address. One that the file
+//! advertises stays open. A listener with TLS or SASL is never served as plaintext. Errors are logged and do not stop
+//! the node, because the config can be corrected only while the cluster runs.
+
+use std::sync::Arc;
+
+use ottla_metadata::configs::ConfigValue;
+use tokio::sync::Notify;
+use tracing::{error, info, warn};
+
+use super::listeners::{ClosedPort, Network, OpenPort};
+use crate::broker::context::BrokerContext;
+use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
+use crate::config::{Endpoint, SecurityProtocol};
+
+/// The listeners of a broker, without its controller listeners.
+pub struct DynamicListeners {
+    broker: Arc<BrokerContext>,
+    network: Arc<Network>,
+    machine: Arc<dyn ottla_transport::Network>,
+    /// The listeners whose ports are bound.
+    bound: Vec<Endpoint>,
+    /// The values of [`LISTENER_CONFIGS`] that were applied last.
+    applied: [Option<ConfigValue>; 2],
+}
+
+impl DynamicListeners {
+    /// Starts with the listeners of the file, which the caller has bound.
+    pub fn new(
+        broker: &Arc<BrokerContext>,
+        network: &Arc<Network>,
+        machine: Arc<dyn ottla_transport::Network>,
+    ) -> Self {
+        let bound = broker.config.broker_listeners().cloned().collect();
+        let applied = LISTENER_CONFIGS.map(|name| broker.config.layers().broker(name));
+        Self { broker: Arc::clone(broker), network: Arc::clone(network), machine, bound, applied }
+    }
+
+    /// Applies the current metadata to the ports of the file, before any of them listens.
+    pub async fn apply_at_start(&mut self, ports: &mut Vec<ClosedPort>) {
+        let (removed, added) = self.changes();
+        ports.retain(|port| !removed.contains(&port.endpoint));
+        for endpoint in added {
+            ports.extend(self.bind(endpoint, Ok).await);
+        }
+    }
+
+    /// Applies the metadata whenever `changed` is notified, until the node stops. `serve` serves new ports.
+    pub async fn follow(mut self, changed: Arc<Notify>, serve: impl Fn(Vec<OpenPort>)) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.network.stopped() => return,
+                () = changed.notified() => {}
+            }
+            let (removed, added) = self.changes();
+            for endpoint in removed {
+                self.network.close(&endpoint.listener).await;
+                info!("closed listener {endpoint}");
+            }
+            for endpoint in added {
+                if let Some(port) = self.bind(endpoint, ClosedPort::open).await {
+                    info!("listening on {} ({})", port.address, port.endpoint.listener);
+                    serve(vec![port]);
+                }
+            }
+        }
+    }
+
+    /// Binds a port and passes it to `then`. Logs a failure of either.
+    async fn bind<T>(
+        &mut self,
+        endpoint: Endpoint,
+        then: impl FnOnce(ClosedPort) -> Result<T, ottla_transport::ListenError>,
+    ) -> Option<T> {
+        let port = self.network.bind(&*self.machine, &endpoint, &self.broker.config.network).await;
+        let result = port.and_then(then);
+        match &result {
+            Ok(_) => self.bound.push(endpoint),
+            Err(error) => error!("cannot open the dynamic listener {endpoint}: {error}"),
+        }
+        result.ok()
+    }
+
+    /// Returns the listeners to close, which it removes from `bound`, and those to open.
+    fn changes(&mut self) -> (Vec<Endpoint>, Vec<Endpoint>) {
+        let (file, layers) = (&self.broker.config, self.broker.layers());
+        let values = LISTENER_CONFIGS.map(|name| layers.broker(name));
+        if self.applied == values {
+            return (Vec::new(), Vec::new());
+        }
+        self.applied = values;
+        let (effective, problems) = with_dynamic_listeners(file, &layers);
+        for problem in problems {
+            error!("{problem}");
+        }
+        let mut wanted: Vec<Endpoint> = effective.broker_listeners().cloned().collect();
+        for endpoint in file.broker_listeners() {
+            if named(&wanted, endpoint).is_none() && named(&file.advertised_listeners, endpoint).is_some() {
+                warn!(
+                    "keeping listener {endpoint}, which is advertised but missing from the dynamic config listeners"
+                );
+                wanted.push(endpoint.clone());
+            }
+        }
+        wanted.retain(|endpoint| match effective.security_protocol(&endpoint.listener) {
+            Some(SecurityProtocol::Plaintext) => true,
+            Some(protocol) => {
+                error!(
+                    "listener {endpoint} is not opened: it uses {}, which is not supported",
+                    protocol.name()
+                );
+                false
+            }
+            // The protocol is unknown, unless the file defines the listener.
+            None => named(&file.listeners, endpoint).is_some(),
+        });
+        let removed = self.bound.extract_if(.., |open| named(&wanted, open).is_none()).collect();
+        wanted.retain(|endpoint| {
+            let open = named(&self.bound, endpoint);
+            if let Some(open) = open.filter(|open| (&open.host, open.port) != (&endpoint.host, endpoint.port))
+            {
+                warn!(
+                    "listener {open} keeps its address, although the dynamic config listeners has {endpoint}"
+                );
+            }
+            open.is_none()
+        });
+        (removed, wanted)
+    }
+}
+
+/// Returns the endpoint in `endpoints` that has the listener name of `endpoint`.
+fn named<'a>(endpoints: &'a [Endpoint], endpoint: &Endpoint) -> Option<&'a Endpoint> {
+    endpoints.iter().find(|other| other.listener == endpoint.listener)
+}
