@@ -1,10 +1,10 @@
 //! The connection options that all commands share, and the first contact with the cluster.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use ottla_client::model::properties;
+use ottla_client::config::Setting;
 use ottla_client::{Admin, Client, ClientConfig, Peers};
 
 use crate::exit::{Unreachable, Usage};
@@ -63,15 +63,16 @@ impl<A: clap::Subcommand> Actions<A> {
     /// Like [`Self::run`], for a command that controllers can serve too.
     pub fn run_anywhere(self, command: impl AsyncFnOnce(Admin, A, Format) -> Result<()>) -> Result<()> {
         let Self { connection, action } = self;
-        let config = connection.config_anywhere(&[])?;
+        let config = connection.config_anywhere(&[], &[])?;
         run(async move { command(connection.admin_with(&config).await?, action, connection.output).await })
     }
 }
 
 impl Options {
-    /// Returns the config for a client of brokers. `own` holds the command's defaults, which the user can override.
-    pub fn config(&self, own: &[(&str, &str)]) -> Result<ClientConfig> {
-        let config = self.config_anywhere(own)?;
+    /// Returns the config for a client of brokers. `clients` holds the config tables of the command's producer and
+    /// consumer, if it has any. `own` holds the command's defaults, which the user can override.
+    pub fn config(&self, clients: &[&[Setting]], own: &[(&str, &str)]) -> Result<ClientConfig> {
+        let config = self.config_anywhere(clients, own)?;
         if !config.text("bootstrap.controllers").is_empty() {
             return Err(Usage("this command needs brokers, not controllers: use --bootstrap".into()).into());
         }
@@ -79,20 +80,21 @@ impl Options {
     }
 
     /// Returns the config for a client of brokers or controllers.
-    fn config_anywhere(&self, own: &[(&str, &str)]) -> Result<ClientConfig> {
-        let mut config = match &self.client_config {
-            Some(file) => settings_of(file).with_context(|| format!("client config {}", file.display()))?,
-            None => ClientConfig::default(),
-        };
+    fn config_anywhere(&self, clients: &[&[Setting]], own: &[(&str, &str)]) -> Result<ClientConfig> {
+        let mut given = Vec::new();
         for setting in &self.settings {
             let (name, value) =
                 setting.split_once('=').ok_or_else(|| Usage(format!("-X {setting}: expected NAME=VALUE")))?;
-            config.set(name.trim(), value)?;
+            given.push((name.trim(), value));
         }
         if self.bootstrap.is_some() || self.bootstrap_controller.is_some() {
             // Either option replaces both configs.
-            config.set("bootstrap.servers", self.bootstrap.as_deref().unwrap_or_default())?;
-            config.set("bootstrap.controllers", self.bootstrap_controller.as_deref().unwrap_or_default())?;
+            given.push(("bootstrap.servers", self.bootstrap.as_deref().unwrap_or_default()));
+            given.push(("bootstrap.controllers", self.bootstrap_controller.as_deref().unwrap_or_default()));
+        }
+        let mut config = self.config_of_file(clients, &given)?;
+        for (name, value) in given {
+            config.set(name, value)?;
         }
         if !config.is_set("bootstrap.controllers") && !config.is_set("bootstrap.servers") {
             config.set("bootstrap.servers", &self.bootstrap_default)?;
@@ -111,9 +113,23 @@ impl Options {
         Ok(config)
     }
 
+    /// Reads the config file, if there is one, without the configs that are `overridden`. Prints its warnings.
+    fn config_of_file(&self, clients: &[&[Setting]], overridden: &[(&str, &str)]) -> Result<ClientConfig> {
+        let Some(file) = &self.client_config else { return Ok(ClientConfig::default()) };
+        let place = format!("client config {}", file.display());
+        let mut pairs = crate::text::read_properties(file)
+            .map_err(|error| Usage(format!("cannot read {place}: {error}")))?;
+        pairs.retain(|(name, _)| overridden.iter().all(|(other, _)| other != name));
+        let (config, warnings) = ClientConfig::load(pairs, clients).with_context(|| place.clone())?;
+        for warning in warnings {
+            eprintln!("warning: {place}: {warning}");
+        }
+        Ok(config)
+    }
+
     /// Returns an admin client that is connected to the brokers.
     pub async fn admin(&self) -> Result<Admin> {
-        self.admin_with(&self.config(&[])?).await
+        self.admin_with(&self.config(&[], &[])?).await
     }
 
     /// Like [`Self::admin`], with a config that the command's other clients share.
@@ -122,24 +138,6 @@ impl Options {
         reach(admin.client(), config).await?;
         Ok(admin)
     }
-}
-
-/// Reads a config file. It may belong to a Java application, so configs that only apply there are skipped.
-fn settings_of(file: &Path) -> Result<ClientConfig> {
-    const OF_JAVA: &[&str] = &[
-        "group.protocol",
-        "interceptor.classes",
-        "key.deserializer",
-        "key.serializer",
-        "metric.reporters",
-        "value.deserializer",
-        "value.serializer",
-    ];
-    let unreadable = |error| Usage(format!("cannot read {}: {error}", file.display()));
-    let bytes = std::fs::read(file).map_err(unreadable)?;
-    let pairs = properties::parse(&properties::decode(bytes)).map_err(|error| Usage(error.to_string()))?;
-    let known = pairs.into_iter().filter(|pair| !OF_JAVA.contains(&pair.name.as_str()));
-    Ok(ClientConfig::from_pairs(known.map(|pair| (pair.name, pair.value)))?)
 }
 
 /// Waits for the first metadata response, and fails quickly if no server responds.
@@ -197,39 +195,43 @@ mod tests {
 
     #[test]
     fn options_override_configs_and_configs_override_defaults() {
-        let config = options(None, &[]).config(&[("acks", "1")]).unwrap();
+        let config = options(None, &[]).config(&[], &[("acks", "1")]).unwrap();
         assert_eq!((config.text("bootstrap.servers"), config.text("acks")), ("d:1", "1"));
         let config =
-            options(Some("a:1"), &["bootstrap.servers=b:1", "acks=0"]).config(&[("acks", "1")]).unwrap();
+            options(Some("a:1"), &["bootstrap.servers=b:1", "acks=0"]).config(&[], &[("acks", "1")]).unwrap();
         assert_eq!((config.text("bootstrap.servers"), config.text("acks")), ("a:1", "0"));
         assert_eq!(
-            options(None, &["bootstrap.servers=b:1"]).config(&[]).unwrap().text("bootstrap.servers"),
+            options(None, &["bootstrap.servers=b:1"]).config(&[], &[]).unwrap().text("bootstrap.servers"),
             "b:1"
         );
     }
 
     #[test]
-    fn config_file_may_contain_java_only_configs() {
+    fn config_file_may_contain_java_only_and_overridden_configs() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, "acks=1\nkey.serializer=org.apache.StringSerializer\n").unwrap();
-        assert_eq!(settings_of(file.path()).unwrap().text("acks"), "1");
-        std::fs::write(&file, "akcs=1\n").unwrap();
-        assert_eq!(crate::exit::code(&settings_of(file.path()).unwrap_err()), 2);
+        std::fs::write(&file, "acks=1\nkey.serializer=org.apache.StringSerializer\nlinger.ms=soon\n")
+            .unwrap();
+        let config = |settings: &[&str]| {
+            let options = Options { client_config: Some(file.path().to_owned()), ..options(None, settings) };
+            options.config(&[ottla_client::config::PRODUCER], &[])
+        };
+        assert_eq!(config(&["linger.ms=1"]).unwrap().text("acks"), "1");
+        assert_eq!(crate::exit::code(&config(&[]).unwrap_err()), 2);
     }
 
     #[test]
     fn controllers_are_rejected_by_commands_that_need_brokers() {
         let options =
             Options { bootstrap_controller: Some("c:1".into()), ..options(None, &["bootstrap.servers=b:1"]) };
-        let config = options.config_anywhere(&[]).unwrap();
+        let config = options.config_anywhere(&[], &[]).unwrap();
         assert_eq!((config.text("bootstrap.controllers"), config.text("bootstrap.servers")), ("c:1", ""));
-        assert_eq!(crate::exit::code(&options.config(&[]).unwrap_err()), 2);
+        assert_eq!(crate::exit::code(&options.config(&[], &[]).unwrap_err()), 2);
     }
 
     #[test]
     fn invalid_configs_are_usage_errors() {
         for setting in ["acks", "acks=2", "akcs=1"] {
-            let error = options(None, &[setting]).config(&[]).unwrap_err();
+            let error = options(None, &[setting]).config(&[], &[]).unwrap_err();
             assert_eq!(crate::exit::code(&error), 2, "{error}");
         }
     }

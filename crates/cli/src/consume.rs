@@ -19,6 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::start::Start;
+use ottla_client::config::CONSUMER;
 use ottla_client::consumer::{OffsetSpec, Rebalance, RebalanceListener};
 use ottla_client::{Admin, Consumer, Records};
 use ottla_model::{Offset, TopicPartition};
@@ -86,7 +87,7 @@ pub fn run(args: Args) -> Result<()> {
             }
         };
         let own = [("allow.auto.create.topics", "false"), ("auto.offset.reset", reset)];
-        let mut config = args.connection.config(&own)?;
+        let mut config = args.connection.config(&[CONSUMER], &own)?;
         // Options override the config file, which may belong to another consumer.
         config.set("group.id", args.group.as_deref().unwrap_or_default())?;
         if args.group.is_none() {

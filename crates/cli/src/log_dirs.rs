@@ -30,7 +30,7 @@ pub enum Action {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         // A short timeout keeps a dead broker from delaying the others for long.
-        let config = args.connection.config(&[("default.api.timeout.ms", "10000")])?;
+        let config = args.connection.config(&[], &[("default.api.timeout.ms", "10000")])?;
         let admin = args.connection.admin_with(&config).await?;
         let mut failures = Failures::default();
         let Action::Describe { brokers, replicas, topics } = args.action;

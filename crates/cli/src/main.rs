@@ -36,6 +36,7 @@ mod progress;
 mod select;
 mod table;
 mod terminal_log;
+mod text;
 mod utc;
 
 use std::process::ExitCode;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
+use ottla_client::config::PRODUCER;
 use ottla_client::{ClientConfig, Header, Producer, Receipt, Record};
 
 use self::input::{Input, OwnedRecord, Text};
@@ -46,7 +47,7 @@ pub struct Args {
     /// The separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     key_separator: Option<Text>,
-    /// The record delimiter [default: a newline]
+    /// The record delimiter; all other bytes are sent as they are [default: the end of a line of text]
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     delimiter: Option<Text>,
     /// The key for all records
@@ -74,7 +75,7 @@ pub struct Args {
 
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
-        let mut config = args.connection.config(&[("allow.auto.create.topics", "true")])?;
+        let mut config = args.connection.config(&[PRODUCER], &[("allow.auto.create.topics", "true")])?;
         let chosen = [("compression.type", &args.compression), ("acks", &args.acks)];
         for (name, value) in chosen.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
             config.set(name, value)?;
@@ -175,14 +176,15 @@ async fn read(
     if !args.files.is_empty() {
         return Ok(());
     }
-    let delimiter = args.delimiter.clone().unwrap_or_else(|| Text(b"\n".into()));
-    let mut input = Input::new(Box::new(BufReader::new(interrupt.reader(source))), delimiter);
+    let mut input = Input::new(BufReader::new(interrupt.reader(source)), args.delimiter.clone());
     // A line that a signal cuts short is not sent.
     let stopped = |error| interrupt.status().map_or(error, |status| Reported(status).into());
-    while let Some((number, line)) = input.next().context("read the input").map_err(stopped)? {
+    for number in 1_u64.. {
+        let Some(line) = input.next().context("read the input").map_err(stopped)? else { break };
         let place = format!("record {number}");
         stop_if_lost(&place)?;
         let record = match args.json {
+            true if envelope::is_blank(&line) => continue,
             true => envelope::read(&line).with_context(|| place.clone())?,
             false => OwnedRecord::of_line(line, args.key_separator.as_ref(), args.null.as_deref()),
         };

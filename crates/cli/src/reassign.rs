@@ -178,9 +178,9 @@ pub fn run(args: Args) -> Result<()> {
 fn read(path: &Path) -> Result<Assignment> {
     const EXAMPLE: &str = r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,2]}]}"#;
     let text = match path.as_os_str() == "-" {
-        true => io::read_to_string(io::stdin()).context("read the plan from stdin")?,
+        true => crate::text::read_stdin().context("read the plan from stdin")?,
         false => {
-            fs::read_to_string(path).map_err(|error| Usage(format!("read {}: {error}", path.display())))?
+            crate::text::read(path).map_err(|error| Usage(format!("read {}: {error}", path.display())))?
         }
     };
     let target = ReassignmentFile::parse(&text, Dialect::BrokersOnly).and_then(|file| file.target());

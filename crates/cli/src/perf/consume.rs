@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use ottla_client::config::CONSUMER;
 use ottla_client::consumer::OffsetSpec;
 
 use super::{Histogram, Report};
@@ -21,8 +22,8 @@ pub struct Args {
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
-    let mut config =
-        connection.config(&[("allow.auto.create.topics", "false"), ("max.poll.records", "10000")])?;
+    let mut config = connection
+        .config(&[CONSUMER], &[("allow.auto.create.topics", "false"), ("max.poll.records", "10000")])?;
     super::leave_groups_alone(&mut config)?;
     let admin = connection.admin_with(&config).await?;
     let (mut consumer, partitions) = super::reader(&admin, &config, &args.topic, None).await?;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use ottla_client::config::{CONSUMER, PRODUCER};
 use ottla_client::consumer::OffsetSpec;
 use ottla_client::{Producer, Record};
 
@@ -32,7 +33,8 @@ pub struct Args {
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     // Do not linger unless the user configures it.
-    let mut config = connection.config(&[("linger.ms", "0"), ("allow.auto.create.topics", "false")])?;
+    let mut config = connection
+        .config(&[PRODUCER, CONSUMER], &[("linger.ms", "0"), ("allow.auto.create.topics", "false")])?;
     super::leave_groups_alone(&mut config)?;
     let admin = connection.admin_with(&config).await?;
     let (mut consumer, partitions) = super::reader(&admin, &config, &args.topic, args.create).await?;

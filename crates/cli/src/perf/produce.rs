@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use ottla_client::config::PRODUCER;
 use ottla_client::{Producer, Receipt, Record};
 use tokio::sync::mpsc;
 
@@ -42,7 +43,7 @@ pub fn value(size: usize) -> Vec<u8> {
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
-    let config = connection.config(&[])?;
+    let config = connection.config(&[PRODUCER], &[])?;
     let admin = connection.admin_with(&config).await?;
     super::partitions(&admin, &args.topic, args.create).await?;
     let producer = Producer::new(&config)?;

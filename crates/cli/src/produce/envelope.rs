@@ -3,7 +3,9 @@
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_admin::json::first_document;
 use ottla_model::Millis;
+use ottla_model::text::UTF8_MARK;
 use serde_json::{Map, Value};
 
 use super::input::OwnedRecord;
@@ -22,9 +24,26 @@ const FIELDS: &[&str] = &[
     "value_base64",
 ];
 
+/// Returns whether a line has no content.
+pub fn is_blank(line: &[u8]) -> bool {
+    content(line).is_empty()
+}
+
+/// Strips whitespace, and the byte order mark that concatenating files leaves.
+fn content(line: &[u8]) -> &[u8] {
+    line.strip_prefix(UTF8_MARK).unwrap_or(line).trim_ascii()
+}
+
+/// Parses a record. Text after the object is ignored, unless it could be another record.
 pub fn read(line: &[u8]) -> Result<OwnedRecord> {
-    let object: Map<String, Value> =
-        serde_json::from_slice(line).map_err(|error| Usage(format!("not a JSON object: {error}")))?;
+    let object = match first_document(content(line)) {
+        Ok((Value::Object(_), rest)) if rest.contains(&b'{') => {
+            return usage("more than one JSON object; put each on its own line");
+        }
+        Ok((Value::Object(object), _)) => object,
+        Ok(_) => return usage("not a JSON object; expected one object per line"),
+        Err(error) => return usage(format!("not a JSON object: {error}")),
+    };
     if let Some(unknown) = object.keys().find(|name| !FIELDS.contains(&name.as_str())) {
         return usage(format!("unknown field {unknown}; expected one of {}", FIELDS.join(", ")));
     }
@@ -92,6 +111,7 @@ mod tests {
         };
         assert_eq!(read(line).unwrap(), expected);
         assert_eq!(read(b"{}").unwrap(), OwnedRecord::default());
+        assert_eq!(read(b"\xef\xbb\xbf {}, // a comment").unwrap(), OwnedRecord::default());
         assert_eq!(read(br#"{"timestamp":-1}"#).unwrap(), OwnedRecord::default());
     }
 
@@ -103,6 +123,7 @@ mod tests {
             error.to_string()
         };
         assert!(error("[1]").starts_with("not a JSON object"));
+        assert!(error("{}, {}").starts_with("more than one JSON object"));
         assert!(error(r#"{"vaule":"x"}"#).starts_with("unknown field vaule; expected one of topic, "));
         assert!(error(r#"{"partition":-1}"#).starts_with("partition: -1"));
         assert!(error(r#"{"value":7}"#).starts_with("expected value or value_base64"));

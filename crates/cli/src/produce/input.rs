@@ -6,6 +6,7 @@ use ottla_client::Header;
 use ottla_model::Millis;
 
 use crate::consume::escape;
+use crate::text::{Lines, LoneCr};
 
 /// The bytes of an argument, with escapes resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,38 +62,37 @@ impl OwnedRecord {
     }
 }
 
-/// A reader that splits its input at a delimiter.
-pub struct Input {
-    source: Box<dyn BufRead>,
-    delimiter: Text,
-    number: u64,
+/// A reader that splits its input into records.
+pub enum Input {
+    /// Text with one record per line.
+    Lines(Lines<'static>),
+    /// Any bytes, which are kept as they are between the delimiters.
+    Delimited(Box<dyn BufRead>, Text),
 }
 
 impl Input {
-    pub fn new(source: Box<dyn BufRead>, delimiter: Text) -> Self {
-        Self { source, delimiter, number: 0 }
+    pub fn new(source: impl BufRead + 'static, delimiter: Option<Text>) -> Self {
+        match delimiter {
+            None => Self::Lines(Lines::new(source, LoneCr::EndsLineWithoutLf)),
+            Some(delimiter) => Self::Delimited(Box::new(source), delimiter),
+        }
     }
 
-    /// Returns the next part with its number, counted from 1. The last part needs no delimiter.
-    pub fn next(&mut self) -> io::Result<Option<(u64, Vec<u8>)>> {
-        let Text(delimiter) = &self.delimiter;
+    /// Returns the next part. The last part needs no delimiter.
+    pub fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let (source, delimiter) = match self {
+            Self::Lines(lines) => return lines.next(),
+            Self::Delimited(source, Text(delimiter)) => (source, &delimiter[..]),
+        };
         let last = *delimiter.last().unwrap_or(&b'\n');
         let mut part = Vec::new();
-        loop {
-            let read = self.source.read_until(last, &mut part)?;
+        while source.read_until(last, &mut part)? > 0 {
             if part.ends_with(delimiter) {
                 part.truncate(part.len() - delimiter.len());
-                break;
-            }
-            if read == 0 {
-                if part.is_empty() {
-                    return Ok(None);
-                }
-                break;
+                return Ok(Some(part));
             }
         }
-        self.number += 1;
-        Ok(Some((self.number, part)))
+        Ok(Some(part).filter(|part| !part.is_empty()))
     }
 }
 
@@ -101,8 +101,8 @@ mod tests {
     use super::*;
 
     fn parts(text: &'static str, delimiter: &str) -> Vec<String> {
-        let mut input = Input::new(Box::new(text.as_bytes()), unescape(delimiter).unwrap());
-        let next = || input.next().unwrap().map(|(_, part)| String::from_utf8(part).unwrap());
+        let mut input = Input::new(text.as_bytes(), Some(unescape(delimiter).unwrap()));
+        let next = || input.next().unwrap().map(|part| String::from_utf8(part).unwrap());
         std::iter::from_fn(next).collect()
     }
 
@@ -112,6 +112,7 @@ mod tests {
         assert_eq!(parts("a\n", "\\n"), ["a"]);
         assert_eq!(parts("", "\\n"), [""; 0]);
         assert_eq!(parts("a|b||c|", "||"), ["a|b", "c|"]);
+        assert_eq!(parts("\u{feff}a\r\nb\r", "\\n"), ["\u{feff}a\r", "b\r"]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod delete;
 mod describe;
+mod plan_file;
 mod reset;
 
 use ottla_admin::groups::{CONSUMER_TYPES as TYPES, is_consumer_group};

@@ -1,7 +1,7 @@
 //! `kafka-metadata-quorum`: describes the metadata quorum, and adds and removes voters.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
 use ottla_admin::quorum::{QuorumView, ReplicaState, format_endpoint as url, parse_endpoint};
@@ -76,8 +76,8 @@ pub fn run(words: &[String]) -> Outcome {
         None => Vec::new(),
     };
     let admin = match arguments.bootstrap_controller.as_deref() {
-        Some(controllers) => session::at_controllers(controllers, properties.clone())?,
-        None => session::at_brokers(arguments.bootstrap_server.as_deref(), properties.clone())?,
+        Some(controllers) => session::at_controllers(controllers, properties)?,
+        None => session::at_brokers(arguments.bootstrap_server.as_deref(), properties)?,
     };
     match arguments.command {
         Command::Describe { status: true, replication: true, .. } => {
@@ -91,10 +91,12 @@ pub fn run(words: &[String]) -> Outcome {
         Command::Describe { .. } => {
             failed("One of --status or --replication must be specified with describe sub-command")
         }
-        Command::AddController { .. } if arguments.command_config.is_none() => failed(
-            "You must supply the configuration file of the controller you are adding when using add-controller.",
-        ),
-        Command::AddController { dry_run } => add(&admin, &properties.into_iter().collect(), dry_run),
+        Command::AddController { dry_run } => match &arguments.command_config {
+            Some(file) => add(&admin, &node_properties(file)?, dry_run),
+            None => failed(
+                "You must supply the configuration file of the controller you are adding when using add-controller.",
+            ),
+        },
         Command::RemoveController { controller_id, controller_directory_id, dry_run } => {
             remove(&admin, controller_id, &controller_directory_id, dry_run)
         }
@@ -216,6 +218,13 @@ fn add(admin: &Admin, properties: &Properties, dry_run: bool) -> Outcome {
 
 const IS_IT: &str = "Is this a valid controller configuration file?";
 
+/// Reads the controller's file as the controller does, so that both find the same directory.
+fn node_properties(file: &Path) -> Outcome<Properties> {
+    let properties =
+        ottla_server::config::read_unchecked(file).map_err(|error| Exit::Failed(error.to_string()))?;
+    Ok(properties.iter().map(|property| (property.name.clone(), property.value.clone())).collect())
+}
+
 fn controller_id(properties: &Properties) -> Outcome<i32> {
     let Some(id) = properties.get("node.id") else {
         return Err(Exit::Failed(format!("node.id not found in configuration file. {IS_IT}")));
@@ -235,7 +244,7 @@ fn controller_id(properties: &Properties) -> Outcome<i32> {
 }
 
 fn metadata_directory(properties: &Properties) -> Outcome<String> {
-    let first = |directories: &String| directories.trim().split(',').next().map(str::to_owned);
+    let first = |directories: &String| directories.trim_ascii().split(',').next().map(str::to_owned);
     let directory = properties.get("metadata.log.dir").cloned();
     directory
         .or_else(|| properties.get("log.dirs").and_then(first))

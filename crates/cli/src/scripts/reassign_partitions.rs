@@ -3,7 +3,6 @@
 mod directories;
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use ottla_admin::reassign::file::{self, Dialect, FileError, ReassignmentFile};
 use ottla_admin::reassign::log_dirs::{LogDirs, Placement};
@@ -203,7 +202,7 @@ fn check(options: &Options) -> Outcome {
 /// The text of the file that an option names.
 fn text(options: &Options, name: &str) -> Done<String> {
     let path = options.value(name)?.unwrap_or_default();
-    fs::read_to_string(path).map_err(|_| {
+    crate::text::read(path).map_err(|_| {
         let cause = format!("java.nio.file.NoSuchFileException: {path}");
         Failure::Thrown("java.io.IOException", format!("Unable to read file {path}"), Some(cause))
     })

@@ -6,6 +6,7 @@ mod corruption;
 mod dev;
 mod dump;
 mod format;
+mod input;
 mod node;
 mod released;
 mod server;

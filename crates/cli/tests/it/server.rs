@@ -105,6 +105,8 @@ fn connections_leave_descriptors_for_the_logs() {
     assert_eq!((&more[19]).read(&mut [0]).unwrap(), 0, "it is closed at once");
     assert!(node.stop(Signal::TERM).success());
     assert!(!node.log.contains("ERROR"), "{}", node.log);
+    let warning = "closing new connections: reached the number that the open file limit (ulimit -n) allows";
+    assert_eq!(node.log.matches(warning).count(), 1, "{}", node.log);
 }
 
 #[test]

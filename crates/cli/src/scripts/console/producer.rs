@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{BufRead, BufReader, IsTerminal, Write, stdin, stdout};
+use std::io::{BufReader, IsTerminal, Write, stdin, stdout};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::super::{java, session};
 use super::reader::{Line, LineReader};
 use super::{or, properties};
 use crate::interrupt::Interrupt;
+use crate::text::{Lines, LoneCr};
 
 pub const OPTIONS: &str = "
     --topic <name>                        The topic; required
@@ -167,23 +168,15 @@ fn read_lines(mut take: impl FnMut(&str, u64) -> Outcome) -> Outcome {
     let unreadable = |error| Exit::Failed(format!("cannot read standard input: {error}"));
     let interrupt = Interrupt::listen().map_err(unreadable)?;
     let source = File::from(stdin().as_fd().try_clone_to_owned().map_err(unreadable)?);
-    let (mut input, mut bytes) = (BufReader::new(interrupt.reader(source)), Vec::new());
+    let mut lines = Lines::new(BufReader::new(interrupt.reader(source)), LoneCr::EndsLine);
     for number in 1.. {
         if prompts {
             print!(">");
             let _ = stdout().flush();
         }
-        bytes.clear();
-        let read = input.read_until(b'\n', &mut bytes);
         let stopped = |error| interrupt.status().map_or_else(|| unreadable(error), Exit::Status);
-        match read.map_err(stopped)? {
-            0 => break,
-            _ => {
-                let line = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
-                let line = line.strip_suffix(b"\r").unwrap_or(line);
-                take(&String::from_utf8_lossy(line), number)?;
-            }
-        }
+        let Some(line) = lines.next().map_err(stopped)? else { break };
+        take(&String::from_utf8_lossy(&line), number)?;
     }
     Ok(())
 }

@@ -12,11 +12,9 @@ use ottla_client::model::{Millis, TopicPartition};
 
 use super::super::options::Options;
 use super::super::table;
+use super::plan_file::{self, InvalidRow, Plan};
 use super::{Done, Failure, RESETS, group_ids, print_error, selection};
 use crate::utc::Timestamp;
-
-/// New offsets by partition.
-type Plan = BTreeMap<TopicPartition, i64>;
 
 pub fn reset(admin: &Admin, options: &Options) -> Done {
     let mut plans = Vec::new();
@@ -40,7 +38,7 @@ pub fn reset(admin: &Admin, options: &Options) -> Done {
         plans.push((group, plan.partitions.into_iter().map(|(of, reset)| (of, reset.new)).collect()));
     }
     match options.has("export") {
-        true => println!("{}", csv(options, &plans)),
+        true => println!("{}", plan_file::format(&plans, only_group(options))),
         false => print(&plans),
     }
     Ok(())
@@ -151,63 +149,22 @@ fn warn(to: &ResetTo, partitions: &[TopicPartition], plan: &ResetPlan) {
     }
 }
 
-/// The plans of a CSV file: `topic,partition,offset` for one group, with the group before that for several.
+/// Returns the group if the options name exactly one. Rows of the CSV file then omit it.
+fn only_group(options: &Options) -> Option<&str> {
+    options.values("group").next().filter(|_| options.values("group").count() == 1)
+}
+
+/// Reads the plans of `--from-file`.
 fn from_file(options: &Options) -> Done<BTreeMap<String, Plan>> {
     let path = options.value("from-file")?.unwrap_or_default();
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::Message(format!("cannot read {path}: {error}")))?;
-    let groups: Vec<_> = options.values("group").collect();
-    let mut plans = BTreeMap::<String, Plan>::new();
-    for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        // Splitting at every comma tolerates stray quotes. Quoting is needed only for a comma in a group id.
-        let entry = [false, true].into_iter().find_map(|quoting| entry(line, quoting, &groups));
-        let Some((group, partition, offset)) = entry else {
-            let expected =
-                if groups.len() == 1 { "topic,partition,offset" } else { "group,topic,partition,offset" };
-            return Err(Failure::Message(format!("{path}:{}: `{line}` is not {expected}", number + 1)));
-        };
-        plans.entry(group).or_default().insert(partition, offset);
-    }
-    Ok(plans)
-}
-
-/// Parses a line of the CSV file. The group may be omitted if the options name exactly one.
-fn entry(line: &str, quoting: bool, groups: &[&str]) -> Option<(String, TopicPartition, i64)> {
-    let mut reader = csv::ReaderBuilder::new();
-    reader.has_headers(false).quoting(quoting).trim(csv::Trim::All).terminator(csv::Terminator::Any(b'\n'));
-    let record = reader.from_reader(line.as_bytes()).into_records().next()?.ok()?;
-    let cells: Vec<_> =
-        record.iter().map(|cell| if quoting { cell } else { cell.trim_matches('"') }).collect();
-    let (([topic, partition, offset], [group]) | ([group, topic, partition, offset], _)) =
-        (&cells[..], groups)
-    else {
-        return None;
-    };
-    Some(((*group).to_owned(), TopicPartition::new(*topic, partition.parse().ok()?), offset.parse().ok()?))
-}
-
-/// The form that [`from_file`] reads with the same options.
-fn csv(options: &Options, plans: &[(String, Plan)]) -> String {
-    let with_group = options.values("group").count() != 1;
-    let mut text = String::new();
-    for (group, plan) in plans {
-        for (TopicPartition { topic, partition }, offset) in plan {
-            if with_group {
-                text.push_str(&format!("{},", cell(group)));
-            }
-            text.push_str(&format!("{},{partition},{offset}\n", cell(topic)));
-        }
-    }
-    text
-}
-
-/// Quotes a cell as Apache Kafka's tool does: where needed, and if it is longer than 24 bytes. The `csv` crate has no
-/// such quoting style.
-fn cell(text: &str) -> String {
-    if text.len() > 24 || text.contains([',', '"', '\n']) || text.is_empty() {
-        return format!("\"{}\"", text.replace('"', "\"\""));
-    }
-    text.to_owned()
+    let text =
+        crate::text::read(path).map_err(|error| Failure::Message(format!("cannot read {path}: {error}")))?;
+    let group = only_group(options);
+    plan_file::parse(&text, group).map_err(|InvalidRow { line, text }| {
+        let expected =
+            if group.is_some() { "topic,partition,offset" } else { "group,topic,partition,offset" };
+        Failure::Message(format!("{path}:{line}: `{text}` is not {expected}"))
+    })
 }
 
 fn print(plans: &[(String, Plan)]) {
@@ -229,16 +186,6 @@ fn print(plans: &[(String, Plan)]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn csv_line_may_have_spaces_quotes_and_a_group() {
-        let expected = |group: &str| Some((group.to_owned(), TopicPartition::new("t", 1), 5));
-        for line in ["t,1,5", r#" "t" , 1,"5" "#, r#""t,1,5""#, "g,t,1,5"] {
-            assert_eq!(entry(line, false, &["g"]), expected("g"), "{line}");
-        }
-        assert_eq!(entry(&format!("{},t,1,5", cell("a,b")), true, &[]), expected("a,b"));
-        assert_eq!((entry("t,1,5", false, &[]), entry("t,1,x", true, &["g"])), (None, None));
-    }
 
     /// As `org.apache.kafka.common.utils.Utils.getDateTime` of 4.4.0 reads them.
     #[test]

@@ -1,0 +1,180 @@
+//! The CSV file of `--export` and `--from-file`: `topic,partition,offset` for one group, with the group before that for
+//! several.
+//!
+//! It is also read as spreadsheets save it: with semicolons or tabs, a header, empty rows and empty trailing cells.
+
+use std::collections::BTreeMap;
+
+use ottla_client::model::TopicPartition;
+
+/// New offsets by partition.
+pub type Plan = BTreeMap<TopicPartition, i64>;
+
+/// A row that is not an entry of a plan.
+#[derive(Debug, PartialEq, Eq)]
+pub struct InvalidRow {
+    /// Counted from 1.
+    pub line: usize,
+    pub text: String,
+}
+
+/// Parses the plans of all groups. A row may omit its group if there is an `only_group`.
+pub fn parse(text: &str, only_group: Option<&str>) -> Result<BTreeMap<String, Plan>, InvalidRow> {
+    let with = |delimiter| parse_with(text, delimiter, only_group);
+    let mut error = match with(b',') {
+        Ok(plans) => return Ok(plans),
+        Err(error) => error,
+    };
+    for delimiter in [b';', b'\t'] {
+        match with(delimiter) {
+            Ok(plans) => return Ok(plans),
+            // The file's own delimiter gets furthest.
+            Err(later) if later.line > error.line => error = later,
+            Err(_) => {}
+        }
+    }
+    Err(error)
+}
+
+fn parse_with(
+    text: &str,
+    delimiter: u8,
+    only_group: Option<&str>,
+) -> Result<BTreeMap<String, Plan>, InvalidRow> {
+    let mut plans = BTreeMap::<String, Plan>::new();
+    for (start, written, mut cells) in rows(text, delimiter) {
+        // A spreadsheet that expects another delimiter quotes the whole row.
+        if let [row] = &cells[..]
+            && let [(_, _, inner)] = &rows(row, delimiter)[..]
+        {
+            cells = inner.clone();
+        }
+        let cells: Vec<&str> = cells.iter().map(String::as_str).collect();
+        let is_header = written.starts_with("sep=") && written.len() <= 5
+            || matches!(cells[..], [.., partition, _] if partition.eq_ignore_ascii_case("partition"));
+        if cells.is_empty() || is_header && plans.is_empty() {
+            continue;
+        }
+        let Some((group, partition, offset)) = entry(&cells, only_group) else {
+            let line = 1 + text[..start].replace("\r\n", "\n").matches(['\r', '\n']).count();
+            return Err(InvalidRow { line, text: written.to_owned() });
+        };
+        plans.entry(group.to_owned()).or_default().insert(partition, offset);
+    }
+    Ok(plans)
+}
+
+/// Returns the start, the text and the cells of each row. Cells are trimmed, except for a quoted first one, which may
+/// be a group id. Empty trailing cells are dropped.
+fn rows(text: &str, delimiter: u8) -> Vec<(usize, &str, Vec<String>)> {
+    let mut builder = csv::ReaderBuilder::new();
+    let mut reader =
+        builder.has_headers(false).flexible(true).delimiter(delimiter).from_reader(text.as_bytes());
+    let (mut rows, mut record, mut start) = (Vec::new(), csv::StringRecord::new(), 0);
+    while reader.read_record(&mut record).expect("invariant: a flexible reader accepts any UTF-8 text") {
+        let end = reader.position().byte() as usize;
+        let written = text[start..end].trim_start_matches(['\r', '\n']);
+        let cell = |(index, cell): (usize, &str)| match index == 0 && written.starts_with(&quoted(cell)) {
+            true => cell.to_owned(),
+            // After a space, the reader does not recognise a quote.
+            false => unquoted(cell.trim()),
+        };
+        let mut cells: Vec<String> = record.iter().enumerate().map(cell).collect();
+        while cells.pop_if(|last| last.is_empty()).is_some() {}
+        rows.push((end - written.len(), written.trim_end_matches(['\r', '\n']), cells));
+        start = end;
+    }
+    rows
+}
+
+fn quoted(cell: &str) -> String {
+    format!("\"{}\"", cell.replace('"', "\"\""))
+}
+
+fn unquoted(cell: &str) -> String {
+    let inner = cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    inner.map_or_else(|| cell.to_owned(), |inner| inner.replace("\"\"", "\""))
+}
+
+fn entry<'a>(cells: &[&'a str], only_group: Option<&'a str>) -> Option<(&'a str, TopicPartition, i64)> {
+    let ((&[topic, partition, offset], Some(group)) | (&[group, topic, partition, offset], _)) =
+        (cells, only_group)
+    else {
+        return None;
+    };
+    Some((group, TopicPartition::new(topic.trim(), partition.parse().ok()?), offset.parse().ok()?))
+}
+
+/// Formats plans as [`parse`] reads them. The rows omit their group if there is an `only_group`.
+pub fn format(plans: &[(String, Plan)], only_group: Option<&str>) -> String {
+    let mut text = String::new();
+    for (group, plan) in plans {
+        for (TopicPartition { topic, partition }, offset) in plan {
+            if only_group.is_none() {
+                text.push_str(&format!("{},", cell(group)));
+            }
+            text.push_str(&format!("{},{partition},{offset}\n", cell(topic)));
+        }
+    }
+    text
+}
+
+/// Quotes a cell as Apache Kafka's tool does: where needed, and if it is longer than 24 bytes. The `csv` crate has no
+/// such quoting style.
+fn cell(text: &str) -> String {
+    if text.len() > 24
+        || text.contains([',', '"', '\r', '\n', '\u{feff}'])
+        || text.is_empty()
+        || text.trim() != text
+    {
+        return quoted(text);
+    }
+    text.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan() -> Plan {
+        Plan::from([(TopicPartition::new("t", 1), 5), (TopicPartition::new("t", 2), 6)])
+    }
+
+    #[test]
+    fn rows_are_read_as_people_and_spreadsheets_write_them() {
+        for text in [
+            "t,1,5\ng,t,2,6",
+            "t,1,5\r\n\r\n  \r\nt,2,6\r\n",
+            "t,1,5\rt,2,6\r",
+            " \"t\" , 1,\"5\" \n \"g\", t ,2,6",
+            "\"t,1,5\"\n\"g,t,2,6\"\n",
+            "t,1,5,\n,,,\ng,t,2,6,,\n",
+            "GROUP,TOPIC,PARTITION,NEW-OFFSET\ng,t,1,5\ng,t,2,6",
+            "sep=;\ntopic;partition;offset\nt;1;5\n;;\nt;2;6",
+            "t\t1\t5\nt\t2\t6",
+        ] {
+            assert_eq!(parse(text, Some("g")), Ok(BTreeMap::from([("g".to_owned(), plan())])), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn any_group_id_survives_export_and_import() {
+        for group in ["a,b", "a\"b", "\"a\"", "a\"", "\"", " a ", "a\r\nb", "a\rb", "a;b", "", "sep=", "ü"] {
+            let plans = [(group.to_owned(), plan()), ("other".to_owned(), plan())];
+            assert_eq!(parse(&format(&plans, None), None), Ok(BTreeMap::from(plans)), "{group:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_row_is_reported_with_its_line() {
+        for (text, only_group, line, row) in [
+            ("t,1,5", None, 1, "t,1,5"),
+            ("t,1,5\r\n\r\nt,1,x\r\n", Some("g"), 3, "t,1,x"),
+            ("t;1;5\rt;2;1.000", Some("g"), 2, "t;2;1.000"),
+            ("g,t,1,5\ng,t,2,\n", Some("g"), 2, "g,t,2,"),
+            ("t,1,5\nDone", Some("g"), 2, "Done"),
+        ] {
+            assert_eq!(parse(text, only_group), Err(InvalidRow { line, text: row.to_owned() }), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads the text that a person supplies, as a whole file or line by line, however an editor has saved it.
+
+use std::collections::VecDeque;
+use std::io::{self, BufRead};
+use std::path::Path;
+
+use ottla_model::properties;
+use ottla_model::text::{UTF8_MARK, decode, has_utf16_mark};
+
+/// Reads a text file in UTF-8, UTF-16 or ISO 8859-1, without its byte order mark.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    Ok(decode(&std::fs::read(path)?))
+}
+
+/// Reads all of stdin like [`read`].
+pub fn read_stdin() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    io::copy(&mut io::stdin(), &mut bytes)?;
+    Ok(decode(&bytes))
+}
+
+/// Reads the names and values of a properties file, in file order.
+pub fn read_properties(path: impl AsRef<Path>) -> io::Result<Vec<(String, String)>> {
+    let parsed = properties::parse(&read(path)?).map_err(io::Error::other)?;
+    Ok(parsed.into_iter().map(|property| (property.name, property.value)).collect())
+}
+
+/// When a CR that no LF follows ends a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoneCr {
+    /// Always, as in Java.
+    EndsLine,
+    /// Only in input without any LF. In other input it is data.
+    EndsLineWithoutLf,
+}
+
+/// The lines of a stream, without their endings and without a byte order mark. UTF-16 with a mark is converted to
+/// UTF-8. All other bytes are kept as they are.
+pub struct Lines<'a> {
+    source: Box<dyn BufRead + 'a>,
+    lone_cr: LoneCr,
+    is_at_start: bool,
+    /// Lines that have been read but not returned.
+    pending: VecDeque<Vec<u8>>,
+}
+
+impl<'a> Lines<'a> {
+    pub fn new(source: impl BufRead + 'a, lone_cr: LoneCr) -> Self {
+        Self { source: Box::new(source), lone_cr, is_at_start: true, pending: VecDeque::new() }
+    }
+
+    /// Returns the next line. The last line needs no ending.
+    pub fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+        if let Some(line) = self.pending.pop_front() {
+            return Ok(Some(line));
+        }
+        let mut line = Vec::new();
+        self.source.read_until(b'\n', &mut line)?;
+        let is_first = std::mem::take(&mut self.is_at_start);
+        if is_first && has_utf16_mark(&line) {
+            self.source.read_to_end(&mut line)?;
+            let text = decode(&line);
+            if text.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(io::Error::other(
+                    "it starts with a UTF-16 byte order mark, but is not valid UTF-16",
+                ));
+            }
+            *self = Self::new(io::Cursor::new(text), self.lone_cr);
+            return self.next();
+        }
+        if is_first && line.starts_with(UTF8_MARK) {
+            line.drain(..UTF8_MARK.len());
+        }
+        if line.is_empty() {
+            return Ok(None);
+        }
+        let has_lf = line.pop_if(|last| *last == b'\n').is_some();
+        line.pop_if(|last| *last == b'\r');
+        if (self.lone_cr == LoneCr::EndsLine || is_first && !has_lf) && line.contains(&b'\r') {
+            self.pending.extend(line.split(|byte| *byte == b'\r').map(<[u8]>::to_vec));
+            return Ok(self.pending.pop_front());
+        }
+        Ok(Some(line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the lines, each followed by `|`.
+    fn lines(bytes: &[u8], lone_cr: LoneCr) -> io::Result<Vec<u8>> {
+        let (mut lines, mut all) = (Lines::new(bytes, lone_cr), Vec::new());
+        while let Some(line) = lines.next()? {
+            all.extend(line.into_iter().chain(*b"|"));
+        }
+        Ok(all)
+    }
+
+    #[test]
+    fn endings_and_an_initial_mark_are_not_content() {
+        for (input, expected) in [
+            (&b"a\r\n\r\nb\nc"[..], &b"a||b|c|"[..]),
+            (b"a\r\rb\r", b"a||b|"),
+            (b"\xef\xbb\xbfa\n\xef\xbb\xbfb\xff\n", b"a|\xef\xbb\xbfb\xff|"),
+            (b"\xff\xfe\xfc\0\r\0\n\0b\0", "ü|b|".as_bytes()),
+            (b"\xfe\xff\0a\0\n\0b\0\n", b"a|b|"),
+            (b"a\0\n", b"a\0|"),
+            (b"\xef\xbb\xbf", b""),
+            (b"", b""),
+        ] {
+            for lone_cr in [LoneCr::EndsLine, LoneCr::EndsLineWithoutLf] {
+                assert_eq!(lines(input, lone_cr).unwrap(), expected, "{input:x?}");
+            }
+        }
+        assert!(lines(b"\xff\xfeodd", LoneCr::EndsLine).is_err());
+    }
+
+    #[test]
+    fn lone_cr_between_lfs_ends_a_line_only_as_in_java() {
+        assert_eq!(lines(b"a\rb\nc\rd", LoneCr::EndsLine).unwrap(), b"a|b|c|d|");
+        assert_eq!(lines(b"a\rb\nc\rd", LoneCr::EndsLineWithoutLf).unwrap(), b"a\rb|c\rd|");
+    }
+}
