@@ -20,6 +20,7 @@ use crate::budget::Budget;
 use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer};
 use crate::network::{Pipe, Stream};
 use crate::outgoing::{FileRange, Outgoing, Segment};
+use crate::page_in::PageIn;
 use crate::platform::{self, COPY_BUFFER_BYTES, More};
 use crate::stalls::Stalls;
 
@@ -92,7 +93,8 @@ pub struct Connection {
     outgoing: Outgoing,
     /// Whether the kernel is holding back partial packets (`TCP_CORK`).
     corked: bool,
-    /// Detects slow reads of file ranges that are not in the page cache.
+    page_in: PageIn,
+    /// Detects slow reads of file ranges on systems that cannot tell what is in the page cache.
     stalls: Stalls,
 }
 
@@ -124,6 +126,7 @@ impl Connection {
             after_large: false,
             outgoing: Outgoing::default(),
             corked: false,
+            page_in: PageIn::default(),
             stalls: Stalls::default(),
         }
     }
@@ -303,6 +306,7 @@ impl Connection {
                     }
                 },
             };
+            ready!(self.page_in.poll_loaded(cx));
             let sent = match front {
                 Segment::File(range) if range.len > SHORT_RANGE_BYTES => {
                     // Send the response's trailing bytes with the end of the range, so the peer wakes only once.
@@ -310,16 +314,25 @@ impl Connection {
                         platform::set_cork(stream, true)?;
                         self.corked = true;
                     }
-                    let count = range.len.min(SENDFILE_BYTES_MAX) as usize;
-                    self.stalls.call(|| platform::send_file(stream, range, count, &self.pool))
+                    self.page_in.cached_bytes(range).map(|cached| {
+                        let count = cached.min(SENDFILE_BYTES_MAX) as usize;
+                        self.stalls.call(|| platform::send_file(stream, range, count, &self.pool))
+                    })
                 }
                 _ if self.outgoing.count() <= SLICES_USUAL => self.send_leading::<SLICES_USUAL>(stream),
                 _ => self.send_leading::<SLICES_MAX>(stream),
+            };
+            let Some(sent) = sent else {
+                if let Segment::File(range) = front {
+                    self.page_in.load(range);
+                }
+                continue;
             };
             match sent {
                 Ok(0) => return Poll::Ready(Err(truncated_file())),
                 Ok(count) => {
                     self.outgoing.advance(count as u64);
+                    self.page_in.advance(count as u64);
                     // Yield, or a peer that reads as fast as the disk delivers would monopolize the thread.
                     if count as u64 >= SENDFILE_BYTES_MAX && !self.outgoing.is_empty() {
                         cx.waker().wake_by_ref();
@@ -341,8 +354,9 @@ impl Connection {
     }
 
     /// Sends up to `N` segments before the next long file range with one system call. If more segments follow, the
-    /// kernel waits for them, so that a small header does not become a packet of its own.
-    fn send_leading<const N: usize>(&self, stream: &TcpStream) -> io::Result<usize> {
+    /// kernel waits for them, so that a small header does not become a packet of its own. Returns `None` if the first
+    /// segment is a file range that is not in the page cache.
+    fn send_leading<const N: usize>(&self, stream: &TcpStream) -> Option<io::Result<usize>> {
         let mut copies = None;
         let mut lens = [0; N];
         let (mut count, mut copied) = (0, 0);
@@ -357,7 +371,11 @@ impl Connection {
                     }
                     let copies = copies.get_or_insert_with(|| self.pool.large(COPY_BUFFER_BYTES));
                     let room = &mut copies.bytes[copied..end];
-                    let read = self.stalls.call(|| range.file.read_at(room, range.position))?;
+                    let read = match self.read_short(range, room, count == 0 && self.page_in.is_checked()) {
+                        Some(Ok(read)) => read,
+                        failed_or_cold if count == 0 => return failed_or_cold,
+                        _ => break,
+                    };
                     copied += read;
                     read
                 }
@@ -382,12 +400,21 @@ impl Connection {
         }
         let more = if count < self.outgoing.count() { More::Follows } else { More::None };
         let flags = platform::send_flags(more);
-        stream.try_io(Interest::WRITABLE, || {
+        Some(stream.try_io(Interest::WRITABLE, || {
             Ok(match &slices[..count] {
                 [slice] => send(stream, slice, flags)?,
                 slices => sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), flags)?,
             })
-        })
+        }))
+    }
+
+    /// Reads a short range. Returns `None` if it is not in the page cache and has not just been loaded.
+    fn read_short(&self, range: &FileRange, room: &mut [u8], is_loaded: bool) -> Option<io::Result<usize>> {
+        match range.file.read_cached_at(room, range.position) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_loaded => None,
+            Err(_) => Some(self.stalls.call(|| range.file.read_at(room, range.position))),
+            read => Some(read),
+        }
     }
 }
 
@@ -531,7 +558,7 @@ mod tests {
         let content: Vec<u8> = (0..5_000_000u32).map(|i| (i / 7) as u8).collect();
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&content).unwrap();
-        let file = Box::new(file);
+        let file = Arc::new(file);
         let reader = std::thread::spawn(move || {
             let mut received = Vec::new();
             peer.read_to_end(&mut received).unwrap();
@@ -563,7 +590,7 @@ mod tests {
         for n in 0..2_000u64 {
             let (position, len) = (n * 37 % 50_000, [16_384, 1, 40_000][n as usize % 3]);
             connection.outgoing().push_bytes(Bytes::from(n.to_be_bytes().to_vec()));
-            let file = Box::new(file.try_clone().unwrap());
+            let file = Arc::new(file.try_clone().unwrap());
             connection.outgoing().push_file(FileRange { file, position, len });
             expected.extend_from_slice(&n.to_be_bytes());
             expected.extend_from_slice(&content[position as usize..(position + len) as usize]);
@@ -576,7 +603,7 @@ mod tests {
     #[tokio::test]
     async fn a_range_beyond_the_files_end_breaks_the_connection() {
         let (_peer, mut connection, _, _) = connected().await;
-        let file = Box::new(tempfile::tempfile().unwrap());
+        let file = Arc::new(tempfile::tempfile().unwrap());
         connection.outgoing().push_file(FileRange { file, position: 0, len: 1 });
         assert_eq!(connection.flush().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }

@@ -13,6 +13,7 @@ mod connection;
 mod listener;
 mod network;
 mod outgoing;
+mod page_in;
 mod platform;
 mod stalls;
 
@@ -21,5 +22,5 @@ pub use buffer::BufferPool;
 pub use connection::{Connection, ConnectionLimits, FrameError, Received};
 pub use listener::{Admission, Admitted, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
-pub use outgoing::{FileRange, FileSource, Outgoing, Segment};
+pub use outgoing::{FileRange, FileSource, Outgoing, Segment, SendFromFd};
 pub use stalls::Stalls;

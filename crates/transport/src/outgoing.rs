@@ -6,21 +6,31 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-/// A file from which ranges can be sent.
+/// A file from which ranges can be sent. It may be open only during each call.
 pub trait FileSource: Send + Sync + Debug {
-    /// Returns the descriptor to send from, or `None` if there is none, as on a simulated disk.
-    fn as_fd(&self) -> Option<BorrowedFd<'_>>;
+    /// Calls `send` with the file's descriptor. Returns `None` if there is none, as on a simulated disk.
+    fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>>;
 
     /// Reads at most `buf.len()` bytes. Returns 0 at or past the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
+
+    /// Reads at least one byte from the page cache. Otherwise fails with `WouldBlock`, or with `Unsupported` if the
+    /// system cannot tell.
+    fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
+/// A call that sends from a descriptor and returns the number of bytes sent.
+pub type SendFromFd<'a> = dyn FnMut(BorrowedFd<'_>) -> io::Result<usize> + 'a;
+
 impl FileSource for File {
-    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(AsFd::as_fd(self))
+    fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
+        Some(send(self.as_fd()))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -31,7 +41,7 @@ impl FileSource for File {
 /// A part of a file that is sent from the page cache.
 #[derive(Debug)]
 pub struct FileRange {
-    pub file: Box<dyn FileSource>,
+    pub file: Arc<dyn FileSource>,
     pub position: u64,
     pub len: u64,
 }

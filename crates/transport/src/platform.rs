@@ -61,11 +61,13 @@ mod imp {
         count: usize,
         pool: &Arc<BufferPool>,
     ) -> io::Result<usize> {
-        let Some(file) = range.file.as_fd() else { return send_copied(stream, range, count, pool) };
         let mut position = range.position;
-        stream.try_io(Interest::WRITABLE, || {
-            Ok(rustix::fs::sendfile(stream, file, Some(&mut position), count)?)
-        })
+        let sent = range.file.with_fd(&mut |file| {
+            stream.try_io(Interest::WRITABLE, || {
+                Ok(rustix::fs::sendfile(stream, file, Some(&mut position), count)?)
+            })
+        });
+        sent.unwrap_or_else(|| send_copied(stream, range, count, pool))
     }
 }
 
@@ -123,20 +125,19 @@ pub(crate) fn send_copied(
 #[cfg(test)]
 mod tests {
     use std::io::Write;
-    use std::os::fd::BorrowedFd;
 
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::outgoing::FileSource;
+    use crate::outgoing::{FileSource, SendFromFd};
 
     /// A source without a descriptor that returns short reads, and an error at its end.
     #[derive(Debug)]
     struct ShortReads(Vec<u8>);
 
     impl FileSource for ShortReads {
-        fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        fn with_fd(&self, _: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
             None
         }
 
@@ -152,10 +153,10 @@ mod tests {
         (0..1_000_000u32).map(|i| (i % 251) as u8).collect()
     }
 
-    fn file() -> Box<dyn FileSource> {
+    fn file() -> Arc<dyn FileSource> {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&content()).unwrap();
-        Box::new(file)
+        Arc::new(file)
     }
 
     /// Sends a range through a send buffer so small that writes are partial. Returns the bytes that the peer received
@@ -189,7 +190,7 @@ mod tests {
 
     #[tokio::test]
     async fn range_arrives_intact_despite_partial_writes_and_short_reads() {
-        for file in [file(), Box::new(ShortReads(content()))] {
+        for file in [file(), Arc::new(ShortReads(content()))] {
             let (received, unsent) = transfer(FileRange { file, position: 7, len: 900_000 }).await;
             assert_eq!(unsent.unwrap(), 0);
             assert!(received == content()[7..900_007]);
@@ -205,7 +206,7 @@ mod tests {
 
     #[tokio::test]
     async fn read_error_is_returned_after_the_bytes_before_it() {
-        let file = Box::new(ShortReads(content()));
+        let file = Arc::new(ShortReads(content()));
         let (received, unsent) = transfer(FileRange { file, position: 999_000, len: 5_000 }).await;
         assert_eq!(unsent.unwrap_err().to_string(), "bad sector");
         assert!(received == content()[999_000..]);
