@@ -43,6 +43,12 @@ pub struct DirEntry {
 pub trait Disk: Send + Sync + Debug {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// Opens a file like [`OpenMode::ReadWrite`] if that needs no disk access. Otherwise fails with `WouldBlock`, or
+    /// with `Unsupported` if the system cannot tell.
+    fn open_cached(&self, _path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Lists a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
@@ -82,8 +88,14 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Reads at most `buf.len()` bytes. Returns 0 at or past the end.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
+    /// Reads at least one byte from the page cache. Otherwise fails with `WouldBlock`, also at the end of the file, or
+    /// with `Unsupported` if the system cannot tell.
+    fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Writes all slices one after the other from `position` on. On an error any prefix may have been written.
-    fn write_all_vectored_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
+    fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()>;
 
     fn len(&self) -> io::Result<u64>;
 
@@ -95,6 +107,11 @@ pub trait DiskFile: Send + Sync + Debug {
     /// Reserves space for `len` bytes from `position` on without changing the length. This is a hint: a failure is
     /// ignored, and the write reports any lack of space.
     fn allocate(&self, position: u64, len: u64);
+
+    /// Lengthens the file to `len` with zeros that occupy disk space. After an error the length is unspecified.
+    fn extend(&self, len: u64) -> io::Result<()> {
+        write_zeros(self, len)
+    }
 
     /// Releases the space reserved past the end of the file.
     fn release(&self) -> io::Result<()> {
@@ -124,8 +141,17 @@ pub trait DiskFile: Send + Sync + Debug {
     }
 
     fn write_all_at(&self, buf: &[u8], position: u64) -> io::Result<()> {
-        self.write_all_vectored_at(&mut [IoSlice::new(buf)], position)
+        self.write_all_vectored_at(&[IoSlice::new(buf)], position)
     }
+}
+
+/// Appends zeros until the file has `len` bytes.
+fn write_zeros(file: &(impl DiskFile + ?Sized), len: u64) -> io::Result<()> {
+    let zeros = vec![0; 64 << 10];
+    for position in (file.len()?..len).step_by(zeros.len()) {
+        file.write_all_at(&zeros[..zeros.len().min((len - position) as usize)], position)?;
+    }
+    Ok(())
 }
 
 /// The whole content of a small file.

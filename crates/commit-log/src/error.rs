@@ -7,7 +7,7 @@ use ottla_model::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use rustix::io::Errno;
 use thiserror::Error;
 
-/// A failure of the disk, or invalid data on it. The log directory goes offline and nothing is retried.
+/// A failure of the disk, invalid data on it, or a lack of space. Only the last may be retried.
 #[derive(Debug, Error)]
 pub enum StorageError {
     #[error("cannot {action} {}: {source}", path.display())]
@@ -18,6 +18,9 @@ pub enum StorageError {
     /// anything is served.
     #[error("{}: {reason}", path.display())]
     Foreign { path: PathBuf, reason: String },
+    /// A write was not attempted, because an earlier one found no space.
+    #[error("the disk of the log directory {} is full", .0.display())]
+    Full(PathBuf),
     /// An earlier fault made the log read-only until the process restarts.
     #[error("the log is offline after an earlier storage error")]
     Offline,
@@ -32,13 +35,18 @@ impl StorageError {
         }
     }
 
-    /// Whether the disk has failed: it is not just full, nor has the process too many files open.
+    /// Returns whether the disk has failed, as opposed to a lack of space or of file descriptors.
     pub fn is_disk_fault(&self) -> bool {
         let Self::Io { source, .. } = self else { return false };
-        !matches!(
-            Errno::from_io_error(source),
-            Some(Errno::NOSPC | Errno::DQUOT | Errno::MFILE | Errno::NFILE)
-        )
+        !self.is_full() && !matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE))
+    }
+
+    /// Returns whether a write found no space. A sync that found none is a fault, because it may have lost data.
+    pub fn is_full(&self) -> bool {
+        match self {
+            Self::Io { action, source, .. } => *action != "sync" && is_out_of_space(source),
+            other => matches!(other, Self::Full(_)),
+        }
     }
 
     /// Returns whether the device itself has failed. This is the stricter test for readers, whose files may be deleted
@@ -51,6 +59,11 @@ impl StorageError {
     pub(crate) fn corrupt(path: impl Into<PathBuf>, reason: impl Into<String>) -> Self {
         Self::Corrupt { path: path.into(), reason: reason.into() }
     }
+}
+
+/// Returns whether the disk is full or the user's disk quota is exhausted.
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Adds what was being done, and to what, to an I/O error.

@@ -1,8 +1,14 @@
 //! Opens files on demand, with a limit on how many are open at once.
 //!
 //! This module owns the file descriptors of all logs in a process. A [`FileHandle`] stays valid whether or not its file
-//! is open. A reader calls [`FileHandle::get`] and may keep the result while it reads: an evicted file closes when its
-//! last user is done, and a removed file stays readable until then.
+//! is open, so a pending response holds handles and no descriptors. All users of a file share one descriptor, which
+//! closes when the file has been evicted and its last user is done.
+//!
+//! Invariant: a file with unsynced writes is not closed. The kernel reports a write-back error reliably only to a
+//! descriptor that was open when the error occurred.
+
+mod open_file;
+mod unsynced;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,15 +18,39 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use self::open_file::OpenFile;
+use self::unsynced::UnsyncedFiles;
 use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::reserve::{Reserve, ReservingDisk};
+
+/// The limits of a [`FileCache`], and how it waits for the disk.
+#[derive(Clone, Copy, Debug)]
+pub struct FileCacheConfig {
+    /// The number of recently used files that stay open.
+    pub recent_files_max: usize,
+    /// The number of files that stay open because of unsynced writes. Beyond it, a write syncs half of them.
+    pub unsynced_files_max: usize,
+    /// Runs a call that is known to wait for the disk, such as a read that misses the page cache. The owner can move
+    /// the calling thread's other work elsewhere first.
+    pub run_blocking: fn(&mut dyn FnMut()),
+}
+
+impl FileCacheConfig {
+    fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (mut work, mut result) = (Some(work), None);
+        (self.run_blocking)(&mut || result = work.take().map(|work| work()));
+        result.expect("invariant: run_blocking calls its argument once")
+    }
+}
 
 /// The cache of open files, shared by all logs of a process, and their disk.
 #[derive(Debug)]
 pub struct FileCache {
-    disk: Arc<dyn Disk>,
-    open_files_max: usize,
-    /// The cached files, in the order in which the clock algorithm considers them for eviction.
+    disk: Arc<ReservingDisk>,
+    config: FileCacheConfig,
+    /// The recently used files, in the order in which the clock algorithm considers them for eviction.
     clock: Mutex<Clock>,
+    unsynced: UnsyncedFiles,
 }
 
 #[derive(Debug, Default)]
@@ -30,9 +60,22 @@ struct Clock {
 }
 
 impl FileCache {
-    /// Creates a cache that keeps at most `open_files_max` unused files open.
+    /// Creates a cache that keeps `open_files_max` recently used files open, and as many with unsynced writes.
     pub fn new(disk: Arc<dyn Disk>, open_files_max: usize) -> Arc<Self> {
-        Arc::new(Self { disk, open_files_max: open_files_max.max(4), clock: Mutex::default() })
+        let (recent_files_max, unsynced_files_max) = (open_files_max, open_files_max);
+        Self::with_config(
+            disk,
+            FileCacheConfig { recent_files_max, unsynced_files_max, run_blocking: |work| work() },
+        )
+    }
+
+    pub fn with_config(disk: Arc<dyn Disk>, config: FileCacheConfig) -> Arc<Self> {
+        Arc::new(Self {
+            disk: ReservingDisk::over(disk),
+            config: FileCacheConfig { recent_files_max: config.recent_files_max.max(4), ..config },
+            clock: Mutex::default(),
+            unsynced: UnsyncedFiles::default(),
+        })
     }
 
     pub fn disk(&self) -> &dyn Disk {
@@ -40,26 +83,45 @@ impl FileCache {
     }
 
     pub fn shared_disk(&self) -> Arc<dyn Disk> {
-        Arc::clone(&self.disk)
+        self.disk.clone()
     }
 
-    /// A handle for a file that need not exist yet.
+    /// Returns the reserve that serves all writes below the log directory `dir` for as long as it is held.
+    pub(crate) fn reserve_for(&self, dir: &Path) -> Arc<Reserve> {
+        self.disk.reserve_for(dir)
+    }
+
+    /// Returns a handle for a file that need not exist yet.
     pub(crate) fn handle(self: &Arc<Self>, path: PathBuf) -> Arc<FileHandle> {
         Arc::new(FileHandle {
             cache: self.clone(),
             used: AtomicBool::new(false),
-            state: Mutex::new(HandleState { path, file: None }),
+            sync_failed: AtomicBool::new(false),
+            state: Mutex::new(HandleState { path, recent: None, open: Weak::new(), is_removed: false }),
         })
     }
 
-    /// Enters a freshly opened file and closes others when there are too many.
+    /// Closes the files below a directory that is being removed, because an open file keeps its disk space.
+    pub(crate) fn forget_dir(&self, dir: &Path) {
+        let recent: Vec<_> = self.clock.lock().open.iter().filter_map(Weak::upgrade).collect();
+        for handle in recent.into_iter().chain(self.unsynced.handles()) {
+            let is_below = handle.state.lock().path.starts_with(dir);
+            if is_below {
+                handle.forget();
+            }
+        }
+    }
+
+    /// Adds a file to the recently used ones, and evicts another if there are too many.
     fn admit(&self, handle: &Arc<FileHandle>) {
         let mut clock = self.clock.lock();
-        if clock.open.len() < self.open_files_max {
+        if clock.open.len() < self.config.recent_files_max {
             clock.open.push(Arc::downgrade(handle));
             return;
         }
-        for _ in 0..2 * clock.open.len() {
+        // Files that are in continuous use lose their second chance after two rounds.
+        let second_chances = 2 * clock.open.len();
+        for step in 0..second_chances + clock.open.len() {
             let hand = clock.hand % clock.open.len();
             clock.hand = hand + 1;
             let Some(candidate) = clock.open[hand].upgrade() else {
@@ -69,78 +131,112 @@ impl FileCache {
             if Arc::ptr_eq(&candidate, handle) {
                 return;
             }
-            if candidate.used.swap(false, Ordering::Relaxed) {
+            if candidate.used.swap(false, Ordering::Relaxed) && step < second_chances {
                 continue;
             }
-            // A handle that is being opened right now is skipped rather than waited for.
+            // Skip a handle that another thread is opening.
             let Some(mut state) = candidate.state.try_lock() else { continue };
-            state.file = None;
+            state.recent = None;
             clock.open[hand] = Arc::downgrade(handle);
             return;
         }
-        // Everything is busy: exceed the bound by one rather than fail.
+        // Every handle is locked. Exceed the limit by one instead of failing.
         clock.open.push(Arc::downgrade(handle));
     }
 
     /// Opens a file. If no descriptor is available, closes the unused files and tries again.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        match self.disk.open(path, mode) {
-            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) => {
-                self.close_all();
-                self.disk.open(path, mode)
-            }
-            opened => opened,
+        let is_out_of_descriptors =
+            |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
+        let mut opened = self.disk.open(path, mode);
+        if opened.as_ref().is_err_and(is_out_of_descriptors) {
+            self.evict_all();
+            opened = self.disk.open(path, mode);
         }
+        if opened.as_ref().is_err_and(is_out_of_descriptors) {
+            self.config.blocking(|| self.unsynced.sync_down_to(0));
+            opened = self.disk.open(path, mode);
+        }
+        opened
     }
 
-    fn close_all(&self) {
+    fn evict_all(&self) {
         self.clock.lock().open.retain(|entry| {
             let Some(handle) = entry.upgrade() else { return false };
-            // One that is being opened right now stays.
+            // Keep a handle that another thread is opening.
             let Some(mut state) = handle.state.try_lock() else { return true };
-            state.file = None;
+            state.recent = None;
             false
         });
     }
 }
 
-/// One file by name.
+/// A file of a log, identified by its current path.
 #[derive(Debug)]
 pub struct FileHandle {
     cache: Arc<FileCache>,
     used: AtomicBool,
+    /// Whether a sync has failed. Written data may then be lost, so every later write and sync fails too.
+    sync_failed: AtomicBool,
     state: Mutex<HandleState>,
 }
 
 #[derive(Debug)]
 struct HandleState {
     path: PathBuf,
-    file: Option<Arc<dyn DiskFile>>,
+    /// Keeps the file open until it is evicted.
+    recent: Option<Arc<OpenFile>>,
+    /// The file, for as long as anything keeps it open.
+    open: Weak<OpenFile>,
+    /// Whether the file was removed. Its path may since have been given to another file.
+    is_removed: bool,
 }
 
 impl FileHandle {
-    /// The open file, opened now if it was not. Fails with `NotFound` if it was removed (or never created).
+    /// Returns the open file, and opens it if necessary. Fails with `NotFound` if it was removed or never created.
     pub fn get(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.get_with(OpenMode::ReadWrite)
     }
 
-    /// Like [`Self::get`], but creates the file if it is not there.
+    /// Like [`Self::get`], but creates the file if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.get_with(OpenMode::Create)
     }
 
     fn get_with(self: &Arc<Self>, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = {
-            let mut state = self.state.lock();
-            self.used.store(true, Ordering::Relaxed);
-            if let Some(file) = &state.file {
-                return Ok(file.clone());
+        let mut state = self.state.lock();
+        self.used.store(true, Ordering::Relaxed);
+        if let Some(file) = &state.recent {
+            return Ok(file.clone());
+        }
+        let mut opened = None;
+        if state.open.strong_count() == 0 && mode == OpenMode::ReadWrite && !state.is_removed {
+            match self.cache.disk.open_cached(&state.path) {
+                Ok(file) => opened = Some(file),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    // Load the directory entries and the inode without holding the lock.
+                    let path = state.path.clone();
+                    drop(state);
+                    self.cache.config.blocking(|| drop(self.cache.disk.modified_ms(&path)));
+                    state = self.state.lock();
+                }
+                // The ordinary open reports the error, or recovers from it.
+                Err(_) => {}
             }
-            let file = self.cache.open(&state.path, mode)?;
-            state.file = Some(file.clone());
-            file
+        }
+        let file = match state.open.upgrade() {
+            Some(file) => file,
+            None if state.is_removed && mode != OpenMode::Create => {
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the file has been deleted"));
+            }
+            None => OpenFile::new(opened.map_or_else(|| self.cache.open(&state.path, mode), Ok)?, self),
         };
-        self.cache.admit(self);
+        (state.open, state.is_removed) = (Arc::downgrade(&file), false);
+        let is_admitted = state.recent.replace(file.clone()).is_some();
+        drop(state);
+        if !is_admitted {
+            self.cache.admit(self);
+        }
         Ok(file)
     }
 
@@ -148,12 +244,26 @@ impl FileHandle {
         self.state.lock().path.clone()
     }
 
-    /// Drops the open file. The next use reopens it.
+    /// Closes the file, whose writes must be synced or no longer needed. The next use reopens it.
     pub(crate) fn close(&self) {
-        self.state.lock().file = None;
+        self.close_locked(&mut self.state.lock());
     }
 
-    /// Renames the file on the disk; an open one stays open. A file that does not exist only changes its name here.
+    /// Closes a file that is about to be removed. Later reads fail, even if another file takes its path.
+    pub(crate) fn forget(&self) {
+        let mut state = self.state.lock();
+        state.is_removed = true;
+        self.close_locked(&mut state);
+    }
+
+    fn close_locked(&self, state: &mut HandleState) {
+        if let Some(file) = std::mem::take(&mut state.open).upgrade() {
+            self.cache.unsynced.remove(&file);
+        }
+        state.recent = None;
+    }
+
+    /// Renames the file, which stays open. If it does not exist, only the handle's path changes.
     pub(crate) fn rename(&self, to: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
         match self.cache.disk.rename(&state.path, to) {
@@ -163,7 +273,7 @@ impl FileHandle {
         Ok(())
     }
 
-    /// The file's directory was renamed: only the name changes.
+    /// Updates the path after the file's directory was renamed to `dir`.
     pub(crate) fn moved_to(&self, dir: &Path) {
         let mut state = self.state.lock();
         if let Some(name) = state.path.file_name() {
@@ -176,39 +286,12 @@ impl FileHandle {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::{SimDisk, SimFault};
-
-    #[test]
-    fn files_beyond_the_bound_are_closed_and_come_back() {
-        let disk = SimDisk::new();
-        disk.create_dir(Path::new("/d")).unwrap();
-        let cache = FileCache::new(Arc::new(disk), 4);
-        let handles: Vec<_> = (0..40).map(|n| cache.handle(PathBuf::from(format!("/d/{n}")))).collect();
-        for (n, handle) in handles.iter().enumerate() {
-            handle.get_or_create().unwrap().write_all_at(&[n as u8], 0).unwrap();
-        }
-        let open = || handles.iter().filter(|handle| handle.state.lock().file.is_some()).count();
-        assert!(open() <= 5, "{}", open());
-        for (n, handle) in handles.iter().enumerate() {
-            let mut byte = [0];
-            handle.get().unwrap().read_exact_at(&mut byte, 0).unwrap();
-            assert_eq!(byte, [n as u8]);
-        }
-        assert!(open() <= 5, "{}", open());
-    }
-
-    #[test]
-    fn unused_files_are_closed_when_descriptors_run_out() {
-        let disk = SimDisk::new();
-        disk.create_dir(Path::new("/d")).unwrap();
-        disk.inject(SimFault::OpenFilesMax(8));
-        let cache = FileCache::new(Arc::new(disk), 100);
-        let handles: Vec<_> = (0..40).map(|n| cache.handle(PathBuf::from(format!("/d/{n}")))).collect();
-        let in_use = handles[0].get_or_create().unwrap();
-        handles.iter().for_each(|handle| drop(handle.get_or_create().unwrap()));
-        in_use.write_all_at(b"still open", 0).unwrap();
+/// Without a handle, no sync can vouch for the file's writes any more.
+impl Drop for FileHandle {
+    fn drop(&mut self) {
+        self.close();
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -194,7 +194,14 @@ impl<E: IndexEntry> SparseIndex<E> {
     pub(crate) fn push(&self, entry: E) -> io::Result<()> {
         let mut state = self.state.write();
         state.pending.push(entry);
-        if state.pending.len() >= PENDING_ENTRIES_MAX { self.write_pending(&mut state) } else { Ok(()) }
+        if state.pending.len() < PENDING_ENTRIES_MAX {
+            return Ok(());
+        }
+        match self.write_pending(&mut state) {
+            // The entries stay in memory until the next attempt.
+            Err(error) if crate::error::is_out_of_space(&error) => Ok(()),
+            written => written,
+        }
     }
 
     /// Adds entries without writing them.

@@ -22,6 +22,7 @@ mod log;
 mod log_dir;
 pub mod names;
 pub mod producer_state;
+mod reserve;
 mod scan;
 mod segment;
 mod tail;
@@ -34,7 +35,7 @@ pub use config::LogConfig;
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, IoContext, ReadError, StorageError};
-pub use file_cache::{FileCache, FileHandle};
+pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use log::{
     AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, LogContext, ReindexJob, ReindexOutcome, Staged,

@@ -6,12 +6,13 @@
 //! handles) that run on any thread, and their outcomes are applied with `&mut self`.
 //!
 //! Invariants: appended batches have ascending offsets; nothing is published before its bytes are written; after a
-//! storage error the log is offline and every call fails. `invariants` asserts the order of offsets, segments and
-//! epochs.
+//! storage error other than a full disk the log is offline and every call fails. `invariants` asserts the order of
+//! offsets, segments and epochs.
 
 mod append;
 mod epochs;
 mod gaps;
+mod full_disk;
 mod invariants;
 pub(crate) mod load;
 mod recover;
@@ -133,6 +134,8 @@ struct StagedBatches {
     position: u64,
     index: Vec<OffsetEntry>,
     time_index: Vec<TimeEntry>,
+    /// The leader epochs without the staged batches, if those have added one.
+    epochs_before: Option<EpochCache>,
 }
 
 /// The writer can use all read methods.
@@ -379,6 +382,9 @@ impl Log {
         let written = disk
             .open(&path, crate::disk::OpenMode::CreateEmpty)
             .and_then(|file| file.write_all_at(&bytes, 0));
+        if written.is_err() {
+            let _ = disk.remove_file(&path);
+        }
         written.during("write", || path)?;
         self.snapshots.push(offset);
         self.names.changed();
@@ -392,7 +398,7 @@ impl Log {
 
     /// The directory was renamed (to `-delete`, `-stray`, or from `-future`).
     pub(crate) fn moved_to(&mut self, path: PathBuf) {
-        for segment in &self.segments {
+        for segment in self.segments.iter().chain(self.deleted.iter().map(|(_, segment)| segment)) {
             segment.handles().into_iter().for_each(|handle| handle.moved_to(&path));
         }
         self.path = path;

@@ -23,6 +23,7 @@ use crate::error::{IoContext, StorageError};
 use crate::log::load::{read_lossy, read_text, read_topic_id};
 use crate::log::{LoadOptions, LoadReport, Log, LogContext, SyncJob};
 use crate::names::{self, PartitionDir, suffixed_dir};
+use crate::reserve::{Priority, Reserve};
 use crate::segment::remove_if_there;
 use crate::view::LogShared;
 
@@ -42,6 +43,9 @@ pub struct LogDir {
 pub(crate) struct DirShared {
     pub path: PathBuf,
     pub context: LogContext,
+    pub reserve: Arc<Reserve>,
+    /// The `-delete` directories that have not been removed yet.
+    deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
     logs: Mutex<BTreeMap<TopicPartition, Arc<LogShared>>>,
     /// What the recovery-point checkpoint says on the disk.
@@ -104,6 +108,8 @@ impl LogDir {
         };
         Ok(Self {
             shared: Arc::new(DirShared {
+                reserve: context.files.reserve_for(&path),
+                deleted_dirs: Mutex::default(),
                 path,
                 context,
                 lock: Mutex::new(Some(lock)),
@@ -139,6 +145,27 @@ impl LogDir {
     /// (total, usable) bytes of the file system.
     pub fn space(&self) -> Result<(u64, u64), StorageError> {
         self.disk().space(self.path()).during("stat", || self.path().to_owned())
+    }
+
+    /// Sets disk space aside, so that the node keeps working and can restart when the disk is full.
+    pub fn reserve_space(&self) -> Result<(), StorageError> {
+        self.shared.reserve.establish().during("write", || self.path().join(names::RESERVE))
+    }
+
+    /// Returns whether a write has found the disk full, and [`Self::check_space`] has not found free space since. Only
+    /// the metadata log and the coordinators' topics accept appends in this state.
+    pub fn is_full(&self) -> bool {
+        self.shared.reserve.is_full()
+    }
+
+    /// Ends the full state if there is enough free space. Call it periodically. It does nothing in any other state.
+    pub fn check_space(&self) -> Result<(), StorageError> {
+        self.shared.check_space()
+    }
+
+    /// Returns the directories of deleted logs that are waiting for [`Self::remove_dir`].
+    pub fn deleted_dirs(&self) -> Vec<PathBuf> {
+        self.shared.deleted_dirs.lock().iter().cloned().collect()
     }
 
     /// What `meta.properties` says; `None` if the directory was never formatted.
@@ -318,6 +345,9 @@ impl LogDir {
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
+        if !self.shared.reserve.admits(Priority::Coordinator) {
+            return Err(StorageError::Full(self.path().to_owned()));
+        }
         let path = self.path().join(partition.to_string());
         let log = self.open_log(path, partition, topic_id, config, now)?;
         self.register(&log);
@@ -458,12 +488,21 @@ impl LogDir {
     ) -> Result<PathBuf, StorageError> {
         let to = self.path().join(suffixed_dir(partition, self.next_number(), suffix));
         self.disk().rename(from, &to).during("rename", || from.to_owned())?;
+        if suffix == "-delete" {
+            self.shared.deleted_dirs.lock().insert(to.clone());
+        }
         Ok(to)
     }
 
     /// Removes a directory that [`Self::delete_log`] or [`Self::load_all`] returned. Takes long: run it anywhere.
     pub fn remove_dir(&self, path: &Path) -> Result<(), StorageError> {
-        self.disk().remove_dir(path).during("remove", || path.to_owned())
+        self.shared.deleted_dirs.lock().remove(path);
+        self.shared.context.files.forget_dir(path);
+        match self.disk().remove_dir(path) {
+            // A full disk has it removed before its delay is over.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed.during("remove", || path.to_owned()),
+        }
     }
 
     /// Writes the recovery points of all logs. Every `log.flush.offset.checkpoint.interval.ms`, on any thread.
@@ -553,6 +592,10 @@ impl DirShared {
     /// See [`LogDir::cleaner_offset`].
     pub(crate) fn cleaner_offset(&self, partition: &TopicPartition) -> Option<Offset> {
         self.cleaner_offsets.lock().get(partition).copied()
+    }
+
+    pub(crate) fn check_space(&self) -> Result<(), StorageError> {
+        self.reserve.refill().during("write", || self.path.join(names::RESERVE))
     }
 
     /// An offset of each log in here, as they have published it; of those that have it.

@@ -93,7 +93,8 @@ impl Segment {
         now: Millis,
     ) -> Result<Self, StorageError> {
         let segment = Self::new(files, dir, base_offset, "", SegmentSizes::default(), now);
-        segment.create_files()?;
+        // A leftover file would be loaded as a segment that overlaps the previous one.
+        segment.create_files().or_else(|error| segment.remove_files().and(Err(error)))?;
         Ok(segment)
     }
 
@@ -314,7 +315,7 @@ impl Segment {
     pub(crate) fn remove_files(&self) -> Result<(), StorageError> {
         for handle in self.handles() {
             let path = handle.path();
-            handle.close();
+            handle.forget();
             remove_if_there(handle.disk(), &path)?;
         }
         Ok(())

@@ -15,9 +15,9 @@ use bytes::{Bytes, BytesMut};
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use parking_lot::Mutex;
 
-use crate::disk::DiskFile;
 use crate::epoch_cache::EpochCache;
 use crate::error::{IoContext, ReadError, StorageError};
+use crate::file_cache::FileHandle;
 use crate::index::AbortedTxn;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
@@ -82,9 +82,9 @@ pub struct ReadPlan {
 /// A piece of a [`ReadPlan`].
 #[derive(Clone, Debug)]
 pub enum ReadPart {
-    /// `len` bytes of a file that stays readable as long as the part is held.
+    /// `len` bytes of a file. The part holds no descriptor, and cannot be read once the file has been removed.
     File {
-        file: Arc<dyn DiskFile>,
+        file: Arc<FileHandle>,
         position: u64,
         len: usize,
     },
@@ -296,7 +296,7 @@ impl LogView {
         }
         if !batch.has_bytes() {
             plan.parts.push(ReadPart::File {
-                file: tail.segment.file()?,
+                file: tail.segment.log.clone(),
                 position: batch.position,
                 len: size,
             });
@@ -348,7 +348,7 @@ impl LogView {
             parts: Vec::new(),
         };
         if len > 0 {
-            plan.parts.push(ReadPart::File { file: segment.file()?, position: first.position, len });
+            plan.parts.push(ReadPart::File { file: segment.log.clone(), position: first.position, len });
         }
         Ok(Some(plan))
     }
@@ -485,7 +485,7 @@ impl ReadPlan {
                 ReadPart::File { file, position, len } => {
                     let start = all.len();
                     all.resize(start + len, 0);
-                    file.read_exact_at(&mut all[start..], *position)?;
+                    file.get()?.read_exact_at(&mut all[start..], *position)?;
                 }
             }
         }

@@ -175,7 +175,7 @@ impl DiskFile for LyingFile {
         self.file.read_at(buf, position)
     }
 
-    fn write_all_vectored_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+    fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         self.file.write_all_vectored_at(bufs, position)
     }
 

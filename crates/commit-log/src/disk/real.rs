@@ -7,10 +7,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
+use rustix::io::Errno;
 
 use super::{DirEntry, Disk, DiskFile, OpenMode};
 
@@ -31,7 +33,16 @@ impl Disk for RealDisk {
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::CreateEmpty => options.write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(RealFile::shared(options.open(path)?))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_cached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
+        match openat2(CWD, path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::CACHED) {
+            Err(Errno::NOSYS | Errno::INVAL) => Err(io::ErrorKind::Unsupported.into()),
+            opened => Ok(RealFile::shared(opened?.into())),
+        }
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -97,7 +108,7 @@ impl Disk for RealDisk {
                 lock.file = Some(file);
                 Ok(Some(Box::new(lock)))
             }
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => Ok(None),
+            Err(Errno::AGAIN | Errno::ACCESS) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
@@ -139,50 +150,91 @@ impl Drop for RealLock {
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    /// Whether the file system or the kernel has rejected a read with `RWF_NOWAIT`.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code))]
+    lacks_no_wait: AtomicBool,
+}
+
+impl RealFile {
+    fn shared(file: File) -> Arc<dyn DiskFile> {
+        Arc::new(Self { file, lacks_no_wait: AtomicBool::new(false) })
+    }
+}
 
 impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         loop {
-            match self.0.read_at(buf, position) {
+            match self.file.read_at(buf, position) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 result => return result,
             }
         }
     }
 
-    fn write_all_vectored_at(&self, mut bufs: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
-        while !bufs.is_empty() {
-            let batch = bufs.len().min(SLICES_PER_WRITE_MAX);
-            match rustix::io::pwritev(&self.0, &bufs[..batch], position) {
-                Ok(0) if bufs.iter().all(|buf| buf.is_empty()) => return Ok(()),
+    #[cfg(target_os = "linux")]
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        use std::sync::atomic::Ordering;
+        if self.lacks_no_wait.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        let no_wait = rustix::io::ReadWriteFlags::NOWAIT;
+        match rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buf)], position, no_wait) {
+            // Linux 5.9 and 5.10 can return 0 before the end of the file.
+            Ok(0) | Err(Errno::AGAIN | Errno::INTR) => Err(io::ErrorKind::WouldBlock.into()),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::PERM | Errno::INVAL) => {
+                self.lacks_no_wait.store(true, Ordering::Relaxed);
+                Err(io::ErrorKind::Unsupported.into())
+            }
+            read => Ok(read?),
+        }
+    }
+
+    fn write_all_vectored_at(&self, mut bufs: &[IoSlice<'_>], mut position: u64) -> io::Result<()> {
+        // The bytes of the first slice that are already written.
+        let mut done = 0;
+        loop {
+            while let Some((first, rest)) = bufs.split_first().filter(|(first, _)| first.len() <= done) {
+                (done, bufs) = (done - first.len(), rest);
+            }
+            let written = match bufs {
+                [] => return Ok(()),
+                [first, ..] if done > 0 => rustix::io::pwrite(&self.file, &first[done..], position),
+                _ => rustix::io::pwritev(&self.file, &bufs[..bufs.len().min(SLICES_PER_WRITE_MAX)], position),
+            };
+            match written {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(n) => {
-                    position += n as u64;
-                    IoSlice::advance_slices(&mut bufs, n);
-                }
-                Err(rustix::io::Errno::INTR) => {}
+                Ok(count) => (done, position) = (done + count, position + count as u64),
+                Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     #[cfg(target_os = "linux")]
     fn allocate(&self, position: u64, len: u64) {
-        let _ = rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, position, len);
+        let _ = rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::KEEP_SIZE, position, len);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn extend(&self, len: u64) -> io::Result<()> {
+        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, len) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INTR) => super::write_zeros(self, len),
+            allocated => Ok(allocated?),
+        }
     }
 
     /// Reserving space is only a hint, and there is no portable way to do it without changing the length.
@@ -190,6 +242,6 @@ impl DiskFile for RealFile {
     fn allocate(&self, _position: u64, _len: u64) {}
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 }

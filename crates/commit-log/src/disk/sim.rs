@@ -6,12 +6,13 @@
 //! system), and `sync_dir` makes every name change up to the last one in that directory durable. Everything is
 //! deterministic: the same calls and seed give the same image.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_model::random::Random;
 use parking_lot::Mutex;
@@ -41,7 +42,7 @@ pub enum SimFault {
     FailSync(u64),
     /// The `n`-th write from now (from 0) fails after half of its bytes.
     FailWrite(u64),
-    /// Writes that make the sum of all lengths exceed this many bytes fail.
+    /// The disk holds this many bytes. A write that needs more fails after the bytes that fit.
     Full(u64),
     /// No file is opened while this many are open.
     OpenFilesMax(usize),
@@ -66,7 +67,8 @@ struct State {
     fail_sync: Option<u64>,
     fail_write: Option<u64>,
     full_at: Option<u64>,
-    open_files: usize,
+    /// The inode of each open descriptor.
+    open_files: Vec<u64>,
     open_files_max: Option<usize>,
     sick_dir: Option<PathBuf>,
     clock_ms: i64,
@@ -86,6 +88,11 @@ struct Inode {
     durable: Vec<u8>,
     unsynced: Vec<Change>,
     modified_ms: i64,
+    /// Zeros after `data` from [`DiskFile::extend`]. They occupy space but no memory, and cannot be read.
+    padding: u64,
+    /// The number of failed write-backs. Only descriptors that were open at the time report them.
+    write_back_errors: u64,
+    is_cold: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -133,6 +140,29 @@ impl SimDisk {
         self.state.lock().sick_dir = Some(dir.to_owned());
     }
 
+    /// Loses all unsynced writes, as a failed write-back does. They can still be read. Only the next sync of a file
+    /// that is open now reports the error.
+    pub fn fail_write_back(&self) {
+        for inode in self.state.lock().inodes.values_mut() {
+            inode.write_back_errors += u64::from(!std::mem::take(&mut inode.unsynced).is_empty());
+        }
+    }
+
+    /// Makes the next read of every file miss the page cache.
+    pub fn drop_page_cache(&self) {
+        self.state.lock().inodes.values_mut().for_each(|inode| inode.is_cold = true);
+    }
+
+    /// Returns the number of open descriptors.
+    pub fn open_files(&self) -> usize {
+        self.state.lock().open_files.len()
+    }
+
+    /// Returns the bytes that all files occupy, including removed files that are still open.
+    pub fn used_bytes(&self) -> u64 {
+        self.state.lock().used()
+    }
+
     /// Returns whether an operation failed because of [`SimFault::StopAt`].
     pub fn stopped(&self) -> bool {
         let state = self.state.lock();
@@ -172,8 +202,8 @@ impl SimDisk {
                 CrashImage::LoseUnsynced => inode.durable.clone(),
                 CrashImage::Torn(_) => inode.torn(&mut random),
             };
-            let inode =
-                Inode { durable: data.clone(), data, unsynced: Vec::new(), modified_ms: inode.modified_ms };
+            let (modified_ms, padding) = (inode.modified_ms, inode.padding);
+            let inode = Inode { durable: data.clone(), data, modified_ms, padding, ..Inode::default() };
             after.inodes.insert(*id, inode);
         }
         after.durable_names = names.clone();
@@ -214,7 +244,16 @@ impl State {
     }
 
     fn used(&self) -> u64 {
-        self.inodes.values().map(|inode| inode.data.len() as u64).sum()
+        let named = self.names.values().filter_map(|node| match node {
+            Node::File(id) => Some(id),
+            Node::Dir => None,
+        });
+        let live: BTreeSet<&u64> = named.chain(&self.open_files).collect();
+        live.into_iter().map(|id| self.inodes[id].len()).sum()
+    }
+
+    fn free(&self) -> u64 {
+        self.full_at.map_or(u64::MAX, |total| total.saturating_sub(self.used()))
     }
 }
 
@@ -250,6 +289,10 @@ impl NameChange {
 }
 
 impl Inode {
+    fn len(&self) -> u64 {
+        self.data.len() as u64 + self.padding
+    }
+
     fn torn(&self, random: &mut Random) -> Vec<u8> {
         let mut data = self.durable.clone();
         for change in &self.unsynced {
@@ -289,7 +332,7 @@ impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state.lock();
         state.check_health(path)?;
-        if state.open_files_max.is_some_and(|max| state.open_files >= max) {
+        if state.open_files_max.is_some_and(|max| state.open_files.len() >= max) {
             return Err(rustix::io::Errno::MFILE.into());
         }
         let id = match (state.file_id(path), mode) {
@@ -319,8 +362,9 @@ impl Disk for SimDisk {
             }
             (Err(error), _) => return Err(error),
         };
-        state.open_files += 1;
-        Ok(Arc::new(SimFile { id, path: path.to_owned(), state: self.state.clone() }))
+        state.open_files.push(id);
+        let errors_seen = AtomicU64::new(state.inodes[&id].write_back_errors);
+        Ok(Arc::new(SimFile { id, path: path.to_owned(), errors_seen, state: self.state.clone() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -338,9 +382,7 @@ impl Disk for SimDisk {
                 let name = name.file_name()?.to_str()?.to_owned();
                 Some(match node {
                     Node::Dir => DirEntry { name, is_dir: true, len: 0 },
-                    Node::File(id) => {
-                        DirEntry { name, is_dir: false, len: state.inodes[id].data.len() as u64 }
-                    }
+                    Node::File(id) => DirEntry { name, is_dir: false, len: state.inodes[id].len() },
                 })
             })
             .collect())
@@ -459,6 +501,7 @@ struct SimFile {
     id: u64,
     /// When it was opened.
     path: PathBuf,
+    errors_seen: AtomicU64,
     state: Arc<Mutex<State>>,
 }
 
@@ -470,14 +513,20 @@ impl Debug for SimFile {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        self.state.lock().open_files -= 1;
+        let open_files = &mut self.state.lock().open_files;
+        let at = open_files.iter().rposition(|id| *id == self.id).expect("every descriptor is listed");
+        open_files.swap_remove(at);
     }
 }
 
 impl SimFile {
+    fn inode<'a>(&self, state: &'a mut State) -> &'a mut Inode {
+        state.inodes.get_mut(&self.id).expect("every open file has an inode")
+    }
+
     fn change(&self, state: &mut State, change: Change) {
         let clock_ms = state.clock_ms;
-        let inode = state.inodes.get_mut(&self.id).expect("every open file has an inode");
+        let inode = self.inode(state);
         apply(&mut inode.data, &change);
         inode.unsynced.push(change);
         inode.modified_ms = clock_ms;
@@ -501,8 +550,9 @@ fn strikes(counter: &mut Option<u64>) -> bool {
 
 impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let state = self.state.lock();
+        let mut state = self.state.lock();
         state.check_health(&self.path)?;
+        self.inode(&mut state).is_cold = false;
         let data = &state.inodes[&self.id].data;
         let start = usize::try_from(position).unwrap_or(usize::MAX).min(data.len());
         let n = buf.len().min(data.len() - start);
@@ -510,7 +560,15 @@ impl DiskFile for SimFile {
         Ok(n)
     }
 
-    fn write_all_vectored_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        let is_cold = self.inode(&mut self.state.lock()).is_cold;
+        match if is_cold { 0 } else { self.read_at(buf, position)? } {
+            0 => Err(io::ErrorKind::WouldBlock.into()),
+            count => Ok(count),
+        }
+    }
+
+    fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let mut bytes = Vec::with_capacity(bufs.iter().map(|buf| buf.len()).sum());
@@ -520,25 +578,40 @@ impl DiskFile for SimFile {
             self.change(&mut state, Change::Write { position, bytes });
             return Err(io::Error::other("injected write error"));
         }
-        if let Some(full_at) = state.full_at {
-            let len = state.inodes[&self.id].data.len() as u64;
-            let grows = (position + bytes.len() as u64).saturating_sub(len);
-            if state.used() + grows > full_at {
-                return Err(io::ErrorKind::StorageFull.into());
+        let room = state.inodes[&self.id].len().saturating_add(state.free()).saturating_sub(position);
+        if room < bytes.len() as u64 {
+            bytes.truncate(room as usize);
+            if room > 0 {
+                self.change(&mut state, Change::Write { position, bytes });
             }
+            return Err(io::ErrorKind::StorageFull.into());
         }
         self.change(&mut state, Change::Write { position, bytes });
         Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.state.lock().inodes[&self.id].data.len() as u64)
+        Ok(self.state.lock().inodes[&self.id].len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.state.lock();
         state.operate(&self.path)?;
-        self.change(&mut state, Change::SetLen(len));
+        let inode = self.inode(&mut state);
+        let data_len = if inode.padding > 0 { len.min(inode.data.len() as u64) } else { len };
+        inode.padding = len - data_len;
+        self.change(&mut state, Change::SetLen(data_len));
+        Ok(())
+    }
+
+    fn extend(&self, len: u64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.operate(&self.path)?;
+        let grows = len.saturating_sub(state.inodes[&self.id].len());
+        if grows > state.free() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.inode(&mut state).padding += grows;
         Ok(())
     }
 
@@ -546,9 +619,11 @@ impl DiskFile for SimFile {
         let mut state = self.state.lock();
         state.operate(&self.path)?;
         let fails = strikes(&mut state.fail_sync);
-        let inode = state.inodes.get_mut(&self.id).expect("every open file has an inode");
+        let inode = self.inode(&mut state);
         let unsynced = std::mem::take(&mut inode.unsynced);
-        if fails {
+        if fails
+            || self.errors_seen.swap(inode.write_back_errors, Ordering::Relaxed) < inode.write_back_errors
+        {
             return Err(io::Error::other("injected sync error"));
         }
         unsynced.iter().for_each(|change| apply(&mut inode.durable, change));

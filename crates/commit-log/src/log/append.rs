@@ -46,7 +46,8 @@ impl Log {
     /// Accepts a leader's batch at the log end: checks its producer, gives it offsets and epoch, rolls if it is time.
     /// Nothing is in the file or visible until [`Self::write_staged`].
     ///
-    /// Errors leave the log as it was, but for [`AppendError::Storage`], after which it is offline.
+    /// Errors leave the log unchanged, except for [`AppendError::Storage`]: the batches staged earlier may then have
+    /// been written or discarded (see [`Self::write_staged`]).
     pub fn stage(
         &mut self,
         batch: ValidBatch,
@@ -130,7 +131,7 @@ impl Log {
     }
 
     /// Calls [`Self::stage_verbatim`] for each batch, then [`Self::write_staged`]. If any batch is rejected, none is
-    /// appended.
+    /// appended. If the disk runs full, a prefix may be.
     pub fn append_as_follower(
         &mut self,
         batches: impl AsRef<[Batch]> + IntoIterator<Item = Batch>,
@@ -142,10 +143,11 @@ impl Log {
             self.check_verbatim(batch, end)?;
             end = batch.header.next_offset();
         }
-        for batch in batches {
-            self.accept_verbatim(batch, now)?;
-        }
-        Ok(self.write_staged()?)
+        // Another log can find the disk full between two batches. Those staged before must not stay behind.
+        let staged = batches.into_iter().try_for_each(|batch| self.accept_verbatim(batch, now).map(drop));
+        let written = self.write_staged();
+        staged?;
+        Ok(written?)
     }
 
     fn check_size(&self, size: usize) -> Result<(), AppendError> {
@@ -181,12 +183,13 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         let header = batch.header;
+        self.check_may_append()?;
         self.assert_follows(&header);
         let size = batch.size_bytes() as u64;
         if self.is_roll_due(&header, size, now) {
             self.write_staged()?;
             let rolled = self.roll_at(header.base_offset, now);
-            self.or_offline(rolled)?;
+            self.or_discard(rolled)?;
         }
         let active = &mut self.active;
         let position = active.size;
@@ -213,6 +216,7 @@ impl Log {
         active.bytes_since_index_entry += size;
         active.size += size;
         if self.epochs.latest().is_none_or(|latest| latest.epoch < header.leader_epoch) {
+            self.staged.epochs_before.get_or_insert_with(|| self.epochs.clone());
             self.assign_epoch(header.leader_epoch, header.base_offset);
         }
         if header.has_producer_id() {
@@ -272,14 +276,15 @@ impl Log {
 
     /// Writes everything staged with one vectored write and makes it visible to readers.
     ///
-    /// An error is a fault: the log is offline, nothing of what was staged is visible.
+    /// After an error, the batches at or past the log end offset are lost. If the disk is full they have been discarded
+    /// and the log stays online. Otherwise it is offline.
     pub fn write_staged(&mut self) -> Result<AppendInfo, StorageError> {
         self.check_online()?;
         if self.staged.batches.is_empty() {
             return Ok(AppendInfo { log_end_offset: self.log_end_offset(), written_bytes: 0 });
         }
         let written = self.write_batches();
-        let written_bytes = self.or_offline(written)?;
+        let written_bytes = self.or_discard(written)?;
         self.publish_written();
         self.shared.dirty_bytes.fetch_add(written_bytes, Ordering::Relaxed);
         Ok(AppendInfo { log_end_offset: self.next_offset, written_bytes })
@@ -312,7 +317,7 @@ impl Log {
                 pair[1] = IoSlice::new(&batch.body);
                 size += batch.size_bytes() as u64;
             }
-            let slices = &mut slices[..2 * batches.len()];
+            let slices = &slices[..2 * batches.len()];
             file.write_all_vectored_at(slices, position).during("append to", context)?;
             position += size;
         }
@@ -331,6 +336,7 @@ impl Log {
     fn publish_written(&mut self) {
         let active = &self.active;
         active.segment.set_max_timestamp(active.max_timestamp);
+        self.staged.epochs_before = None;
         let mut position = self.staged.position;
         {
             let mut tail = self.view.shared.tail.lock();

@@ -495,9 +495,7 @@ fn contiguous_end(segment: &Segment) -> Result<Offset, StorageError> {
 /// Ignores a failure to write derived data to a full disk. The data stays in memory, or is derived again.
 pub(super) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
     match &written {
-        Err(error @ StorageError::Io { source, .. })
-            if matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) =>
-        {
+        Err(error) if error.is_full() => {
             tracing::warn!(%error, "the disk is full; continuing without the file");
             Ok(())
         }

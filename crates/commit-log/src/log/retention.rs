@@ -37,7 +37,10 @@ impl Log {
 
     fn retain_segments(&mut self, now: Millis) -> Result<usize, StorageError> {
         let log_start = self.log_start_offset();
-        let mut count = self.deletable(|_, next_base| Ok(next_base.is_some_and(|next| next <= log_start)))?;
+        // Apache Kafka never deletes the active segment for this reason, but on a full disk it may hold all the space.
+        let log_end = self.is_disk_full().then(|| self.log_end_offset());
+        let mut count =
+            self.deletable(|_, next_base| Ok(next_base.or(log_end).is_some_and(|next| next <= log_start)))?;
         let mut removed = self.delete_prefix(count, now)?;
         if !self.config.cleanup_delete {
             return Ok(removed);
@@ -90,7 +93,11 @@ impl Log {
         }
         self.write_staged()?;
         if count == self.segments.len() {
-            self.roll(now)?;
+            match self.roll(now) {
+                // Deleting the other segments makes room for the next attempt.
+                Err(error) if error.is_full() => self.discard_staged()?,
+                rolled => rolled?,
+            }
         }
         let removed: Vec<_> = self.segments.drain(..count.min(self.segments.len() - 1)).collect();
         let new_base = self.segments[0].base_offset;
@@ -146,16 +153,21 @@ impl Log {
         segment: Arc<Segment>,
         now: Millis,
     ) -> Result<(), StorageError> {
+        // The new names may replace the files of an earlier segment with this base offset. Pending responses must not
+        // reopen them.
+        let replaced = self.deleted.iter().filter(|(_, old)| old.base_offset == segment.base_offset);
+        replaced.flat_map(|(_, old)| old.handles()).for_each(|handle| handle.forget());
         segment.change_suffix("", names::DELETED)?;
         self.names.changed();
         self.deleted.push((now + self.config.file_delete_delay_ms, segment));
         Ok(())
     }
 
-    /// Files whose `file.delete.delay.ms` is over; `None` if there are none.
+    /// Returns the files whose `file.delete.delay.ms` is over, if there are any. On a full disk there is no delay.
     pub fn delete_job(&mut self, now: Millis) -> Option<DeleteJob> {
-        let due =
-            self.deleted.extract_if(.., |(at, _)| *at <= now).map(|(_, segment)| segment).collect::<Vec<_>>();
+        let until = if self.is_disk_full() { Millis::MAX } else { now };
+        let due: Vec<_> = self.deleted.extract_if(.., |(at, _)| *at <= until).map(|(_, due)| due).collect();
+        due.iter().flat_map(|segment| segment.handles()).for_each(|handle| handle.forget());
         if due.is_empty() { None } else { Some(DeleteJob { segments: due }) }
     }
 }

@@ -79,6 +79,8 @@ pub struct SyncJob {
     segments: Vec<Arc<Segment>>,
     files: Arc<FileCache>,
     epochs: Option<(PathBuf, String)>,
+    /// Whether the leader epochs had changed, but the disk had no space for them.
+    skipped_epochs: bool,
     snapshot: Option<(PathBuf, Bytes)>,
     /// Snapshots written at a roll.
     snapshots_written: Vec<PathBuf>,
@@ -103,6 +105,7 @@ pub struct SyncOutcome {
     up_to: Offset,
     bytes: u64,
     snapshot: bool,
+    skipped_epochs: bool,
     roll_markers: Vec<(RollMarker, PathBuf)>,
     names: [Option<u64>; 2],
     now: Millis,
@@ -111,9 +114,9 @@ pub struct SyncOutcome {
 
 impl SyncJob {
     /// Blocks until everything is on stable storage. A failure is final.
-    pub fn run(self) -> SyncOutcome {
-        let steps = || {
-            self.write()?;
+    pub fn run(mut self) -> SyncOutcome {
+        let mut steps = || {
+            self.write_unless_full()?;
             self.sync_files()?;
             self.install()?;
             self.sync_dirs()
@@ -123,11 +126,11 @@ impl SyncJob {
     }
 
     /// Runs jobs of several logs in `dir`; many at once by syncing the whole file system. Outcomes in the same order.
-    pub(crate) fn run_all(jobs: Vec<Self>, disk: &dyn Disk, dir: &Path) -> Vec<SyncOutcome> {
+    pub(crate) fn run_all(mut jobs: Vec<Self>, disk: &dyn Disk, dir: &Path) -> Vec<SyncOutcome> {
         if jobs.len() < WHOLE_DISK_FROM {
             return Self::run_together(jobs);
         }
-        let mut results: Vec<_> = jobs.iter().map(Self::write).collect();
+        let mut results: Vec<_> = jobs.iter_mut().map(Self::write_unless_full).collect();
         let unsupported = |error: &std::io::Error| error.kind() == std::io::ErrorKind::Unsupported;
         match disk.sync_all(dir) {
             Err(error) if unsupported(&error) => return Self::run_together(jobs),
@@ -183,6 +186,7 @@ impl SyncJob {
             up_to: self.up_to,
             bytes: self.bytes,
             snapshot: self.snapshot.is_some(),
+            skipped_epochs: self.skipped_epochs,
             roll_markers: self.roll_markers,
             names: self.names,
             now: self.now,
@@ -194,6 +198,19 @@ impl SyncJob {
         if !self.dirs.iter().any(|known| known == dir) {
             self.dirs.push(dir.to_owned());
         }
+    }
+
+    /// Calls [`Self::write`]. A checkpoint that finds no space continues as a commit, unless the log is closing.
+    fn write_unless_full(&mut self) -> Result<(), StorageError> {
+        match self.write() {
+            Err(error) if error.is_full() && !self.closing => {}
+            written => return written,
+        }
+        self.kind = SyncKind::Commit;
+        self.skipped_epochs = self.epochs.is_some();
+        let epochs = self.epochs.take().map(|(path, _)| temporary(&path));
+        let mut partial = epochs.into_iter().chain(self.snapshot.take().map(|(path, _)| path));
+        partial.try_for_each(|path| remove_if_there(self.files.disk(), &path))
     }
 
     /// Writes what is only in memory.
@@ -287,6 +304,8 @@ fn temporary(path: &Path) -> PathBuf {
 impl Log {
     /// What has to be synced now; `None` if nothing. Call it after [`Log::write_staged`]; jobs of a log may overlap.
     pub fn sync_job(&mut self, kind: SyncKind) -> Option<SyncJob> {
+        // A checkpoint needs space for indexes and a snapshot, and the reserve is better spent on retention.
+        let kind = if self.check_may_append().is_ok() { kind } else { SyncKind::Commit };
         self.new_sync_job(kind, false)
     }
 
@@ -318,6 +337,7 @@ impl Log {
             segments: self.segments[first..].to_vec(),
             files: self.dir.context.files.clone(),
             epochs: None,
+            skipped_epochs: false,
             snapshot: None,
             snapshots_written: Vec::new(),
             snapshots_replaced: Vec::new(),
@@ -386,6 +406,7 @@ impl Log {
     /// would hide the loss.
     pub fn complete_sync(&mut self, outcome: SyncOutcome) -> Result<(), StorageError> {
         self.or_offline(outcome.result)?;
+        self.epochs_dirty |= outcome.skipped_epochs;
         let [names, own_name] = outcome.names;
         self.names.synced(names);
         self.own_name.synced(own_name);

@@ -455,7 +455,7 @@ fn rolls_by_time_and_by_index_size() {
 
 #[test]
 fn a_fault_takes_the_log_offline_for_good() {
-    for fault in [SimFault::FailWrite(0), SimFault::Full(10)] {
+    for fault in [SimFault::FailWrite(0), SimFault::StopAt(0)] {
         let disk = SimDisk::new();
         let dir = open_dir(disk.clone(), DIR);
         let mut log = create(&dir, &config());

@@ -6,6 +6,7 @@ mod crash;
 mod derived_files;
 mod gaps;
 mod deleted_logs;
+mod full_disk;
 mod golden;
 mod invariants;
 mod life;

@@ -1,0 +1,186 @@
+//! A [`Disk`] that repeats a call that failed for lack of space, after releasing some of the directory's [`Reserve`].
+
+use std::fmt::Debug;
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::{Priority, Reserve, STEP_BYTES};
+use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
+use crate::error::is_out_of_space;
+
+/// The disk of all log directories of a process.
+#[derive(Debug)]
+pub(crate) struct ReservingDisk {
+    disk: Arc<dyn Disk>,
+    reserves: Arc<Reserves>,
+}
+
+#[derive(Debug, Default)]
+struct Reserves(Mutex<Vec<Weak<Reserve>>>);
+
+impl Reserves {
+    /// Calls `attempt` until it succeeds or the reserve has nothing left for it. `priority` receives `path` relative to
+    /// its log directory.
+    fn retry<T>(
+        &self,
+        path: &Path,
+        priority: fn(&Path) -> Priority,
+        mut attempt: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let mut step = STEP_BYTES;
+        loop {
+            match attempt() {
+                Err(error) if is_out_of_space(&error) && self.release(path, priority, step) => {
+                    step = step.saturating_mul(2);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    #[cold]
+    fn release(&self, path: &Path, priority: fn(&Path) -> Priority, bytes: u64) -> bool {
+        let reserves: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
+        let found =
+            reserves.iter().filter_map(|reserve| Some((reserve, path.strip_prefix(&reserve.dir).ok()?)));
+        // One log directory may be inside another.
+        let innermost = found.min_by_key(|(_, relative)| relative.as_os_str().len());
+        innermost.is_some_and(|(reserve, relative)| reserve.release(priority(relative), bytes))
+    }
+}
+
+/// Returns the priority of creating or renaming a file. An empty segment holds no records yet.
+fn priority_of_name(path: &Path) -> Priority {
+    match Priority::of_file(path) {
+        Priority::Records | Priority::Coordinator => Priority::Derived,
+        priority => priority,
+    }
+}
+
+impl ReservingDisk {
+    pub fn over(disk: Arc<dyn Disk>) -> Arc<Self> {
+        Arc::new(Self { disk, reserves: Arc::default() })
+    }
+
+    /// Returns an empty reserve for the log directory `dir`, which replaces any earlier one.
+    pub fn reserve_for(&self, dir: &Path) -> Arc<Reserve> {
+        let reserve = Arc::new(Reserve {
+            dir: dir.to_owned(),
+            disk: self.disk.clone(),
+            is_full: AtomicBool::new(false),
+            file: Mutex::default(),
+        });
+        let mut reserves = self.reserves.0.lock();
+        reserves.retain(|known| known.upgrade().is_some_and(|known| known.dir != dir));
+        reserves.push(Arc::downgrade(&reserve));
+        reserve
+    }
+
+    fn wrap(&self, file: Arc<dyn DiskFile>, path: &Path) -> Arc<dyn DiskFile> {
+        Arc::new(ReservingFile { file, path: path.to_owned(), reserves: self.reserves.clone() })
+    }
+}
+
+impl Disk for ReservingDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.reserves.retry(path, priority_of_name, || self.disk.open(path, mode))?;
+        Ok(if mode == OpenMode::Read { file } else { self.wrap(file, path) })
+    }
+
+    fn open_cached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(self.wrap(self.disk.open_cached(path)?, path))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.disk.list(dir)
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        self.reserves.retry(dir, |_| Priority::Derived, || self.disk.create_dir(dir))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        // A failed rename would interrupt a deletion or the swap of a compacted segment.
+        self.reserves.retry(to, |_| Priority::Essential, || self.disk.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_file(path)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.remove_dir(dir)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.sync_dir(dir)
+    }
+
+    fn sync_all(&self, dir: &Path) -> io::Result<()> {
+        self.disk.sync_all(dir)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync + Debug>>> {
+        self.disk.lock(path)
+    }
+
+    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
+        self.disk.modified_ms(path)
+    }
+
+    fn set_modified_ms(&self, path: &Path, ms: i64) -> io::Result<()> {
+        self.disk.set_modified_ms(path, ms)
+    }
+
+    fn space(&self, path: &Path) -> io::Result<(u64, u64)> {
+        self.disk.space(path)
+    }
+}
+
+#[derive(Debug)]
+struct ReservingFile {
+    file: Arc<dyn DiskFile>,
+    /// The path at which the file was opened.
+    path: PathBuf,
+    reserves: Arc<Reserves>,
+}
+
+impl DiskFile for ReservingFile {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_at(buf, position)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_cached_at(buf, position)
+    }
+
+    fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.reserves.retry(&self.path, Priority::of_file, || self.file.write_all_vectored_at(bufs, position))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    /// Never repeated: after a failed sync, the data may be lost.
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn allocate(&self, position: u64, len: u64) {
+        self.file.allocate(position, len);
+    }
+
+    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.file.as_fd()
+    }
+}
