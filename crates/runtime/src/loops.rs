@@ -93,11 +93,12 @@ pub async fn await_sync_time() {
     }
 }
 
-/// Runs long-running work like [`run_long`], but on the calling thread, so that the work can borrow.
+/// Runs long-running work like [`run_long`], but on the calling thread, so that the work can borrow. The thread need
+/// not belong to a runtime.
 pub fn run_long_here<T>(work: impl FnOnce() -> T) -> T {
-    match is_one_thread(&Handle::current()) {
-        true => work(),
-        false => tokio::task::block_in_place(work),
+    match Handle::try_current().is_ok_and(|runtime| !is_one_thread(&runtime)) {
+        true => tokio::task::block_in_place(work),
+        false => work(),
     }
 }
 

@@ -10,6 +10,7 @@ use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
 use ottla_transport::Stalls;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
@@ -21,6 +22,8 @@ use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::replication::Replication;
 use super::session::Session;
+
+const CONSUMER_READS_MAX: usize = 128;
 
 /// The parts of a broker that request handlers work with. A node that is only a controller has them too, but empty.
 pub struct Broker {
@@ -38,8 +41,10 @@ pub struct Broker {
     pub auto_topics: AutoTopics,
     /// The session with the controller.
     pub session: Arc<Session>,
-    /// Detects slow disk reads of fetches.
+    /// Detects slow disk reads of fetches on systems that cannot tell what is in the page cache.
     pub reads: Stalls,
+    /// Limits the consumer fetches that read at the same time. Each one that waits for the disk occupies a thread.
+    pub consumer_reads: Semaphore,
 }
 
 impl Broker {
@@ -80,6 +85,7 @@ impl Broker {
             auto_topics: AutoTopics::new(context.clone()),
             session: Session::new(&context.config),
             reads: Stalls::default(),
+            consumer_reads: Semaphore::new(CONSUMER_READS_MAX),
             context,
         })
     }

@@ -12,7 +12,7 @@ use ottla_commit_log::{Disposition, Log, StorageError};
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
-use ottla_metadata::{MetadataChanges, TopicChange};
+use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind};
 use ottla_model::{BrokerEpoch, ConfigResourceType, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_replication::Registration;
@@ -46,6 +46,8 @@ pub struct Reconciler {
     /// Partitions (topic id, index) whose log could not be created. As in Kafka, they are not retried in another
     /// directory until the next start.
     failed_creations: HashSet<(Uuid, i32)>,
+    /// Partitions whose log will be created when the disk has space, with the directory that may hold a part of it.
+    postponed: BTreeMap<(Uuid, i32), Uuid>,
 }
 
 /// A summary of loading the log directories.
@@ -84,6 +86,7 @@ impl Reconciler {
             loaded: BTreeMap::new(),
             futures: Vec::new(),
             failed_creations: HashSet::new(),
+            postponed: BTreeMap::new(),
         }
     }
 
@@ -268,6 +271,32 @@ impl Reconciler {
         deleted
     }
 
+    /// Creates the logs that found no space earlier, in the directories that are no longer full.
+    pub fn create_postponed(&mut self) {
+        let has_space = |dir: Uuid| !self.log_dirs.online().any(|known| known.id == dir && known.dir.is_full());
+        let due: Vec<_> = self.postponed.iter().filter(|(_, dir)| has_space(**dir)).map(|(key, _)| *key).collect();
+        if due.is_empty() {
+            return;
+        }
+        let image = self.broker.image().clone();
+        let (layers, mut table) = (self.broker.layers_of(&image), PartitionTable::clone(&self.partitions.table()));
+        for keys in due.chunk_by(|a, b| a.0 == b.0) {
+            if let Some(topic) = image.topics.by_id(keys[0].0) {
+                let partitions = keys.iter().map(|(_, index)| *index).collect();
+                let change = TopicChange { kind: TopicChangeKind::Changed, partitions };
+                self.apply_topic(&image, &layers, (topic, &change), &mut table);
+            }
+            // Forget the partitions that were deleted or moved away in the meantime.
+            for key in keys {
+                let known = image.topics.partition(key.0, key.1);
+                if !known.is_some_and(|known| known.replicas.contains(&self.broker.node_id)) {
+                    self.postponed.remove(key);
+                }
+            }
+        }
+        self.partitions.publish(table);
+    }
+
     /// Returns the coordinator runtime of `topic`, if it is an internal topic that has one.
     fn coordinators_of(&self, topic: &str) -> Option<&Arc<dyn Coordinators>> {
         self.coordinators.iter().find(|coordinators| coordinators.topic() == topic)
@@ -349,6 +378,9 @@ impl Reconciler {
                             self.apply_registration(&handle, registration);
                             partitions.to_mut()[slot] = Some(handle);
                         }
+                        Err(error) if error.is_full() => {
+                            warn!(partition = %name, %error, "creating the partition's log when there is space");
+                        }
                         Err(error) => {
                             error!(partition = %name, %error, "cannot open the partition's log");
                             self.failed_creations.insert((topic.id, *index));
@@ -382,13 +414,19 @@ impl Reconciler {
         let (dir, log) = match self.loaded.remove(name) {
             Some((index, log)) => (&self.log_dirs.opened()[index], Ok(log)),
             None => {
-                let dir = self.choose_dir(registration);
+                let earlier = self.postponed.remove(&(topic_id, name.partition));
+                let earlier = earlier.and_then(|id| self.log_dirs.online().find(|dir| dir.id == id));
+                let dir = earlier.unwrap_or_else(|| self.log_dirs.choose(registration));
                 (dir, dir.dir.create_log(name, topic_id, settings.log.clone(), clock::now()))
             }
         };
         let named = log.and_then(|mut log| log.set_topic_id(topic_id).map(|()| log));
         let log = named.inspect_err(|error| {
             let log_dirs = &self.log_dirs;
+            if error.is_full() {
+                self.postponed.insert((topic_id, name.partition), dir.id);
+                return;
+            }
             if error.is_disk_fault() {
                 log_dirs.fail(dir.id, error);
             }
@@ -481,22 +519,6 @@ impl Reconciler {
         table.insert(TopicPartitions { name: Arc::clone(&known.name), id: known.id, partitions });
         self.partitions.publish(table);
         promoted.map(|()| None)
-    }
-
-    /// Returns the directory that the controller assigned, or else the uncordoned directory with the fewest logs.
-    fn choose_dir(&self, registration: &PartitionRegistration) -> &BrokerDir {
-        let assigned = registration.directory(self.broker.node_id);
-        let online = || self.log_dirs.online();
-        online()
-            .find(|dir| Some(dir.id) == assigned)
-            .or_else(|| {
-                let cordoned = self.log_dirs.cordoned();
-                let open = online().filter(|dir| !cordoned.contains(&dir.id));
-                open.min_by_key(|dir| dir.dir.log_count())
-            })
-            .or_else(|| online().next())
-            .or(self.log_dirs.opened().first())
-            .expect("a broker has a log directory")
     }
 
     /// Applies the role that the metadata assigns to this broker for a partition.

@@ -337,6 +337,11 @@ impl ControllerThread {
             if records.is_empty() {
                 break;
             }
+            // No-op records would use up the space that is reserved for the metadata log.
+            if self.driver.is_disk_full() && matches!(records[..], [MetadataRecord::NoOp(_)]) {
+                active.last_append = now;
+                break;
+            }
             let (recipient, atomicity) = (Recipient::Broker, Atomicity::Splittable);
             let release: Release = Box::new(|_| ());
             self.perform(now, Decision { recipient, records, atomicity, kraft_version: None, release })?;

@@ -33,6 +33,8 @@ use super::wire::Reply;
 
 /// Bytes read from the log at a time at the start.
 const READ_BYTES: usize = 4 << 20;
+/// How often a full disk is checked for free space.
+const SPACE_CHECK_INTERVAL_MS: i64 = 1000;
 
 pub struct DriverOptions {
     pub config: RaftConfig,
@@ -110,6 +112,7 @@ pub struct Driver {
     requests: Vec<Outgoing>,
     /// Whether damage that a fetch ran into has been logged.
     is_damage_reported: bool,
+    next_space_check: Millis,
 }
 
 impl Driver {
@@ -175,6 +178,7 @@ impl Driver {
             replies: Vec::new(),
             requests: Vec::new(),
             is_damage_reported: false,
+            next_space_check: now,
         };
         Ok((driver, recovered))
     }
@@ -191,6 +195,10 @@ impl Driver {
 
     /// Advances the timers.
     pub fn tick(&mut self, now: Millis) -> Result<(), QuorumError> {
+        if self.is_disk_full() && now >= self.next_space_check {
+            self.next_space_check = now + SPACE_CHECK_INTERVAL_MS;
+            self.log.check_space()?;
+        }
         if now < self.raft.deadline() {
             return Ok(());
         }
@@ -296,6 +304,11 @@ impl Driver {
 
     fn sync(&mut self, kind: SyncKind) -> Result<(), StorageError> {
         self.log.sync_job(kind).map_or(Ok(()), |job| self.log.complete_sync(job.run()))
+    }
+
+    /// Returns whether the disk is full, so that the metadata log is using its directory's reserve.
+    pub fn is_disk_full(&self) -> bool {
+        self.log.is_disk_full()
     }
 
     pub fn raft(&self) -> &Raft {

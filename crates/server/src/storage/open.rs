@@ -7,7 +7,7 @@ use ottla_commit_log::{
     Disk, LogContext, LogDir, MetaProperties, OpenDirError, StorageError, read_meta_properties,
 };
 use ottla_model::{NodeId, Uuid};
-use tracing::error;
+use tracing::{error, warn};
 
 use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories};
 use crate::config::ServerConfig;
@@ -96,6 +96,9 @@ pub fn open(
             cluster.get_or_insert_with(|| (path.clone(), properties.cluster_id.clone())).clone();
         if expected != properties.cluster_id {
             return Err(OpenError::OtherCluster { path, found: properties.cluster_id, first, expected });
+        }
+        if let Err(error) = log_dir.reserve_space() {
+            warn!(%error, "cannot reserve disk space; the node may stop if the disk runs full");
         }
         let id = match properties.directory_id {
             Some(id) => id,

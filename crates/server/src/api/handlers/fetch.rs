@@ -67,7 +67,7 @@ pub async fn handle(
         Ok(plan) => plan,
         Err(error) => return failed(error),
     };
-    let mut found = Found::read(broker, &plan, &limits);
+    let mut found = Found::read(broker, &plan, &limits).await;
     if !found.is_ready(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
         let deadline = Instant::now() + max_wait;
         let grown = Arc::new(Notify::new());
@@ -78,12 +78,12 @@ pub async fn handle(
                     handle.waiters.register(&grown);
                 }
             }
-            found = Found::read(broker, &plan, &limits);
+            found = Found::read(broker, &plan, &limits).await;
             if found.is_ready(&limits) || tokio::time::timeout_at(deadline, grown.notified()).await.is_err() {
                 break;
             }
         }
-        found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits) };
+        found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits).await };
     }
     let Found { mut partitions, files: Files(files), .. } = found;
     if context.api_version < STORAGE_ERROR_VERSION {
@@ -125,7 +125,8 @@ struct Found {
 }
 
 impl Found {
-    fn read(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+    async fn read(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+        let _permit = broker.consumer_reads.acquire().await;
         broker.reads.call(|| Self::read_all(broker, plan, limits))
     }
 

@@ -1,17 +1,16 @@
 //! The parts of Fetch that consumers and followers share.
 
 use std::io;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_commit_log::{DiskFile, LogView, ReadPart, ReadPlan};
+use ottla_commit_log::{FileHandle, LogView, ReadPart, ReadPlan};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::Records;
 use ottla_protocol::api::fetch::{
     EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, PartitionData,
 };
-use ottla_transport::{FileRange, FileSource};
+use ottla_transport::{FileRange, FileSource, SendFromFd};
 
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
@@ -62,7 +61,7 @@ impl Files {
                 ReadPart::File { file, position, len } => {
                     debug_assert!(memory.is_empty(), "a read plan must not mix memory and file parts");
                     let id = self.0.len() as u32;
-                    self.0.push(FileRange { file: Box::new(LogFile(file)), position, len: len as u64 });
+                    self.0.push(FileRange { file: Arc::new(LogFile(file)), position, len: len as u64 });
                     return Records::External { len: len as u32, id };
                 }
             }
@@ -71,17 +70,24 @@ impl Files {
     }
 }
 
-/// A log file, adapted so that the transport can send from it.
+/// A log file from which the transport sends. A response that waits for a slow consumer holds no descriptor.
 #[derive(Debug)]
-struct LogFile(Arc<dyn DiskFile>);
+struct LogFile(Arc<FileHandle>);
 
 impl FileSource for LogFile {
-    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.0.as_fd()
+    fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
+        match self.0.get() {
+            Ok(file) => file.as_fd().map(send),
+            Err(error) => Some(Err(error)),
+        }
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.read_at(buf, position)
+        self.0.get()?.read_at(buf, position)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.0.get()?.read_cached_at(buf, position)
     }
 }
 

@@ -191,8 +191,14 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
     let Broker { context, partitions, log_dirs, log_dir_moves, replication, .. } = &**broker;
     let background =
         Background::new(&context.config, partitions.clone(), log_dirs.clone(), replication.sessions.clone());
+    let reconciler = broker.reconciler.clone();
+    let create_postponed = move || {
+        if let Some(mut reconciler) = reconciler.try_lock() {
+            reconciler.create_postponed();
+        }
+    };
     let running = loops::spawn("ottla-background", async move {
-        background.run(stopped).await;
+        background.run(stopped, create_postponed).await;
         drop((stop_cleaner, stop_watch));
     });
     let cleaner = Cleaner::new(context.clone(), partitions.clone(), log_dirs.clone(), log_dir_moves.clone());

@@ -186,7 +186,8 @@ impl Cleaner {
     }
 
     fn candidate(&self, handle: &Arc<PartitionHandle>) -> Option<Candidate> {
-        let dir = self.log_dirs.by_id(handle.dir_id)?.dir.clone();
+        // Compaction needs free space for its output.
+        let dir = self.log_dirs.by_id(handle.dir_id).filter(|dir| !dir.dir.is_full())?.dir.clone();
         let checkpoint = dir.cleaner_offset(&handle.name);
         let dirty_ratio = handle.run_blocking(move |partition| {
             let cleanable = partition.log.cleanable(checkpoint, clock::now()).ok()??;

@@ -1,7 +1,8 @@
 //! Periodic log maintenance: retention, file deletion, checkpoints and syncs of dirty data.
 //!
 //! One thread per broker runs these tasks in sequence. A second thread runs the checks that must not block on a disk.
-//! Neither is on a request path. An error is logged and left to the log, which takes itself offline.
+//! Neither is on a request path. An error is logged and left to the log, which takes itself offline. In a directory
+//! whose disk is full, retention runs at every tick and deleted files are removed without delay.
 
 use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
@@ -12,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::removal;
 use super::states::LogDirs;
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Partitions;
@@ -79,10 +81,11 @@ impl Background {
         }
     }
 
-    /// Runs the periodic tasks until `stop` is signalled or dropped.
-    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>) {
+    /// Runs the periodic tasks, and `after_tick` after them, until `stop` is signalled or dropped.
+    pub async fn run(mut self, mut stop: mpsc::UnboundedReceiver<()>, after_tick: impl Fn()) {
         while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
             self.tick(Instant::now());
+            after_tick();
         }
     }
 
@@ -93,14 +96,21 @@ impl Background {
         let dirty_bytes: u64 =
             self.partitions.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();
         let dirty = self.dirty.is_due(now) || dirty_bytes > DIRTY_BYTES_MAX;
+        let full: Vec<_> = self.log_dirs.online().filter(|dir| dir.dir.is_full()).collect();
         for handle in self.partitions.table().partitions() {
-            if retention {
+            if retention || full.iter().any(|dir| dir.id == handle.dir_id) {
                 apply_retention(handle);
             }
             if dirty {
                 sync(handle);
             }
             maintain(handle);
+        }
+        for dir in full {
+            removal::remove(&dir.dir, &dir.dir.deleted_dirs());
+            if let Err(error) = dir.dir.check_space() {
+                self.log_dirs.fail(dir.id, &error);
+            }
         }
         let (recovery_points, log_starts, high_watermarks) = (
             self.recovery_points.is_due(now) || dirty,

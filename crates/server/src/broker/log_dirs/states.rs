@@ -109,6 +109,22 @@ impl LogDirs {
         self.opened.iter().filter(is_cordoned).map(|dir| dir.id).collect()
     }
 
+    /// Returns the directory for a new log: the one that the controller assigned, or else the uncordoned one with the
+    /// fewest logs. A full directory is chosen last.
+    pub fn choose(&self, registration: &PartitionRegistration) -> &BrokerDir {
+        let assigned = registration.directory(self.broker.node_id);
+        self.online()
+            .find(|dir| Some(dir.id) == assigned)
+            .or_else(|| {
+                let cordoned = self.cordoned();
+                let open = self.online().filter(|dir| !cordoned.contains(&dir.id));
+                open.min_by_key(|dir| (dir.dir.is_full(), dir.dir.log_count()))
+            })
+            .or_else(|| self.online().next())
+            .or(self.opened.first())
+            .expect("a broker has a log directory")
+    }
+
     /// Returns whether any directory could not be opened or has failed.
     pub fn any_offline(&self) -> bool {
         !self.unopened.is_empty() || !self.failed.lock().is_empty()

@@ -47,6 +47,9 @@ pub enum Correction {
 pub enum FollowError {
     #[error("the partition's leader epoch has changed")]
     Fenced,
+    /// Some of the batches may have been appended. Holds the end position of the log.
+    #[error("the disk is full")]
+    DiskFull(FollowerLog),
     #[error(transparent)]
     Append(#[from] AppendError),
     #[error(transparent)]
@@ -70,8 +73,13 @@ impl Partition {
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.truncate_at_gap(now)?;
+        let mut is_full = false;
         if !replicated.batches.is_empty() {
-            self.log.append_as_follower(replicated.batches, now)?;
+            match self.log.append_as_follower(replicated.batches, now) {
+                // Follow the leader's log start offset all the same, because that may free space.
+                Err(AppendError::Storage(error)) if error.is_full() => is_full = true,
+                appended => _ = appended?,
+            }
         }
         let high_watermark = replicated.high_watermark.min(self.log.log_end_offset());
         if high_watermark > self.log.high_watermark() {
@@ -79,7 +87,7 @@ impl Partition {
             self.handle.waiters.wake();
         }
         self.log.increment_log_start(replicated.log_start);
-        Ok(self.follower_log())
+        if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }
     }
 
     /// Returns the end position of the log.

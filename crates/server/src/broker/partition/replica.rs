@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
-use ottla_commit_log::{AppendOrigin, Log, LogView, Staged, StorageError, SyncKind};
+use ottla_commit_log::{AppendError, AppendOrigin, Log, LogView, Staged, StorageError, SyncKind};
 use ottla_metadata::MetadataImage;
 use ottla_model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, TopicPartition, Uuid,
@@ -27,6 +27,9 @@ use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
 use super::waiters::{Followers, Urgency, Waiters};
+
+/// The error message for a producer whose partition is on a full disk.
+const DISK_FULL: &str = "The broker's disk is full.";
 
 /// A shard of this broker's partitions.
 pub type Shard = shard::Shard<Partition>;
@@ -489,8 +492,14 @@ impl Partition {
                 self.staged.len() == 1
             }
             Err(error) => {
+                // Complete the earlier appends before their offsets can be assigned again.
+                if matches!(error, AppendError::Storage(_)) && !self.staged.is_empty() {
+                    self.write_staged(clock::steady());
+                }
+                let is_full = matches!(&error, AppendError::Storage(error) if error.is_full());
                 let outcome = AppendOutcome {
                     log_start_offset: self.log.log_start_offset(),
+                    message: is_full.then(|| DISK_FULL.into()),
                     ..AppendOutcome::failed(error.error_code())
                 };
                 completion.complete(outcome);
@@ -502,14 +511,13 @@ impl Partition {
     /// Writes the staged batches and makes them visible to readers. Each is acknowledged now, or after the sync or the
     /// replication that it requires.
     pub fn write_staged(&mut self, now: Millis) {
-        let written = self.log.write_staged();
-        if let Ok(info) = &written {
-            let log_end = self.log.log_end_offset();
-            if let Role::Leads(leader) = &mut self.role {
-                let high_watermark = leader.appended(log_end, now);
-                self.handle.followers.notify(Urgency::Records(info.written_bytes));
-                self.follow_up(LeaderActions { high_watermark, ..LeaderActions::default() });
-            }
+        // After an error the log is either offline, or has discarded the batches that did not fit on the disk.
+        let written_bytes = self.log.write_staged().map_or(0, |info| info.written_bytes);
+        let (is_online, log_end) = (!self.log.is_offline(), self.log.log_end_offset());
+        if is_online && let Role::Leads(leader) = &mut self.role {
+            let high_watermark = leader.appended(log_end, now);
+            self.handle.followers.notify(Urgency::Records(written_bytes));
+            self.follow_up(LeaderActions { high_watermark, ..LeaderActions::default() });
         }
         // `flush.messages` is a guarantee about acknowledged records: a value of 1 syncs every append.
         let unsynced = self.log.log_end_offset() - self.log.synced_offset();
@@ -517,14 +525,18 @@ impl Partition {
         let log_start_offset = self.log.log_start_offset();
         let mut staged = std::mem::take(&mut self.staged);
         for (staged, acks, deadline, completion) in staged.drain(..) {
-            let outcome = match &written {
-                Ok(_) => AppendOutcome {
+            let is_written = is_online && staged.last_offset < log_end;
+            let outcome = match is_written {
+                true => AppendOutcome {
                     base_offset: staged.base_offset,
                     log_append_time: staged.log_append_time,
                     log_start_offset,
                     ..AppendOutcome::failed(ErrorCode::None)
                 },
-                Err(error) => AppendOutcome::failed(error.error_code()),
+                false => AppendOutcome {
+                    message: is_online.then(|| DISK_FULL.into()),
+                    ..AppendOutcome::failed(ErrorCode::KafkaStorageError)
+                },
             };
             let last_offset = staged.last_offset;
             let append = Written { last_offset, acks, deadline, outcome, completion };
@@ -533,18 +545,18 @@ impl Partition {
                 !self.unsynced.is_empty() && matches!(append.completion, Completion::Coordinator { .. });
             let waits = (self.durability == Durability::Fsync || flush || is_behind)
                 && acks != Acks::None
-                && written.is_ok()
+                && is_written
                 && last_offset >= self.log.synced_offset();
             if waits {
                 self.unsynced.push_back(append);
-            } else if written.is_ok() {
+            } else if is_written {
                 self.acknowledge(append);
             } else {
                 append.completion.complete(append.outcome);
             }
         }
         self.staged = staged;
-        if !self.unsynced.is_empty() || flush && written.is_ok() {
+        if !self.unsynced.is_empty() || flush && is_online {
             self.syncer.request(&self.handle);
         }
         self.sync_if_durable();

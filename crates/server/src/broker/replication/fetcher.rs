@@ -384,6 +384,11 @@ impl Fetcher {
                 }
                 return;
             }
+            // The log directory has reported this once for all its partitions.
+            Err(FollowError::DiskFull(log)) => {
+                self.written(key, Ok(log));
+                self.back_off(&key);
+            }
             // The metadata has changed. A command will follow with the new assignment.
             Err(FollowError::Fenced) => followed.state.stop(),
             Err(error) if followed.handle.view().is_offline() => {
