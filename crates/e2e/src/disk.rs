@@ -15,6 +15,8 @@ pub enum Disk {
     Plain,
     /// An ext4 of so many MiB on a loop device, to be filled or to lose its power.
     Loop(u32),
+    /// A tmpfs of so many MiB, to be filled.
+    Memory(u32),
     /// The node has a second directory, on such an ext4.
     Second(u32),
 }
@@ -31,6 +33,10 @@ impl Mount {
     pub fn make(disk: Disk, dir: &Path) -> Result<Option<Mount>> {
         match disk {
             Disk::Plain => Ok(None),
+            Disk::Memory(mib) => {
+                run(&format!("mount -t tmpfs -o size={mib}m tmpfs {}", dir.display()))?;
+                Ok(Some(Mount { dir: dir.into(), image: PathBuf::new() }))
+            }
             Disk::Loop(mib) | Disk::Second(mib) => {
                 let image = dir.with_extension("ext4");
                 let file = File::create(&image).context("create the image of a disk")?;
@@ -51,7 +57,8 @@ impl Mount {
 
     /// Fills the disk completely with one file next to the logs.
     pub fn fill(&self) -> Result<()> {
-        let mut file = File::create(self.filler()).context("create the filler")?;
+        let mut file =
+            File::options().create(true).append(true).open(self.filler()).context("open the filler")?;
         let block = vec![0; 1 << 16];
         let mut size = block.len();
         while size > 0 {

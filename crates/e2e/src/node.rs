@@ -123,9 +123,14 @@ impl Node {
 
     /// Formats a fresh directory without starting anything.
     pub fn formatted(implementation: Implementation, extra: &str, format: &[&str]) -> Result<Node> {
+        Node::formatted_on(Disk::Plain, implementation, extra, format)
+    }
+
+    /// Like [`Node::formatted`], on the given kind of disk.
+    pub fn formatted_on(disk: Disk, implementation: Implementation, extra: &str, format: &[&str]) -> Result<Node> {
         let [broker, controller] = free_ports()?;
         let place =
-            Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk: Disk::Plain };
+            Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk };
         let extra = format!(
             "controller.quorum.bootstrap.servers={controller}\n\
              offsets.topic.replication.factor=1\n\
@@ -150,7 +155,7 @@ impl Node {
         fs::create_dir_all(&data).context("create the data directory")?;
         let broken = match place.disk {
             Disk::Second(_) => home.path().join("more"),
-            Disk::Plain | Disk::Loop(_) => data,
+            Disk::Plain | Disk::Loop(_) | Disk::Memory(_) => data,
         };
         fs::create_dir_all(&broken).context("create the directory of a disk")?;
         let mount = Mount::make(place.disk, &broken)?;
@@ -183,7 +188,7 @@ impl Node {
                 extra.replace("{home}", &self.home().display().to_string()).replace("{id}", &id.to_string()),
             dirs = match self.place.disk {
                 Disk::Second(_) => format!("{},{}", self.data().display(), self.second().display()),
-                Disk::Plain | Disk::Loop(_) => self.data().display().to_string(),
+                Disk::Plain | Disk::Loop(_) | Disk::Memory(_) => self.data().display().to_string(),
             },
         );
         fs::write(self.properties(), properties).context("write server.properties")

@@ -326,7 +326,11 @@ fn strike(cluster: &mut Cluster, fault: Fault, chance: &mut Chance, load: &mut L
             cluster.node(id).disk()?.fill()?;
             hold(OVER_THE_SESSION);
             cluster.node(id).disk()?.free()?;
-            // A node whose only directory failed ends, or stays without it: it is started again either way.
+            if cluster.node(id).implementation() == Implementation::Ottla {
+                ensure!(cluster.node_mut(id).runs(), "node {id} exited when its disk was full");
+                return Ok(());
+            }
+            // Apache Kafka takes the directory offline, and may exit.
             if cluster.node_mut(id).runs() {
                 cluster.kill(&[id])?;
             }

@@ -7,6 +7,7 @@ mod clients_suite;
 mod commands;
 mod crashes;
 mod disk_changes;
+mod disks;
 mod failures;
 mod faults;
 mod groups;
@@ -52,6 +53,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("rollback", rollback::TESTS),
     ("crashes", crashes::TESTS),
     ("faults", faults::TESTS),
+    ("disks", disks::TESTS),
     ("failures", failures::TESTS),
     ("mixed", mixed::TESTS),
     ("disk_changes", disk_changes::TESTS),

@@ -24,6 +24,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("rollback::*", ApacheKafka),
     ("faults::*", Root),
     ("faults::mixed_implementations", ApacheKafka),
+    ("disks::full_*", Root),
     ("failures::*", Root),
     ("failures::unclean_election", ApacheKafka),
     ("mixed::*", ApacheKafka),
