@@ -14,6 +14,9 @@ const RESERVED_BYTES_MAX: usize = 64 * 1024;
 const ELEMENTS_BYTES_MIN: usize = 64 << 20;
 const ELEMENTS_BYTES_PER_BYTE: usize = 8;
 
+/// The length of text that counts as one entry. Every valid topic name is shorter.
+const STRING_BYTES_PER_ENTRY: usize = 256;
+
 /// A frame and the position of the next unread byte. Strings, bytes and records are slices of the frame.
 #[derive(Debug)]
 pub struct Decoder {
@@ -22,12 +25,62 @@ pub struct Decoder {
     flexible: bool,
     /// The remaining memory allowance for array elements.
     elements_bytes_left: usize,
+    entries: usize,
+    entries_max: usize,
+    /// The total length of the strings read so far in the current struct and in those that enclose it.
+    enclosing_bytes: usize,
 }
 
 impl Decoder {
     pub fn new(frame: Bytes) -> Self {
-        let elements_bytes_left = ELEMENTS_BYTES_MIN + ELEMENTS_BYTES_PER_BYTE * frame.len();
-        Self { frame, position: 0, flexible: false, elements_bytes_left }
+        Self {
+            elements_bytes_left: ELEMENTS_BYTES_MIN + ELEMENTS_BYTES_PER_BYTE * frame.len(),
+            frame,
+            position: 0,
+            flexible: false,
+            entries: 0,
+            entries_max: usize::MAX,
+            enclosing_bytes: 0,
+        }
+    }
+
+    /// Restarts the count of [`entries`](Self::entries) and limits it. Beyond the limit, decoding fails with
+    /// [`DecodeErrorKind::TooManyElements`] before it allocates the array.
+    #[inline]
+    pub fn limit_entries(&mut self, entries_max: usize) {
+        (self.entries, self.entries_max, self.enclosing_bytes) = (0, entries_max, 0);
+    }
+
+    /// Returns the number of entries read so far, including those that exceeded the limit.
+    ///
+    /// Each array element, each tagged field and each full 256 bytes of a string is an entry. An array element counts
+    /// once more for each full 256 bytes of the strings that precede it in the enclosing structs, because a reader
+    /// typically hashes or copies a topic's name for each of its partitions.
+    pub fn entries(&self) -> usize {
+        self.entries
+    }
+
+    /// Returns to an earlier position, without a limit on entries, so that the message there can be decoded again.
+    pub fn rewind(&mut self, position: usize) {
+        let position = position.min(self.position);
+        *self = Self { position, ..Self::new(std::mem::take(&mut self.frame)) };
+    }
+
+    #[inline]
+    fn count_entries(&mut self, count: usize) -> Result<(), DecodeError> {
+        self.entries = self.entries.saturating_add(count);
+        if self.entries > self.entries_max {
+            Err(self.error(DecodeErrorKind::TooManyElements))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Counts a string that has `len` bytes in memory.
+    #[inline]
+    pub(crate) fn count_string(&mut self, len: usize) -> Result<(), DecodeError> {
+        self.enclosing_bytes += len;
+        self.count_entries(len / STRING_BYTES_PER_ENTRY)
     }
 
     pub fn position(&self) -> usize {
@@ -175,6 +228,8 @@ impl Decoder {
         if count > self.remaining() {
             return Err(self.error(DecodeErrorKind::Truncated));
         }
+        let enclosing_bytes = self.enclosing_bytes;
+        self.count_entries(count.saturating_mul(1 + enclosing_bytes / STRING_BYTES_PER_ENTRY))?;
         match self.elements_bytes_left.checked_sub(count.saturating_mul(size_of::<T>())) {
             Some(left) => self.elements_bytes_left = left,
             None => return Err(self.error(DecodeErrorKind::TooManyElements)),
@@ -185,6 +240,7 @@ impl Decoder {
                 Ok(element) => elements.push(element),
                 Err(error) => return Err(error),
             }
+            self.enclosing_bytes = enclosing_bytes;
         }
         Ok(elements)
     }
@@ -232,7 +288,12 @@ impl Decoder {
     /// Reads the number of tagged fields that follow. Returns zero in versions that are not flexible.
     #[inline]
     pub fn tags(&mut self) -> Result<u32, DecodeError> {
-        if self.flexible { self.uvarint() } else { Ok(0) }
+        let count = if self.flexible { self.uvarint()? } else { 0 };
+        if count > 0 {
+            // A count that the frame cannot hold is reported as a truncated frame when the fields are read.
+            self.count_entries((count as usize).min(self.remaining()))?;
+        }
+        Ok(count)
     }
 
     /// Reads the next tag. Returns it with the position where its data ends.
@@ -296,7 +357,7 @@ pub enum DecodeErrorKind {
     Truncated,
     #[error("a length is negative or too large")]
     BadLength,
-    #[error("the decoded arrays exceed the memory limit")]
+    #[error("the message has too many array elements or tagged fields")]
     TooManyElements,
     #[error("a variable-length number is too long")]
     BadVarint,

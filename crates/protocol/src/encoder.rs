@@ -59,6 +59,7 @@ pub struct Encoder {
     flexible: bool,
     /// Inside a tagged field, whose size is only known afterwards: everything is copied.
     copying: bool,
+    buffer_bytes_max: usize,
 }
 
 impl Encoder {
@@ -73,7 +74,29 @@ impl Encoder {
 
     /// Creates an encoder that appends to the existing contents of `buffer`.
     pub fn over(buffer: Vec<u8>) -> Self {
-        Self { buffer, pieces: Vec::new(), run_start: 0, outside: 0, flexible: false, copying: false }
+        Self {
+            buffer,
+            pieces: Vec::new(),
+            run_start: 0,
+            outside: 0,
+            flexible: false,
+            copying: false,
+            buffer_bytes_max: usize::MAX,
+        }
+    }
+
+    /// Limits the bytes that are copied, which excludes large payloads. Encoding fails with
+    /// [`EncodeErrorKind::TooLong`] after the first array element that exceeds the limit.
+    pub fn limit_buffer(&mut self, bytes_max: usize) {
+        self.buffer_bytes_max = bytes_max;
+    }
+
+    #[inline]
+    pub(crate) fn check_buffer(&self) -> Result<(), EncodeError> {
+        if self.buffer.len() > self.buffer_bytes_max {
+            return Err(EncodeError::new(EncodeErrorKind::TooLong));
+        }
+        Ok(())
     }
 
     /// Starts a frame: its length is filled in by [`Encoder::finish_frame`].

@@ -23,6 +23,24 @@ pub fn has_error_field(key: ApiKey) -> bool {
     schema.versions.iter().any(|version| has_error_code(schema.body, version))
 }
 
+/// Returns the header and body, without the frame length, of a response that has only a top-level error. It needs no
+/// decoded request. `message` is included if the response has a field for it.
+///
+/// Returns `None` if this version of the response has no top-level error code.
+pub fn top_level_error(
+    key: ApiKey,
+    version: i16,
+    correlation_id: i32,
+    code: ErrorCode,
+    message: &str,
+) -> Option<Bytes> {
+    let (builder, schema) = (ErrorBuilder { version, code }, key.response_schema().body);
+    builder.present(schema).find(|field| is_error(field))?;
+    let mut fields = builder.of_struct(schema, &Tree::Null).fields().to_vec();
+    fields.push(("ErrorMessage", Tree::String(message.into())));
+    encode(key, version, correlation_id, &Tree::Struct(fields)).ok()
+}
+
 /// A decoded request of any API.
 #[derive(Clone, Debug)]
 pub struct RequestTree {

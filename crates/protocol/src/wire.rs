@@ -197,13 +197,14 @@ impl WireNullable for Str {
             Some(len) => {
                 let bytes = d.slice(len)?;
                 if let Ok(text) = Self::from_utf8(bytes.clone()) {
+                    d.count_string(len)?;
                     return Ok(Some(text));
                 }
                 // Kafka replaces invalid UTF-8 and continues. A replacement turns one byte into three, so the result is
                 // limited to what a length prefix can express: the string may have to be encoded again.
                 let text = String::from_utf8_lossy(&bytes).into_owned();
                 match i16::try_from(text.len()) {
-                    Ok(_) => Ok(Some(text.into())),
+                    Ok(_) => d.count_string(text.len()).map(|()| Some(text.into())),
                     Err(_) => Err(d.error(DecodeErrorKind::BadLength)),
                 }
             }
@@ -301,7 +302,11 @@ impl<T: Wire> Wire for Vec<T> {
 
     fn write(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         e.put_len(self.len())?;
-        self.iter().try_for_each(|element| element.write(e, version))
+        for element in self {
+            element.write(e, version)?;
+            e.check_buffer()?;
+        }
+        Ok(())
     }
 
     fn is_default(&self) -> bool {

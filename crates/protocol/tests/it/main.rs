@@ -5,5 +5,6 @@ mod frames;
 mod golden;
 mod hostile;
 mod internal;
+mod limits;
 mod random;
 mod round_trip;
