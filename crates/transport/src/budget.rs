@@ -1,5 +1,6 @@
-//! A bound on the bytes of requests that are held in memory at once, shared by all connections.
+//! A bound on the bytes that many connections together hold in memory for one purpose.
 
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -8,12 +9,11 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-/// The bytes of large frames that may be held at once. Small frames are stored in pooled receive chunks, whose number
-/// is bounded by the number of connections with requests in progress.
+/// The bytes that may be held at once, such as those of large frames or of unsent responses.
 ///
-/// A frame is charged once, for its full length, as soon as any budget is left. The bound is therefore exceeded by at
-/// most one frame, and a connection that holds a charge never waits for another. A peer that stalls in the middle of a
-/// frame keeps its charge until its connection is closed: at the idle timeout, or earlier if others are waiting.
+/// A caller that waits is charged once, in full, as soon as any budget is left. Waiting callers therefore exceed the
+/// bound by at most one charge, and none needs a second charge to finish. A peer that stalls in the middle of a frame
+/// keeps its charge until its connection is closed: at the idle timeout, or earlier if others are waiting.
 #[derive(Debug)]
 pub struct Budget {
     available_bytes: AtomicI64,
@@ -29,6 +29,17 @@ impl Budget {
             capacity_bytes,
             released: Arc::default(),
         })
+    }
+
+    /// Charges `bytes` as soon as any budget is left.
+    pub async fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
+        let mut released = None;
+        poll_fn(|cx| self.poll_charge(bytes, &mut released, cx)).await
+    }
+
+    /// Returns a charge of zero bytes, for a caller that grows it without waiting.
+    pub fn empty_charge(self: &Arc<Self>) -> Charge {
+        Charge { budget: Arc::clone(self), bytes: 0 }
     }
 
     /// Charges `bytes` as soon as any budget is left. `released` holds the caller's registration as a waiter between
@@ -65,10 +76,19 @@ impl Budget {
             .map(|_| Charge { budget: Arc::clone(self), bytes })
     }
 
-    /// Returns whether any connection is waiting for a charge.
-    pub(crate) fn is_waited_for(&self) -> bool {
+    /// Returns whether any caller is waiting for a charge.
+    pub fn is_waited_for(&self) -> bool {
         // Each waiter holds a reference to the `Notify`.
         Arc::strong_count(&self.released) > 1
+    }
+
+    /// Returns whether no budget is left.
+    pub fn is_exhausted(&self) -> bool {
+        self.available_bytes.load(Ordering::Acquire) <= 0
+    }
+
+    pub fn capacity_bytes(&self) -> u64 {
+        self.capacity_bytes as u64
     }
 
     /// Returns the bytes currently charged.
@@ -84,26 +104,72 @@ pub struct Charge {
     bytes: i64,
 }
 
+impl Charge {
+    /// Raises the charge to `bytes` even beyond the bound, for memory that is already allocated.
+    pub fn grow_to(&mut self, bytes: usize) {
+        let added = self.missing(bytes);
+        self.budget.available_bytes.fetch_sub(added, Ordering::AcqRel);
+        self.bytes += added;
+    }
+
+    /// Raises the charge to `bytes` if that fits within the bound. Returns whether the charge now covers `bytes`.
+    pub fn try_grow_to(&mut self, bytes: usize) -> bool {
+        let added = self.missing(bytes);
+        let take = |available: i64| (available >= added).then(|| available - added);
+        let fits = added == 0
+            || self.budget.available_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_ok();
+        if fits {
+            self.bytes += added;
+        }
+        fits
+    }
+
+    /// Returns the whole charge to the budget.
+    pub fn release(&mut self) {
+        let bytes = std::mem::take(&mut self.bytes);
+        // Callers wait only while nothing is left.
+        if bytes > 0 && self.budget.available_bytes.fetch_add(bytes, Ordering::AcqRel) <= 0 {
+            self.budget.released.notify_waiters();
+        }
+    }
+
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    fn missing(&self, bytes: usize) -> i64 {
+        (i64::try_from(bytes).unwrap_or(i64::MAX) - self.bytes).max(0)
+    }
+}
+
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.budget.available_bytes.fetch_add(self.bytes, Ordering::AcqRel);
-        self.budget.released.notify_waiters();
+        self.release();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-
     use super::*;
+
+    #[test]
+    fn only_a_forced_growth_exceeds_the_bound() {
+        let budget = Budget::new(100);
+        let (mut first, mut second) = (budget.empty_charge(), budget.empty_charge());
+        assert!(first.try_grow_to(60) && !second.try_grow_to(41) && second.try_grow_to(40));
+        assert!(budget.is_exhausted());
+        second.grow_to(90);
+        assert!(first.try_grow_to(10), "a charge covers a smaller size, and does not shrink");
+        assert_eq!(budget.used_bytes(), 150);
+        first.release();
+        drop((first, second));
+        assert_eq!(budget.used_bytes(), 0);
+    }
 
     #[tokio::test]
     async fn charge_waits_until_some_budget_is_left() {
         let budget = Budget::new(100);
-        let charge = async |bytes| {
-            let mut released = None;
-            poll_fn(|cx| budget.poll_charge(bytes, &mut released, cx)).await
-        };
+        let charge = |bytes| budget.charge(bytes);
         let (first, second) = (charge(60).await, charge(60).await);
         assert_eq!(budget.used_bytes(), 120);
         assert!(budget.try_charge(1).is_none());
