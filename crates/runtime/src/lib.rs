@@ -1,9 +1,11 @@
-//! The clock, randomness, background loops and watch channels of a node, real or simulated.
+//! The clock, randomness, threads and watch channels of a node, real or simulated, and the limit on its memory.
 //!
 //! The clock and the random source belong to the thread, so a test or the simulator can replace them without passing
-//! them through every call. On a single-threaded tokio runtime with a paused clock, everything here is deterministic.
+//! them through every call. On a single-threaded tokio runtime with a paused clock, tasks run deterministically.
 
 pub mod clock;
 pub mod loops;
+pub mod memory;
+pub mod offload;
 pub mod random;
 pub mod watch;
