@@ -178,8 +178,8 @@ pub fn produce_batch(
     produce_batch_with(batch, rules, partition, now, |work| work())
 }
 
-/// Like [`produce_batch`], but passes work that may take seconds (unusually many records) to `run_long`, which must run
-/// it exactly once before returning.
+/// Like [`produce_batch`], but passes work that may take a second (unusually many records) to `run_long`. If `run_long`
+/// does not run it, the result is an error that the caller must discard.
 pub fn produce_batch_with(
     batch: Batch,
     rules: &ProduceRules,
@@ -205,7 +205,8 @@ pub fn produce_batch_with(
             return recompress::rebuild(header, payload, target, rules, now);
         }
     } else {
-        let rebuilt = with_decompressed(codec, payload, recompress, run_long, |data| {
+        let whole_bytes_max = recompress.then(|| recompress_bytes_max(rules));
+        let rebuilt = with_decompressed(codec, payload, whole_bytes_max, run_long, |data| {
             match data {
                 Decompressed::Whole(data) => {
                     walk.slice(data)?;
@@ -272,31 +273,39 @@ enum Decompressed<'a> {
 const SCRATCH_KEPT_BYTES: usize = 4 << 20;
 /// What is decompressed at once; larger batches are walked piece by piece.
 const SCRATCH_MAX_BYTES: usize = 16 << 20;
-/// A batch that is to be recompressed has to be there as a whole.
-const RECOMPRESS_MAX_BYTES: usize = 256 << 20;
+/// The largest decompressed batch whose recompression does not count as long work.
+const QUICK_RECOMPRESS_MAX_BYTES: usize = 2 << 20;
+
+/// Returns the largest decompressed batch that is recompressed. It is held in memory twice, and the result must fit
+/// into `max.message.bytes`.
+fn recompress_bytes_max(rules: &ProduceRules) -> usize {
+    rules.max_message_bytes.saturating_mul(32).clamp(32 << 20, 256 << 20)
+}
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
+/// Calls `then` with the decompressed records. With `whole_bytes_max` it gets all of them at once, up to that size.
 fn with_decompressed<T>(
     codec: Codec,
     input: &[u8],
-    whole: bool,
+    whole_bytes_max: Option<usize>,
     run_long: impl FnOnce(&mut dyn FnMut()),
     mut then: impl FnMut(Decompressed<'_>) -> Result<T, InvalidBatch>,
 ) -> Result<T, InvalidBatch> {
     SCRATCH.with_borrow_mut(|buffer| {
-        let outcome = match compression::decompress_into(codec, input, buffer, SCRATCH_MAX_BYTES) {
+        let quick_bytes_max = whole_bytes_max.map_or(SCRATCH_MAX_BYTES, |_| QUICK_RECOMPRESS_MAX_BYTES);
+        let outcome = match compression::decompress_into(codec, input, buffer, quick_bytes_max) {
             Ok(len) => then(Decompressed::Whole(&buffer[..len])),
             Err(error @ BatchError::TooLarge { .. }) => {
                 let mut outcome = Err(error.into());
                 run_long(&mut || {
-                    outcome = match whole {
-                        true => compression::decompress_into(codec, input, buffer, RECOMPRESS_MAX_BYTES)
+                    outcome = match whole_bytes_max {
+                        Some(bytes_max) => compression::decompress_into(codec, input, buffer, bytes_max)
                             .map_err(InvalidBatch::from)
                             .and_then(|len| then(Decompressed::Whole(&buffer[..len]))),
-                        false => then(Decompressed::Beyond),
+                        None => then(Decompressed::Beyond),
                     };
                 });
                 outcome

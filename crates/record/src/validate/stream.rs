@@ -7,12 +7,17 @@ use crate::compression::{self, Codec};
 use crate::error::BatchError;
 use crate::varint;
 
+/// The most bytes of lengths, deltas and counts in one batch: enough for three million records or sixteen million
+/// headers. Parsing a byte costs far more than skipping one.
+const PARSED_BYTES_MAX: usize = 32 << 20;
+
 pub(super) fn walk(walk: &mut Walk, codec: Codec, input: &[u8]) -> Result<(), BatchError> {
     let mut source = Source {
         reader: BufReader::with_capacity(64 << 10, compression::reader(codec, input)),
         codec,
         budget: walk.max_batch_bytes,
         limit: walk.max_batch_bytes,
+        parsed_bytes: 0,
     };
     while !walk.is_complete() {
         record(walk, &mut source)?;
@@ -57,6 +62,7 @@ struct Source<'a> {
     /// What may still be decompressed.
     budget: u64,
     limit: u64,
+    parsed_bytes: usize,
 }
 
 /// The inner `None` stands for a record that ends too early or is malformed.
@@ -80,6 +86,10 @@ impl Source<'_> {
     fn byte(&mut self, rest: &mut u64) -> Parsed<u8> {
         if self.spend(1, rest)?.is_none() {
             return Ok(None);
+        }
+        self.parsed_bytes += 1;
+        if self.parsed_bytes > PARSED_BYTES_MAX {
+            return Err(BatchError::TooLarge { limit: PARSED_BYTES_MAX });
         }
         let mut byte = [0];
         match self.reader.read_exact(&mut byte) {

@@ -69,6 +69,27 @@ fn bombs_are_walked_in_pieces() {
     }
 }
 
+#[test]
+fn batch_with_seventeen_million_headers_is_rejected() {
+    let mut body = vec![0, 0, 0, 1, 1];
+    varint::write_i32(&mut body, 17_000_000);
+    // Each header has an empty key and an empty value.
+    body.resize(body.len() + 2 * 17_000_000, 0);
+    let mut record = Vec::new();
+    varint::write_i32(&mut record, body.len() as i32);
+    record.extend_from_slice(&body);
+    let batch = around(Codec::Zstd, 1, &record);
+    assert_eq!(produce(&batch, &ProduceRules::default()), Err(ErrorCode::InvalidRecord));
+}
+
+#[test]
+fn recompression_is_limited_to_32_times_the_batch_size_limit() {
+    let batch = around(Codec::Zstd, 1, &big_record(40 << 20));
+    let rules = ProduceRules { compression: Some(Compression::of(Codec::Lz4)), ..ProduceRules::default() };
+    assert_eq!(produce(&batch, &rules), Err(ErrorCode::InvalidRecord));
+    assert_eq!(produce(&batch, &ProduceRules { max_message_bytes: 2 << 20, ..rules }), Ok(()));
+}
+
 /// A few kilobytes of compressed records without keys could otherwise produce an error entry for each record.
 #[test]
 fn only_the_first_thousand_bad_records_are_named() {
