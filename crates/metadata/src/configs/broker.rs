@@ -25,6 +25,8 @@ config_table! {
     pub static OTTLA_BROKER: broker;
 
     String "acks.durability" = "kafka", OneOf(&["kafka", "fsync"]), ClusterWide, Honoured, "When a replica counts a record as written. `kafka`: once it is in the page cache, as in Apache Kafka. `fsync`: once it is synced to disk.";
+    Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
+    Int "num.request.threads" = none, AtLeast(1), ReadOnly internal, Honoured, "The exact number of threads that serve connections and handle their requests. Default: half of the processors.";
 }
 
 config_table! {
@@ -233,8 +235,8 @@ config_table! {
     Long "metrics.sample.window.ms" = "30000", AtLeast(1), ReadOnly, Ignored, "Length of one sample of rates.";
     Int "min.insync.replicas" = "1", AtLeast(1), ClusterWide, Honoured, "In-sync replicas that must hold a batch before acks=all is acknowledged.";
     Int "node.id" = required, AtLeast(0), ReadOnly, Honoured, "Number of this node, unique in the cluster.";
-    Int "num.io.threads" = "8", AtLeast(1), ClusterWide, Ignored, "Threads that process requests.";
-    Int "num.network.threads" = "3", AtLeast(1), ClusterWide, Partial("An upper bound: the node runs one network thread per two processors, and at least one."), "Threads that serve connections.";
+    Int "num.io.threads" = "8", AtLeast(1), ClusterWide, Partial("Limits only the large and administrative requests that run at once, to at least 2. Read at start."), "Threads that process requests.";
+    Int "num.network.threads" = "3", AtLeast(1), ClusterWide, Ignored, "Threads that serve connections.";
     Int "num.partitions" = "1", AtLeast(1), ReadOnly, Honoured, "Partitions of a topic that is created without a number.";
     Int "num.recovery.threads.per.data.dir" = "2", AtLeast(1), ClusterWide, Honoured, "Threads that load and recover logs, per log directory.";
     Int "num.replica.alter.log.dirs.threads" = none, Any, ReadOnly, Honoured, "Threads that move replicas between log directories.";
@@ -253,7 +255,7 @@ config_table! {
     Int "producer.id.expiration.check.interval.ms" = "600000", AtLeast(1), ReadOnly internal, Ignored, "Time between checks for expired producer ids.";
     Int "producer.id.expiration.ms" = "86400000", AtLeast(1), ClusterWide, Honoured, "Idle time after which the broker forgets a producer id.";
     Int "producer.purgatory.purge.interval.requests" = "1000", Any, ReadOnly, JvmTuning, "Has no effect in Ottla: waiting produce requests are dropped as soon as they complete.";
-    Long "queued.max.request.bytes" = "-1", Any, ReadOnly, Partial("The default of -1 means 256 MiB, not unlimited."), "Most bytes of requests waiting to be processed; -1 is unlimited.";
+    Long "queued.max.request.bytes" = "-1", Any, ReadOnly, Partial("The default of -1 means an eighth of the memory and at most 256 MiB, not unlimited."), "Most bytes of requests waiting to be processed; -1 is unlimited.";
     Int "queued.max.requests" = "500", AtLeast(1), ReadOnly, Ignored, "Most requests waiting to be processed.";
     Int "quota.window.num" = "11", AtLeast(1), ReadOnly, Ignored, "Samples kept for client quotas.";
     Int "quota.window.size.seconds" = "1", AtLeast(1), ReadOnly, Ignored, "Length of one sample of client quotas, in seconds.";
