@@ -1,0 +1,157 @@
+//! Divides the machine among the parts of a node: the number of its threads and all of its memory budgets.
+//!
+//! Most memory is left to the page cache and to state that has no budget, such as metadata, groups and producers. The
+//! budgets are upper bounds, not allocations. `docs/limits.md` describes them for operators.
+
+use ottla_metadata::configs::Layers;
+
+const MIB: u64 = 1 << 20;
+/// The memory that a node assumes if it knows no limit, as in tests and in the simulator.
+const DEFAULT_MEMORY_BYTES: u64 = 4096 * MIB;
+/// Budgets are not reduced below those for this much memory.
+const MEMORY_BYTES_MIN: u64 = 64 * MIB;
+
+/// The configs that size the threads and the memory budgets.
+#[derive(Clone, Copy, Debug)]
+pub struct ResourceConfig {
+    /// `memory.limit.bytes`. If it is not set, `ottla server` fills in the limit of the process.
+    pub memory_bytes: Option<u64>,
+    /// `queued.max.request.bytes`, if it is positive.
+    pub frames_bytes: Option<u64>,
+    /// `num.request.threads`
+    pub request_threads: Option<usize>,
+    /// `num.io.threads`: the most small, and the most large, offloaded requests that run at once.
+    pub offloaded_threads: usize,
+}
+
+/// The memory that each part of a node may hold, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryBudgets {
+    /// Large request frames, from their first bytes until they have been handled.
+    pub frames: u64,
+    /// The decoded form of large requests, and their responses while they are built. Per kind of listener.
+    pub decoded: u64,
+    /// Responses that their clients have not read yet. Per kind of listener.
+    pub responses: u64,
+    /// The fetch sessions of consumers. Those of followers have a second budget of this size.
+    pub fetch_sessions: u64,
+    /// Unused receive buffers that are kept for reuse.
+    pub receive_buffers: u64,
+    /// Recently appended batches that are kept in memory.
+    pub tail_cache: u64,
+    /// The key maps of the log cleaner, unless `log.cleaner.dedupe.buffer.size` is set.
+    pub cleaner: u64,
+}
+
+impl ResourceConfig {
+    /// Returns the number of threads that serve connections on a machine with this many processors.
+    ///
+    /// The default is half of the processors, because the kernel needs as much time for the connections, and waking
+    /// another thread for each record costs more than it gains. `num.network.threads` does not apply: these threads
+    /// also do the work of Apache Kafka's I/O threads, and its usual value of 3 would leave most of a server idle.
+    pub fn request_threads(&self, processors: usize) -> usize {
+        self.request_threads.unwrap_or(processors / 2).max(1)
+    }
+
+    /// Returns the memory that the budgets are derived from.
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.unwrap_or(DEFAULT_MEMORY_BYTES).max(MEMORY_BYTES_MIN)
+    }
+
+    /// Returns `log.cleaner.dedupe.buffer.size` if any of `layers` sets it, and otherwise the derived budget.
+    pub fn cleaner_bytes(&self, layers: &Layers) -> u64 {
+        const NAME: &str = "log.cleaner.dedupe.buffer.size";
+        let all = [&layers.dynamic_broker, &layers.dynamic_default, &layers.static_broker];
+        let configured = layers.broker(NAME).filter(|_| all.iter().any(|layer| layer.contains_key(NAME)));
+        configured
+            .and_then(|value| value.as_i64())
+            .map_or(self.budgets().cleaner, |bytes| bytes.max(0) as u64)
+    }
+
+    pub fn budgets(&self) -> MemoryBudgets {
+        let part = |divisor: u64, mib_max: u64| (self.memory_bytes() / divisor).min(mib_max * MIB);
+        MemoryBudgets {
+            frames: self.frames_bytes.unwrap_or(part(8, 256)),
+            decoded: part(8, 1024),
+            responses: part(8, 1024),
+            fetch_sessions: part(16, 2048),
+            receive_buffers: part(64, 16),
+            tail_cache: part(128, 8),
+            cleaner: part(8, 128),
+        }
+    }
+}
+
+impl MemoryBudgets {
+    /// Returns the lines that a node logs at its start.
+    pub fn summary(&self) -> [String; 2] {
+        let [frames, decoded, responses, sessions] =
+            [self.frames, self.decoded, self.responses, self.fetch_sessions].map(|bytes| bytes.div_ceil(MIB));
+        let [buffers, tail, cleaner] =
+            [self.receive_buffers, self.tail_cache, self.cleaner].map(|bytes| bytes.div_ceil(MIB));
+        [
+            format!(
+                "request budgets in MiB: frames {frames}, decoded {decoded}, responses {responses}, \
+                 fetch sessions {sessions}"
+            ),
+            format!(
+                "other budgets in MiB: receive buffers {buffers}, tail cache {tail}, log cleaner {cleaner}"
+            ),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resources(overrides: &[&str]) -> ResourceConfig {
+        let overrides: Vec<String> = overrides.iter().map(|line| (*line).to_owned()).collect();
+        crate::config::load(None, &overrides).unwrap().0.resources
+    }
+
+    #[test]
+    fn kafkas_usual_thread_configs_use_half_of_any_machine() {
+        let usual = resources(&["num.network.threads=3", "num.io.threads=8"]);
+        let processors = [1, 2, 3, 4, 8, 12, 16, 32, 64, 192];
+        assert_eq!(processors.map(|count| usual.request_threads(count)), [1, 1, 1, 2, 4, 6, 8, 16, 32, 96]);
+        assert_eq!(resources(&[]).request_threads(16), 8);
+    }
+
+    #[test]
+    fn exact_thread_count_applies_on_any_machine() {
+        let exact = resources(&["num.request.threads=8", "num.network.threads=3"]);
+        assert_eq!([1, 2, 64].map(|processors| exact.request_threads(processors)), [8; 3]);
+    }
+
+    #[test]
+    fn budgets_leave_room_at_every_memory_limit() {
+        for mib in [64, 100, 256, 512, 1024, 2048, 16_384, 1 << 20] {
+            let b = resources(&[&format!("memory.limit.bytes={}", mib * MIB)]).budgets();
+            let requests = b.frames + b.decoded + b.responses + 2 * b.fetch_sessions;
+            let total = requests + b.receive_buffers + b.tail_cache + b.cleaner;
+            assert!(total < mib * MIB * 2 / 3, "{mib} MiB: {b:?}");
+        }
+    }
+
+    #[test]
+    fn explicit_cleaner_buffer_overrides_the_derived_one() {
+        let (resources, mut layers) = (resources(&["memory.limit.bytes=268435456"]), Layers::default());
+        assert_eq!(resources.cleaner_bytes(&layers), 32 * MIB);
+        layers.dynamic_default.insert("log.cleaner.dedupe.buffer.size".into(), "134217728".into());
+        assert_eq!(resources.cleaner_bytes(&layers), 128 * MIB);
+    }
+
+    #[test]
+    fn explicit_request_budget_overrides_the_derived_one() {
+        let budgets =
+            resources(&["memory.limit.bytes=536870912", "queued.max.request.bytes=209715200"]).budgets();
+        assert_eq!(
+            budgets.summary(),
+            [
+                "request budgets in MiB: frames 200, decoded 64, responses 64, fetch sessions 32",
+                "other budgets in MiB: receive buffers 8, tail cache 4, log cleaner 64"
+            ]
+        );
+    }
+}
