@@ -17,6 +17,7 @@ mod properties;
 mod providers;
 #[cfg(test)]
 mod reference;
+mod resources;
 mod rules;
 mod support;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use node::{
     ShareCoordinatorConfig, TopicDefaults, TransactionConfig,
 };
 pub use properties::{Properties, Property};
+pub use resources::{MemoryBudgets, ResourceConfig};
 
 use std::path::Path;
 

@@ -45,8 +45,6 @@ use ottla_runtime::random;
 
 /// The maximum number of idle log files that are kept open. It is capped at a quarter of the file descriptor limit.
 const OPEN_FILES_MAX: usize = 512;
-/// Bytes of recently appended batches that are kept in memory.
-const TAIL_BYTES_MAX: usize = 8 << 20;
 /// The time that the quorum has to elect another leader when the node stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -90,14 +88,15 @@ impl RunningNode {
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
-        let quotas = ConnectionQuotas::new(DescriptorShares::of(descriptors_max()), config.layers());
-        let network = Arc::new(Network::new(&config.network, quotas));
+        let (budgets, descriptors) = (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
+        let quotas = ConnectionQuotas::new(descriptors, config.layers());
+        let network = Arc::new(Network::new(&config.network, &budgets, quotas));
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
         let opened_ports: Vec<(String, u16)> =
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
         let context = LogContext {
             files: FileCache::new(disk, OPEN_FILES_MAX.min(descriptors_max() / 4)),
-            tails: TailBudget::new(TAIL_BYTES_MAX),
+            tails: TailBudget::new(budgets.tail_cache as usize),
         };
         let directories = storage::open(&context, &config, random::uuid)?;
         let incarnation = random::uuid();

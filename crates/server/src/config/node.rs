@@ -8,6 +8,7 @@ use ottla_model::NodeId;
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
+use super::resources::ResourceConfig;
 
 /// The static configuration of a node. Read dynamic configs (all `log.*` defaults of topics, connection limits, thread
 /// counts) from [`ServerConfig::layers`] combined with the metadata image.
@@ -29,6 +30,7 @@ pub struct ServerConfig {
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
     pub network: NetworkConfig,
+    pub resources: ResourceConfig,
     pub quorum: QuorumConfig,
     pub metadata_log: MetadataLogConfig,
     pub lifecycle: BrokerLifecycleConfig,
@@ -53,8 +55,6 @@ pub struct Roles {
 #[derive(Clone, Debug)]
 pub struct NetworkConfig {
     pub request_bytes_max: i32,
-    /// Most threads that serve connections, if set (`num.network.threads`).
-    pub threads_max: Option<usize>,
     /// Most bytes of requests waiting to be processed; `None` is unlimited.
     pub queued_request_bytes_max: Option<i64>,
     /// -1: left to the system.
@@ -299,15 +299,18 @@ impl ServerConfig {
             metadata_log_dir,
             network: NetworkConfig {
                 request_bytes_max: values.int("socket.request.max.bytes"),
-                threads_max: values
-                    .is_set("num.network.threads")
-                    .then(|| values.int("num.network.threads").max(1) as usize),
                 queued_request_bytes_max: Some(values.long("queued.max.request.bytes")).filter(|&n| n > 0),
                 send_buffer_bytes: values.int("socket.send.buffer.bytes"),
                 receive_buffer_bytes: values.int("socket.receive.buffer.bytes"),
                 listen_backlog: values.int("socket.listen.backlog.size"),
                 connections_idle_ms_max: values.long("connections.max.idle.ms"),
                 controller_socket_timeout_ms: values.int("controller.socket.timeout.ms"),
+            },
+            resources: ResourceConfig {
+                memory_bytes: values.positive("memory.limit.bytes"),
+                frames_bytes: values.positive("queued.max.request.bytes"),
+                request_threads: values.positive("num.request.threads").map(|count| count as usize),
+                offloaded_threads: values.int("num.io.threads").max(1) as usize,
             },
             quorum: QuorumConfig {
                 voters: values.list("controller.quorum.voters").iter().filter_map(|e| voter(e)).collect(),
@@ -509,6 +512,10 @@ impl<'a> Values<'a> {
 
     fn long(&self, name: &str) -> i64 {
         self.integer(name)
+    }
+
+    fn positive(&self, name: &str) -> Option<u64> {
+        u64::try_from(self.get(name)?.as_i64()?).ok().filter(|value| *value > 0)
     }
 
     fn int(&self, name: &str) -> i32 {

@@ -17,12 +17,8 @@ use tracing::{debug, warn};
 use super::limits::{ConnectionQuotas, Peers};
 use super::stopping::Stopping;
 use crate::api::ListenerContext;
-use crate::config::{Endpoint, NetworkConfig};
+use crate::config::{Endpoint, MemoryBudgets, NetworkConfig};
 
-/// The maximum total size of the idle receive buffers that are kept for reuse.
-const POOL_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The memory budget for large requests in flight if `queued.max.request.bytes` is not set.
-const REQUEST_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The initial buffer size for a large frame. The buffer grows as the frame arrives.
 const LARGE_FIRST_BYTES: usize = 1024 * 1024;
 /// The time that connections have to finish when the node stops.
@@ -75,12 +71,10 @@ impl ClosedPort {
 }
 
 impl Network {
-    pub fn new(config: &NetworkConfig, quotas: ConnectionQuotas) -> Self {
-        let budget_bytes =
-            config.queued_request_bytes_max.map_or(REQUEST_BYTES_MAX, |bytes| bytes.max(1) as u64);
+    pub fn new(config: &NetworkConfig, budgets: &MemoryBudgets, quotas: ConnectionQuotas) -> Self {
         Self {
-            pool: BufferPool::new(POOL_BYTES_MAX),
-            budget: Budget::new(budget_bytes),
+            pool: BufferPool::new(budgets.receive_buffers as usize),
+            budget: Budget::new(budgets.frames),
             frame_bytes_max: config.request_bytes_max.max(0) as usize,
             idle_max: match config.connections_idle_ms_max {
                 ..0 => Duration::MAX / 4,

@@ -118,7 +118,7 @@ impl Cleaner {
         let double = |name| layers.broker(name).and_then(|value| value.as_f64()).unwrap_or(f64::MAX);
         let enabled = layers.broker("log.cleaner.enable").and_then(|value| value.as_bool()).unwrap_or(true);
         let threads = if enabled { long("log.cleaner.threads").max(0) as usize } else { 0 };
-        let map_bytes = long("log.cleaner.dedupe.buffer.size").max(0) as usize / threads.max(1);
+        let map_bytes = self.broker.config.resources.cleaner_bytes(&layers) as usize / threads.max(1);
         Settings {
             threads,
             backoff: Duration::from_millis(long("log.cleaner.backoff.ms").max(BACKOFF_MS_MIN) as u64),
