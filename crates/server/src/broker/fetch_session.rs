@@ -1,22 +1,32 @@
 //! Incremental fetch sessions (KIP-227). The broker caches the partitions that a client fetches, so that requests and
 //! responses contain only changes.
 //!
-//! Owns the sessions of this broker, bounded by `max.incremental.fetch.session.cache.slots`. This module does not
-//! access logs: it turns a request into a list of partitions to read, and filters the results.
+//! Owns the sessions of this broker, bounded by `max.incremental.fetch.session.cache.slots` and by a memory budget for
+//! their partitions. A fetch that does not fit is served without a session. This module does not access logs: it turns
+//! a request into a list of partitions to read, and filters the results.
+//!
+//! Every fetch locks the table of sessions, so no session is built, dropped or waited for while the table is locked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use ottla_transport::{Budget, Charge};
 use parking_lot::Mutex;
 
 /// The idle time after which a session may be evicted for a new one.
 const IDLE_BEFORE_EVICTION_MS: i64 = 120_000;
 /// The first Fetch version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
+/// The estimated memory of a partition in a session. An empty session costs as much as two partitions.
+const PARTITION_BYTES: usize = 512;
+/// The longest valid topic name. The estimate does not cover longer names, so a session cannot have them.
+const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// The most partitions of a session that a network thread reads.
+const SMALL_SESSION_PARTITIONS_MAX: usize = 2_000;
 
 /// A topic as the request named it: by id (v13 and later, name empty) or by name (id zero).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +58,7 @@ enum Kind {
 
 type SessionId = i32;
 type PartitionKey = (TopicKey, i32);
+type CachedSession = (Arc<Mutex<Session>>, SessionMemory);
 
 #[derive(Debug)]
 struct Session {
@@ -68,36 +79,96 @@ struct SessionPartition {
     log_start_offset: i64,
 }
 
-/// All sessions of a broker.
+/// The charge for a session of a consumer or a follower. It never shrinks, because the session's tables do not.
+#[derive(Debug)]
+pub struct SessionMemory {
+    charge: Charge,
+    partitions: usize,
+}
+
+impl SessionMemory {
+    /// Returns a charge for a new session, or `None` if the budget does not have that much left.
+    pub fn reserve(budget: &Arc<Budget>, partitions: usize) -> Option<Self> {
+        let mut memory = Self { charge: budget.empty_charge(), partitions: 0 };
+        memory.grow_to(partitions).then_some(memory)
+    }
+
+    /// Raises the charge to this many partitions. Returns whether the budget allows it.
+    pub fn grow_to(&mut self, partitions: usize) -> bool {
+        self.partitions = self.partitions.max(partitions);
+        self.charge.try_grow_to((partitions + 2) * PARTITION_BYTES)
+    }
+
+    /// Returns whether the charge per partition covers the topic names of a request.
+    pub fn covers_names(request: &FetchRequest) -> bool {
+        request.topics.iter().all(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX)
+    }
+}
+
+/// The sessions of all consumers of a broker.
 #[derive(Debug)]
 pub struct FetchSessions {
     slots_max: usize,
-    sessions: Mutex<HashMap<SessionId, Arc<Mutex<Session>>>>,
+    budget: Arc<Budget>,
+    sessions: Mutex<HashMap<SessionId, CachedSession>>,
+    /// Whether any session has ever been large. Until then, a fetch does not look up the size of its session.
+    has_large: AtomicBool,
     next_id: AtomicU64,
 }
 
 impl FetchSessions {
     /// Returns an empty cache. Session ids start at a value derived from `seed`, so that ids from before a restart are
     /// not accepted.
-    pub fn new(slots_max: usize, seed: u64) -> Self {
-        Self { slots_max, sessions: Mutex::default(), next_id: AtomicU64::new(seed) }
+    pub fn new(slots_max: usize, bytes_max: u64, seed: u64) -> Self {
+        Self {
+            slots_max,
+            budget: Budget::new(bytes_max),
+            sessions: Mutex::default(),
+            has_large: AtomicBool::new(false),
+            next_id: AtomicU64::new(seed),
+        }
+    }
+
+    /// Returns the most partitions that a session has had if they are too many for a network thread, and otherwise 0.
+    pub fn partitions_if_large(&self, id: SessionId) -> usize {
+        if !self.has_large.load(Ordering::Relaxed) {
+            return 0;
+        }
+        let partitions = self.sessions.lock().get(&id).map(|(_, memory)| memory.partitions);
+        partitions.filter(|count| *count > SMALL_SESSION_PARTITIONS_MAX).unwrap_or(0)
+    }
+
+    fn note_size(&self, partitions: usize) {
+        if partitions > SMALL_SESSION_PARTITIONS_MAX {
+            self.has_large.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn get(&self, id: SessionId) -> Option<Arc<Mutex<Session>>> {
+        self.sessions.lock().get(&id).map(|(session, _)| Arc::clone(session))
+    }
+
+    fn remove(&self, id: SessionId) {
+        let removed = self.sessions.lock().remove(&id);
+        drop(removed);
     }
 
     /// Returns the partitions to read for a request.
     ///
     /// Errors: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR. The response then
-    /// contains only the error code.
+    /// contains only the error code. A session that outgrows the budget ends with the first of these.
     pub fn plan(&self, request: FetchRequest, version: i16, now: Millis) -> Result<FetchPlan, ErrorCode> {
         let by_topic_id = version >= TOPIC_ID_VERSION;
         match (request.session_id, request.session_epoch) {
             (id, epoch @ (-1 | 0)) => {
                 if id != 0 {
-                    self.sessions.lock().remove(&id);
+                    self.remove(id);
                 }
+                let wants_session = epoch == 0 && SessionMemory::covers_names(&request);
                 let targets = targets_of(request);
-                let kind = match epoch {
-                    0 if !targets.is_empty() => self.create(by_topic_id, &targets, now),
-                    _ => Kind::Sessionless,
+                let kind = match wants_session && !targets.is_empty() {
+                    true => self.create(by_topic_id, &targets, now).map_or(Kind::Sessionless, Kind::Created),
+                    false => Kind::Sessionless,
                 };
                 Ok(FetchPlan { targets, kind })
             }
@@ -113,7 +184,7 @@ impl FetchSessions {
         request: FetchRequest,
         now: Millis,
     ) -> Result<FetchPlan, ErrorCode> {
-        let session = self.sessions.lock().get(&id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = self.get(id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut state = session.lock();
         if epoch != state.next_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -123,6 +194,7 @@ impl FetchSessions {
         }
         state.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         state.last_used = now;
+        let (before, covers_names) = (state.partitions.len(), SessionMemory::covers_names(&request));
         for forgotten in &request.forgotten_topics_data {
             for partition in &forgotten.partitions {
                 state.forget(&(
@@ -134,10 +206,13 @@ impl FetchSessions {
         for target in targets_of(request) {
             state.update(target);
         }
-        if state.partitions.is_empty() {
-            // Lock order: eviction locks each session while it holds the session table, so unlock the session first.
-            drop(state);
-            self.sessions.lock().remove(&id);
+        let after = state.partitions.len();
+        if !covers_names || (after > before && !self.grow(id, after)) {
+            self.remove(id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        if after == 0 {
+            self.remove(id);
             return Ok(FetchPlan { targets: Vec::new(), kind: Kind::Sessionless });
         }
         let targets = state.targets();
@@ -145,19 +220,33 @@ impl FetchSessions {
         Ok(FetchPlan { targets, kind: Kind::Incremental(id, session) })
     }
 
-    fn create(&self, by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Kind {
-        let mut sessions = self.sessions.lock();
-        if sessions.len() >= self.slots_max {
-            let idle = sessions
-                .iter()
-                .map(|(id, session)| (session.lock().last_used, *id))
-                .min()
-                .filter(|(last_used, _)| now - *last_used > IDLE_BEFORE_EVICTION_MS);
-            match idle {
-                Some((_, id)) => sessions.remove(&id),
-                None => return Kind::Sessionless,
-            };
+    fn grow(&self, id: SessionId, partitions: usize) -> bool {
+        self.note_size(partitions);
+        self.sessions.lock().get_mut(&id).is_some_and(|(_, memory)| memory.grow_to(partitions))
+    }
+
+    /// Evicts idle sessions, the oldest first, until there are a slot and memory for a new one.
+    fn make_room(&self, partitions: usize, now: Millis) -> Option<SessionMemory> {
+        loop {
+            let sessions = self.sessions.lock();
+            if sessions.len() < self.slots_max
+                && let Some(memory) = SessionMemory::reserve(&self.budget, partitions)
+            {
+                return Some(memory);
+            }
+            // A locked session is in use.
+            let unused =
+                sessions.iter().filter_map(|(id, (session, _))| Some((session.try_lock()?.last_used, *id)));
+            let (_, idle) =
+                unused.min().filter(|(last_used, _)| now - *last_used > IDLE_BEFORE_EVICTION_MS)?;
+            drop(sessions);
+            self.remove(idle);
         }
+    }
+
+    fn create(&self, by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Option<SessionId> {
+        let memory = self.make_room(targets.len(), now)?;
+        self.note_size(targets.len());
         let mut session = Session {
             by_topic_id,
             next_epoch: 1,
@@ -169,14 +258,19 @@ impl FetchSessions {
         for target in targets {
             session.update(target.clone());
         }
+        let mut sessions = self.sessions.lock();
+        // Another thread may have taken the slot.
+        if sessions.len() >= self.slots_max {
+            return None;
+        }
         let id = loop {
             let id = (self.next_id.fetch_add(1, Ordering::Relaxed) & 0x7fff_ffff) as SessionId;
             if id != 0 && !sessions.contains_key(&id) {
                 break id;
             }
         };
-        sessions.insert(id, Arc::new(Mutex::new(session)));
-        Kind::Created(id)
+        sessions.insert(id, (Arc::new(Mutex::new(session)), memory));
+        Some(id)
     }
 
     /// Returns the session id and the topics for the response. An incremental response omits unchanged partitions.
@@ -190,7 +284,7 @@ impl FetchSessions {
         match kind {
             Kind::Sessionless => (0, by_topic(read.map(|(target, data)| (target.topic, data)))),
             Kind::Created(id) => {
-                let session = self.sessions.lock().get(&id).cloned();
+                let session = self.get(id);
                 let mut session = session.as_ref().map(|session| session.lock());
                 let all = read.map(|(target, data)| {
                     if let Some(session) = &mut session {
@@ -321,6 +415,7 @@ mod tests {
     use super::*;
 
     const VERSION: i16 = 18;
+    const BYTES_MAX: u64 = 16 << 20;
     const TOPIC: Uuid = Uuid::from_u128(7 << 100);
 
     fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> FetchRequest {
@@ -364,7 +459,7 @@ mod tests {
 
     #[test]
     fn incremental_fetch_returns_changes_and_reads_partitions_with_records_last() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
         let id = open(&sessions);
         let plan = sessions.plan(request(id, 1, &[]), VERSION, Millis(0)).unwrap();
         assert_eq!(planned(&plan), [0, 1]);
@@ -383,7 +478,7 @@ mod tests {
 
     #[test]
     fn partitions_are_added_and_forgotten_and_an_empty_session_ends() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
         let id = open(&sessions);
         let mut change = request(id, 1, &[4]);
         change.forgotten_topics_data =
@@ -398,7 +493,7 @@ mod tests {
 
     #[test]
     fn session_requires_matching_id_epoch_and_topic_id_usage() {
-        let sessions = FetchSessions::new(10, 1);
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
         let id = open(&sessions);
         let error_of = |id, epoch, version| sessions.plan(request(id, epoch, &[]), version, Millis(0)).err();
         assert_eq!(error_of(id + 1, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
@@ -411,7 +506,7 @@ mod tests {
 
     #[test]
     fn session_does_not_retain_the_request_buffer() {
-        let sessions = FetchSessions::new(1, 1);
+        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
         let frame = Bytes::from(b"orders".to_vec());
         let mut named = request(0, 0, &[0]);
         named.topics[0].topic = Str::from_utf8(frame.clone()).unwrap();
@@ -422,7 +517,7 @@ mod tests {
 
     #[test]
     fn full_cache_evicts_only_idle_sessions() {
-        let sessions = FetchSessions::new(1, 1);
+        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
         let first = open(&sessions);
         let plan = sessions.plan(request(0, 0, &[0]), VERSION, Millis(1)).unwrap();
         assert_eq!(sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]).0, 0, "the cache is full");
@@ -432,9 +527,58 @@ mod tests {
         assert!(second != 0 && second != first);
     }
 
+    /// Sends a full fetch and returns its session id. The response must have all partitions, with or without a session.
+    fn fetch_fully(sessions: &FetchSessions, request: FetchRequest, now: i64) -> SessionId {
+        let partitions: Vec<i32> = request.topics[0].partitions.iter().map(|p| p.partition).collect();
+        let plan = sessions.plan(request, VERSION, Millis(now)).unwrap();
+        let read = partitions.iter().map(|index| data(*index, 0, b"", ErrorCode::None)).collect();
+        let (id, topics) = sessions.finish(plan, read);
+        assert_eq!(returned(&topics), partitions);
+        id
+    }
+
+    #[test]
+    fn fetch_beyond_the_budget_has_no_session_until_others_are_idle() {
+        let sessions = FetchSessions::new(10, 10 * PARTITION_BYTES as u64, 1);
+        let large = || request(0, 0, &[0, 1, 2, 3, 4, 5]);
+        open(&sessions);
+        open(&sessions);
+        assert_eq!(fetch_fully(&sessions, large(), 1), 0);
+        assert_ne!(fetch_fully(&sessions, large(), IDLE_BEFORE_EVICTION_MS + 1), 0);
+        assert_eq!(sessions.sessions.lock().len(), 1);
+    }
+
+    #[test]
+    fn session_that_outgrows_the_budget_ends_and_releases_its_memory() {
+        let sessions = FetchSessions::new(10, 6 * PARTITION_BYTES as u64, 1);
+        let id = open(&sessions);
+        let add = |epoch, partitions| sessions.plan(request(id, epoch, partitions), VERSION, Millis(0)).err();
+        assert_eq!(add(1, &[2, 3]), None);
+        assert_eq!(add(2, &[4]), Some(ErrorCode::FetchSessionIdNotFound));
+        assert_eq!(sessions.budget.used_bytes(), 0);
+    }
+
+    #[test]
+    fn fetch_with_an_overlong_topic_name_has_no_session() {
+        let mut named = request(0, 0, &[0]);
+        named.topics[0].topic = "t".repeat(250).into();
+        assert_eq!(fetch_fully(&FetchSessions::new(10, BYTES_MAX, 1), named, 0), 0);
+    }
+
+    #[test]
+    fn session_that_grows_in_small_steps_becomes_large() {
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let (id, small) = (open(&sessions), open(&sessions));
+        for (epoch, expected) in [(1, 0), (2, 2_002)] {
+            let added: Vec<i32> = (epoch * 1_000..).take(1_000).collect();
+            sessions.plan(request(id, epoch, &added), VERSION, Millis(0)).unwrap();
+            assert_eq!([id, small].map(|id| sessions.partitions_if_large(id)), [expected, 0]);
+        }
+    }
+
     #[test]
     fn last_entry_wins_for_a_duplicate_partition() {
-        let sessions = FetchSessions::new(1, 1);
+        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
         let mut twice = request(0, -1, &[3, 2, 3]);
         twice.topics[0].partitions[2].fetch_offset = 9;
         let plan = sessions.plan(twice, VERSION, Millis(0)).unwrap();

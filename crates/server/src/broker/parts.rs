@@ -80,7 +80,11 @@ impl Broker {
             log_dir_moves,
             groups,
             reconciler: Arc::new(Mutex::new(reconciler)),
-            fetch_sessions: FetchSessions::new(slots_max, seed),
+            fetch_sessions: FetchSessions::new(
+                slots_max,
+                context.config.resources.budgets().fetch_sessions,
+                seed,
+            ),
             producer_ids: ProducerIds::default(),
             auto_topics: AutoTopics::new(context.clone()),
             session: Session::new(&context.config),
