@@ -34,7 +34,9 @@ impl Replication {
     /// Must be called inside a runtime. `seed` determines the fetch session ids.
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, seed: u64) -> Self {
         let quotas = Arc::<ReplicationQuotas>::default();
+        let sessions =
+            ReplicaSessions::new(seed).limited_to(broker.config.resources.budgets().fetch_sessions);
         let fetchers = ReplicaFetchers::new(broker, Arc::clone(&quotas), network);
-        Self { fetchers, sessions: Arc::new(ReplicaSessions::new(seed)), quotas }
+        Self { fetchers, sessions: Arc::new(sessions), quotas }
     }
 }

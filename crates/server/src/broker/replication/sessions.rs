@@ -15,9 +15,10 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use ottla_transport::Budget;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::broker::fetch_session::{TopicKey, by_topic, targets_of};
+use crate::broker::fetch_session::{SessionMemory, TopicKey, by_topic, targets_of};
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Slot;
 use crate::broker::partition::{ReadyList, Subscription};
@@ -34,7 +35,8 @@ const NOT_SENT: (i64, i64) = (-1, -1);
 
 /// The sessions of this broker's followers: one for each of their fetchers.
 pub struct ReplicaSessions {
-    sessions: Mutex<HashMap<i32, Arc<ReplicaSession>>>,
+    sessions: Mutex<HashMap<i32, (Arc<ReplicaSession>, SessionMemory)>>,
+    budget: Arc<Budget>,
     next_id: AtomicU64,
 }
 
@@ -90,7 +92,13 @@ impl ReplicaSessions {
     /// Returns an empty cache. Session ids start at a value derived from `seed`, so that ids from before a restart are
     /// not accepted.
     pub fn new(seed: u64) -> Self {
-        Self { sessions: Mutex::default(), next_id: AtomicU64::new(seed) }
+        Self { sessions: Mutex::default(), budget: Budget::new(u64::MAX), next_id: AtomicU64::new(seed) }
+    }
+
+    /// Limits the memory of all sessions. A full fetch that does not fit is served without a session, and a session
+    /// that outgrows the limit ends with FETCH_SESSION_ID_NOT_FOUND.
+    pub fn limited_to(self, bytes_max: u64) -> Self {
+        Self { budget: Budget::new(bytes_max), ..self }
     }
 
     /// Opens or continues the session for a follower's fetch request.
@@ -104,21 +112,28 @@ impl ReplicaSessions {
         now: Millis,
     ) -> Result<ReplicaFetch, ErrorCode> {
         let (id, epoch) = (request.session_id, request.session_epoch);
+        let covers_names = SessionMemory::covers_names(&request);
         if matches!(epoch, -1 | 0) {
+            self.remove(id);
+            let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
             let mut sessions = self.sessions.lock();
-            sessions.remove(&id);
             let session = Arc::new(ReplicaSession::new(replica, by_topic_id, now));
             let mut session_id = 0;
-            if epoch == 0 && !request.topics.is_empty() {
+            if epoch == 0
+                && !request.topics.is_empty()
+                && covers_names
+                && let Some(memory) = SessionMemory::reserve(&self.budget, partitions)
+            {
                 session_id = self.next_id(&sessions);
-                sessions.insert(session_id, Arc::clone(&session));
+                sessions.insert(session_id, (Arc::clone(&session), memory));
             }
             drop(sessions);
             let named = session.state.lock().change(request);
             return Ok(ReplicaFetch { session, session_id, full: true, named });
         }
-        let found = self.sessions.lock().get(&id).filter(|session| session.replica == replica).cloned();
-        let session = found.ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let found = self.sessions.lock().get(&id).map(|(session, _)| Arc::clone(session));
+        let session =
+            found.filter(|session| session.replica == replica).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut state = session.state.lock();
         if epoch != state.next_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -126,12 +141,25 @@ impl ReplicaSessions {
         if by_topic_id != state.by_topic_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+        let before = state.partitions.len();
         state.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         state.last_used = now;
         let named = state.change(request);
         session.ready.record_fetch(now);
+        let after = state.partitions.len();
         drop(state);
+        let grow = || self.sessions.lock().get_mut(&id).is_some_and(|(_, memory)| memory.grow_to(after));
+        if !covers_names || (after > before && !grow()) {
+            self.remove(id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
         Ok(ReplicaFetch { session, session_id: id, full: false, named })
+    }
+
+    /// Removes a session, and drops it after unlocking the table.
+    fn remove(&self, id: i32) {
+        let removed = self.sessions.lock().remove(&id);
+        drop(removed);
     }
 
     /// Removes the sessions of followers that have stopped fetching. Called periodically.
@@ -140,10 +168,10 @@ impl ReplicaSessions {
         let is_used = |session: &ReplicaSession| {
             session.state.try_lock().is_none_or(|state| now - state.last_used <= IDLE_MAX_MS)
         };
-        self.sessions.lock().retain(|_, session| is_used(session));
+        self.sessions.lock().retain(|_, (session, _)| is_used(session));
     }
 
-    fn next_id(&self, sessions: &HashMap<i32, Arc<ReplicaSession>>) -> i32 {
+    fn next_id(&self, sessions: &HashMap<i32, (Arc<ReplicaSession>, SessionMemory)>) -> i32 {
         loop {
             let id = (self.next_id.fetch_add(1, Ordering::Relaxed) & 0x7fff_ffff) as i32;
             if id != 0 && !sessions.contains_key(&id) {
