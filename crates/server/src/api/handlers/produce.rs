@@ -1,7 +1,8 @@
 //! Produce (0): versions 3 to 13. Version 13 identifies topics by id.
 //!
 //! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
-//! outcome of each partition until all are complete.
+//! outcome of each partition until all are complete. Batches that would occupy that thread for long, because they are
+//! highly compressed or very many, are deferred to an offloaded thread.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,16 +14,16 @@ use ottla_protocol::api::produce::{
 };
 use ottla_protocol::{Records, Str};
 use ottla_record::validate;
-use ottla_transport::Stalls;
 use tokio::sync::Notify;
 
 use super::leaders;
 use crate::api::context::RequestContext;
+use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
 use crate::broker::Broker;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use crate::broker::partition::{Shard, Work};
-use ottla_runtime::{clock, loops};
+use ottla_runtime::clock;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
@@ -32,18 +33,36 @@ const STORAGE_ERROR_VERSION: i16 = 4;
 /// The maximum number of record errors in a response. Even a small request can contain millions of records.
 const RECORD_ERRORS_MAX: usize = 10_000;
 
+/// The time after which a network thread defers the remaining batches of a request.
+const INLINE_MS: i64 = 10;
+/// The time after which the remaining deferred batches fail with REQUEST_TIMED_OUT, which producers retry. The cost of
+/// decompression cannot be predicted from the size.
+const DEFERRED_MS: i64 = 1_500;
+
 /// A produce request whose batches are queued in their shards.
 pub struct PendingProduce {
     broker: Arc<Broker>,
     context: RequestContext,
     acks: Acks,
     acks_are_valid: bool,
+    began: Millis,
     /// The deadline for replication.
     deadline: Millis,
     ticket: Arc<ProduceTicket>,
     topics: Vec<PendingTopic>,
     shards: Vec<Arc<Shard>>,
     record_errors_left: usize,
+    deferred: Vec<Unvalidated>,
+}
+
+/// One partition of a request.
+struct Unvalidated {
+    /// The position of the topic in [`PendingProduce::topics`].
+    topic: usize,
+    partition: i32,
+    records: Bytes,
+    /// The position of the outcome in the ticket.
+    index: u32,
 }
 
 struct PendingTopic {
@@ -62,7 +81,7 @@ pub fn start(
 ) -> PendingProduce {
     drop_repeated(&mut request.topic_data);
     let broker = Arc::clone(broker);
-    let now = clock::now();
+    let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
     let ticket = ProduceTicket::new(count, Arc::clone(completed));
     let acks = Acks::from_wire(request.acks);
@@ -71,32 +90,35 @@ pub fn start(
         context,
         acks: acks.unwrap_or(Acks::Leader),
         acks_are_valid: acks.is_some(),
-        deadline: clock::steady() + i64::from(request.timeout_ms.max(0)),
+        began,
+        deadline: began + i64::from(request.timeout_ms.max(0)),
         ticket,
         topics: Vec::with_capacity(request.topic_data.len()),
         shards: Vec::with_capacity(1),
         record_errors_left: RECORD_ERRORS_MAX,
+        deferred: Vec::new(),
     };
     let request_error = request_level_error(&request);
-    // Decompressing many batches can take a long time.
-    let stalls = Stalls::default();
     let mut index = 0;
-    for topic in request.topic_data {
-        let mut partitions = Vec::with_capacity(topic.partition_data.len());
+    for (at, topic) in request.topic_data.into_iter().enumerate() {
+        let partitions = topic.partition_data.iter().map(|data| data.index).collect();
+        // Copy the name: a slice would retain the request buffer until the last replica has the records.
+        pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
         for data in topic.partition_data {
-            partitions.push(data.index);
-            let outcome = match request_error {
-                Some(ref outcome) => Err(outcome.clone()),
-                None => stalls
-                    .call(|| pending.push(&topic.name, topic.topic_id, data.index, data.records, index, now)),
+            let records = match data.records {
+                Some(Records::Bytes(records)) => records,
+                _ => Bytes::new(),
             };
-            if let Err(outcome) = outcome {
-                pending.ticket.complete(index, outcome);
+            let entry = Unvalidated { topic: at, partition: data.index, records, index };
+            if let Some(outcome) = &request_error {
+                pending.ticket.complete(index, outcome.clone());
+            } else if pending.has_deferred() || (index > 0 && clock::steady() - began > INLINE_MS) {
+                pending.deferred.push(entry);
+            } else {
+                pending.validate(entry, now, Placement::Inline);
             }
             index += 1;
         }
-        // Copy the name: a slice would retain the request buffer until the last replica has the records.
-        pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
     }
     pending.ticket.seal();
     pending
@@ -150,17 +172,29 @@ fn request_level_error(request: &ProduceRequest) -> Option<AppendOutcome> {
 }
 
 impl PendingProduce {
+    /// Queues, fails or defers the batch of one partition.
+    fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
+        let mut is_deferred = false;
+        let run_long = |work: &mut dyn FnMut()| match placement {
+            Placement::Inline => is_deferred = true,
+            Placement::Offloaded => work(),
+        };
+        match self.push(&entry, now, run_long) {
+            Ok(()) => {}
+            Err(_) if is_deferred => self.deferred.push(entry),
+            Err(outcome) => self.ticket.complete(entry.index, outcome),
+        }
+    }
+
     fn push(
         &mut self,
-        name: &Str,
-        id: Uuid,
-        partition: i32,
-        records: Option<Records>,
-        index: u32,
+        &Unvalidated { topic, partition, ref records, index }: &Unvalidated,
         now: Millis,
+        run_long: impl FnOnce(&mut dyn FnMut()),
     ) -> Result<(), AppendOutcome> {
+        let PendingTopic { name, id, .. } = &self.topics[topic];
         let handle = if self.context.api_version >= TOPIC_ID_VERSION {
-            self.broker.partitions.by_id(id, partition)
+            self.broker.partitions.by_id(*id, partition)
         } else {
             self.broker.partitions.by_name(name, partition)
         }
@@ -168,16 +202,11 @@ impl PendingProduce {
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
-        let records = match records {
-            Some(Records::Bytes(records)) => records,
-            _ => Bytes::new(),
-        };
         let rules = handle.rules.load();
-        let batch = validate::request_batch(&records, self.context.api_version)?;
+        let batch = validate::request_batch(records, self.context.api_version)?;
         if !self.acks_are_valid {
             return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
         }
-        let run_long = |work: &mut dyn FnMut()| loops::run_long_here(work);
         let batch = validate::produce_batch_with(batch, &rules, &handle.name, now, run_long);
         let batch = batch.map_err(|mut invalid| {
             invalid.record_errors.truncate(self.record_errors_left);
@@ -196,6 +225,43 @@ impl PendingProduce {
             self.shards.push(Arc::clone(&handle.shard));
         }
         Ok(())
+    }
+
+    /// Returns whether [`Self::append_deferred`] must be called.
+    pub fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
+    /// Validates the deferred batches and enters the shards. This may take seconds.
+    pub fn append_deferred(&mut self) {
+        let (now, deadline) = (clock::now(), clock::steady() + DEFERRED_MS);
+        let mut deferred = std::mem::take(&mut self.deferred).into_iter();
+        while clock::steady() <= deadline
+            && let Some(entry) = deferred.next()
+        {
+            self.validate(entry, now, Placement::Offloaded);
+        }
+        if let count @ 1.. = deferred.len() {
+            let reason = format!("{count} batches were not validated within the limit of {DEFERRED_MS} ms");
+            limits::warn_of(&self.context, &reason);
+            let outcome = AppendOutcome {
+                message: Some(reason.into()),
+                ..AppendOutcome::failed(ErrorCode::RequestTimedOut)
+            };
+            deferred.for_each(|entry| self.ticket.complete(entry.index, outcome.clone()));
+        }
+        self.enter_shards();
+    }
+
+    /// Returns the time of the monotonic clock at which validation began.
+    pub fn began(&self) -> Millis {
+        self.began
+    }
+
+    /// Returns a measure of the memory that the request holds until its response is built.
+    pub fn entries(&self) -> usize {
+        let named = self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.partitions.len());
+        named.sum::<usize>() + RECORD_ERRORS_MAX - self.record_errors_left
     }
 
     /// Locks each shard that has batches of this request and drains its queue.
