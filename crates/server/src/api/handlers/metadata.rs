@@ -78,7 +78,10 @@ pub async fn handle(
     let auto_create = request.allow_auto_topic_creation && broker.context.config.topic_defaults.auto_create;
     let mut missing: Vec<Str> = Vec::new();
     let mut seen = HashSet::new();
-    for topic in wanted.into_iter().filter(|topic| seen.insert((topic.topic_id, topic.name.clone()))) {
+    let key = |topic: &MetadataRequestTopic| {
+        (topic.topic_id, topic.name.clone().filter(|_| topic.topic_id.is_zero()))
+    };
+    for topic in wanted.into_iter().filter(|topic| seen.insert(key(topic))) {
         response.topics.push(match (topic.topic_id, topic.name) {
             (Uuid::ZERO, Some(name)) => match image.topics.by_name(&name) {
                 Some(known) => describe.topic(known),
