@@ -12,6 +12,9 @@ use super::context::BrokerContext;
 use super::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::config::ServerConfig;
 
+/// The most topics that one request creates. The client requests the others again.
+const TOPICS_PER_REQUEST_MAX: usize = 1_000;
+
 /// Sends CreateTopics requests for missing topics, at most one at a time for each name.
 pub struct AutoTopics {
     broker: Arc<BrokerContext>,
@@ -25,6 +28,7 @@ impl AutoTopics {
 
     /// Starts to create the topics and returns immediately. The client finds them when it retries.
     pub fn create_in_background(&self, mut names: Vec<Str>) {
+        names.truncate(TOPICS_PER_REQUEST_MAX);
         {
             let mut in_flight = self.in_flight.lock();
             names.retain(|name| in_flight.insert(name.clone()));
