@@ -2,14 +2,18 @@
 
 use ottla_protocol::Str;
 
-/// Returns the topics of a subscription of any version, or `None` if `metadata` is malformed.
+/// The most topics that are parsed, which happens under the coordinator's lock. A member with more is treated as
+/// subscribed to every topic.
+const TOPICS_MAX: usize = 100_000;
+
+/// Returns the topics of a subscription of any version, or `None` if `metadata` is malformed or has too many.
 pub(super) fn topics(metadata: &[u8]) -> Option<Vec<Str>> {
     let (version, rest) = metadata.split_first_chunk()?;
     if i16::from_be_bytes(*version) < 0 {
         return None;
     }
     let (count, mut rest) = rest.split_first_chunk()?;
-    let count = usize::try_from(i32::from_be_bytes(*count)).ok()?;
+    let count = usize::try_from(i32::from_be_bytes(*count)).ok().filter(|count| *count <= TOPICS_MAX)?;
     let mut topics = Vec::new();
     for _ in 0..count {
         let (length, tail) = rest.split_first_chunk()?;
