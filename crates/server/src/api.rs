@@ -4,11 +4,15 @@
 //! advertises exactly those rows.
 
 mod authorizer;
+mod config_descriptions;
 mod context;
 mod envelope;
 mod handlers;
 mod hook;
+mod implied;
+pub mod limits;
 mod listener;
+mod offloaded;
 pub mod pipeline;
 mod response;
 mod stages;

@@ -6,6 +6,7 @@ mod dynamic;
 mod limits;
 mod listeners;
 mod stopping;
+mod unsent;
 
 pub use descriptors::{DescriptorShares, descriptors_max};
 pub use dynamic::DynamicListeners;

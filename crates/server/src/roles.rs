@@ -5,8 +5,12 @@ use std::sync::Arc;
 use arc_swap::Guard;
 use ottla_metadata::MetadataImage;
 use ottla_model::NodeId;
+use ottla_protocol::Listener;
+use ottla_runtime::offload::Offload;
+use ottla_transport::Budget;
 
 use crate::broker::Broker;
+use crate::config::ResourceConfig;
 use crate::controller::ControllerHandle;
 use crate::metadata::MetadataHandle;
 
@@ -15,11 +19,48 @@ pub struct Node {
     broker: Arc<Broker>,
     metadata: MetadataHandle,
     controller: ControllerHandle,
+    broker_capacity: Capacity,
+    controller_capacity: Capacity,
+}
+
+/// The memory and the threads for the requests on one kind of listener. Controller listeners have their own, so that
+/// clients cannot delay the quorum or the brokers' requests to the controller.
+pub struct Capacity {
+    /// The budget for large requests while they are handled.
+    pub decoded: Arc<Budget>,
+    /// The budget for responses that have not been sent yet.
+    pub responses: Arc<Budget>,
+    /// The threads for small offloaded requests, which therefore never queue behind large ones.
+    pub threads: Offload,
+    pub large_threads: Offload,
+}
+
+impl Capacity {
+    fn new(config: &ResourceConfig) -> Self {
+        let budgets = config.budgets();
+        // With a single thread, one long request would delay all others.
+        let threads = || Offload::new(config.offloaded_threads.max(2));
+        Self {
+            decoded: Budget::new(budgets.decoded),
+            responses: Budget::new(budgets.responses),
+            threads: threads(),
+            large_threads: threads(),
+        }
+    }
 }
 
 impl Node {
     pub fn new(broker: Arc<Broker>, metadata: MetadataHandle, controller: ControllerHandle) -> Arc<Self> {
-        Arc::new(Self { broker, metadata, controller })
+        let resources = broker.context.config.resources;
+        let (broker_capacity, controller_capacity) = (Capacity::new(&resources), Capacity::new(&resources));
+        Arc::new(Self { broker, metadata, controller, broker_capacity, controller_capacity })
+    }
+
+    pub fn capacity(&self, listener: Listener) -> &Capacity {
+        match listener {
+            Listener::Broker => &self.broker_capacity,
+            Listener::Controller => &self.controller_capacity,
+        }
     }
 
     pub fn id(&self) -> NodeId {

@@ -12,6 +12,7 @@ use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Decoder, EncodeError, Encoder, Message, RequestHeader, ResponseHeader, Tree};
 
 use super::context::RequestContext;
+use super::limits;
 
 const PRINCIPAL_VERSION: i16 = 0;
 
@@ -52,8 +53,9 @@ pub fn open(
     let principal = request.request_principal.and_then(principal_of);
     let principal = principal.ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let mut inner = Decoder::new(request.request_data);
+    let peer = SocketAddr::new(peer, 0);
     let (api_key, header) =
-        RequestHeader::decode_frame(&mut inner).map_err(|_| ErrorCode::UnsupportedVersion)?;
+        limits::decode_header(&mut inner, peer).map_err(|_| ErrorCode::UnsupportedVersion)?;
     if !api_key.is_forwarded() {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -62,7 +64,7 @@ pub fn open(
         api_version: header.request_api_version,
         correlation_id: header.correlation_id,
         client_id: header.client_id,
-        peer: SocketAddr::new(peer, 0),
+        peer,
         principal: Arc::new(principal),
         listener: Arc::clone(&outer.listener),
         is_forwarded: true,
@@ -97,6 +99,7 @@ fn address_of(bytes: &[u8]) -> Option<IpAddr> {
 /// Decodes a principal in the format of Kafka's default principal builder.
 fn principal_of(bytes: Bytes) -> Option<DefaultPrincipalData> {
     let mut d = Decoder::new(bytes);
+    d.limit_entries(limits::HEADER_ENTRIES_MAX);
     let version = d.i16().ok().filter(|version| *version == PRINCIPAL_VERSION)?;
     DefaultPrincipalData::decode(&mut d, version).ok()
 }

@@ -8,7 +8,7 @@ use super::authorizer::Authorizer;
 use super::hook::RequestHook;
 use crate::broker::Broker;
 use crate::controller::ControllerHandle;
-use crate::roles::Node;
+use crate::roles::{Capacity, Node};
 
 /// A listener as the request pipeline sees it.
 pub struct ListenerContext {
@@ -21,6 +21,13 @@ pub struct ListenerContext {
     pub authorizer: Arc<dyn Authorizer>,
     /// Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
+}
+
+impl ListenerContext {
+    /// Returns the memory and the threads for this listener's requests.
+    pub fn capacity(&self) -> &Capacity {
+        self.node.capacity(self.kind)
+    }
 }
 
 /// A part of the node that a handler can take as its first parameter.

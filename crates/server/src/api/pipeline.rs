@@ -6,16 +6,20 @@
 //! | frame, size limit | `ottla_transport::Connection` |
 //! | decode the header, attach the connection's principal | `net::connection`, or `envelope::open` |
 //! | test hook | [`intervene`] |
-//! | check listener and version, authorize | [`admit`] |
-//! | decode the body, handle | [`handle`], or [`start_produce`] |
+//! | check listener, version and size, authorize | [`admit`] |
+//! | limit the entries, decode the body, handle | [`handle`], or [`start_produce`] |
 //! | throttle, metrics, encode | the end of [`handle`], or [`finish_produce`] |
+//!
+//! A request of an `inline` API is first decoded on the network thread with a low limit on its entries, so an ordinary
+//! request pays only for the count. If it is larger, it starts again as an offloaded request.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
-use ottla_protocol::{ApiKey, Decoder, Listener};
+use ottla_protocol::api::produce::ProduceRequest;
+use ottla_protocol::{ApiKey, Decoder, Listener, Message};
 use tokio::sync::Notify;
 
 use super::authorizer::Permission;
@@ -23,10 +27,14 @@ use super::context::RequestContext;
 use super::handlers::api_versions;
 use super::handlers::produce::{self, PendingProduce};
 use super::hook::Intervention;
+use super::limits::{self, INLINE_BYTES_MAX, Limits, Placement};
 use super::listener::ListenerContext;
-use super::response::{EncodedResponse, IntoReply, Rejected};
+use super::response::{EncodedResponse, IntoReply, OverLimit, Rejected, Unhandled};
 use super::table::{self, Route};
-use super::{envelope, stages};
+use super::{envelope, offloaded, stages};
+
+/// The largest request of an `offloaded` API that uses the threads for small requests.
+const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// The result of [`admit`]. It is the only way to reach a handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +42,9 @@ pub struct Admission(Verdict);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    Allowed(Route),
-    Denied(Permission),
+    Allowed(Route, &'static Limits),
+    Denied(Permission, &'static Limits),
+    TooManyBytes(&'static Limits),
     /// ApiVersions gets a response in any version, because clients negotiate the version with it.
     UnknownApiVersionsVersion,
 }
@@ -43,13 +52,20 @@ enum Verdict {
 impl Admission {
     /// Returns whether the request goes to [`start_produce`] instead of [`handle`].
     pub fn is_pipelined(self) -> bool {
-        self.0 == Verdict::Allowed(Route::Pipelined)
+        matches!(self.0, Verdict::Allowed(Route::Pipelined, _))
     }
 
-    /// Returns whether the request will reach its handler.
+    /// Returns whether the request is authorized and within its size limit.
     pub fn is_allowed(self) -> bool {
-        matches!(self.0, Verdict::Allowed(_))
+        matches!(self.0, Verdict::Allowed(..))
     }
+}
+
+/// The result of [`start_produce`].
+pub enum Started {
+    Pending(PendingProduce),
+    /// The request is too large to be pipelined, and goes to [`handle`].
+    Large(RequestContext, Decoder),
 }
 
 /// Shows a request to the listener's test hook, if it has one.
@@ -61,14 +77,22 @@ pub fn intervene(
     listener.hook.as_ref()?.intervene(context, body.rest())
 }
 
-/// Checks that the listener serves the request's API and version, and authorizes the request.
-pub fn admit(listener: &ListenerContext, context: &RequestContext) -> Result<Admission, Rejected> {
+/// Checks that the listener serves the request's API and version, checks its size, and authorizes it.
+pub fn admit(
+    listener: &ListenerContext,
+    context: &RequestContext,
+    body: &Decoder,
+) -> Result<Admission, Rejected> {
     let (key, version) = (context.api_key, context.api_version);
     let served = table::row(key).and_then(|api| Some((api, api.route(listener.kind)?)));
     match served.filter(|_| key.stable_versions().contains(version)) {
-        Some((api, route)) => Ok(Admission(
-            stages::authorize(listener, context, api.acls).map_or(Verdict::Allowed(route), Verdict::Denied),
-        )),
+        Some((api, _)) if body.remaining() > api.limits.bytes_max => {
+            Ok(Admission(Verdict::TooManyBytes(&api.limits)))
+        }
+        Some((api, route)) => Ok(Admission(match stages::authorize(listener, context, api.acls) {
+            None => Verdict::Allowed(route, &api.limits),
+            Some(missing) => Verdict::Denied(missing, &api.limits),
+        })),
         None if key == ApiKey::ApiVersions => Ok(Admission(Verdict::UnknownApiVersionsVersion)),
         None => Err(Rejected::NotServed { key, version }),
     }
@@ -81,30 +105,115 @@ pub async fn handle(
     context: RequestContext,
     body: Decoder,
 ) -> Result<EncodedResponse, Rejected> {
-    match admission.0 {
-        Verdict::Allowed(Route::Local) => table::call_handler(listener, listener.kind, &context, body).await,
-        Verdict::Allowed(Route::Forward) => Box::pin(forward(listener, &context, body)).await,
-        Verdict::Allowed(Route::Envelope) => Box::pin(handle_envelope(listener, &context, body)).await,
-        Verdict::Allowed(Route::Pipelined) => unreachable!("a produce request goes to start_produce"),
-        Verdict::Denied(missing) => stages::deny(&context, body, missing),
+    let (action, limits, body) = match admission.0 {
+        Verdict::Allowed(Route::Local, limits)
+            if limits.placement == Placement::Inline && body.remaining() <= INLINE_BYTES_MAX =>
+        {
+            let body = stages::limit_inline(body, limits);
+            match table::call_handler(listener, listener.kind, &context, body, Placement::Inline).await {
+                Ok(response) => return Ok(response),
+                Err(Unhandled::Rejected(rejected)) => return Err(rejected),
+                Err(Unhandled::Large(body)) => (Ok(Route::Local), limits, body),
+            }
+        }
+        Verdict::Allowed(route, limits) => (Ok(route), limits, body),
+        Verdict::Denied(missing, limits) => (Err(missing), limits, body),
+        Verdict::TooManyBytes(limits) => {
+            return limits::reject(
+                &context,
+                OverLimit::Bytes { count: body.remaining(), limit: limits.bytes_max },
+            );
+        }
         Verdict::UnknownApiVersionsVersion => {
             let response = api_versions::unsupported_version(listener.kind);
-            stages::respond(&RequestContext { api_version: 0, ..context }, response.into_reply())
+            return stages::respond(&RequestContext { api_version: 0, ..context }, response.into_reply());
         }
+    };
+    let capacity = listener.capacity();
+    let is_large = limits.placement == Placement::Inline || body.remaining() > SMALL_BYTES_MAX;
+    let threads = if is_large { &capacity.large_threads } else { &capacity.threads };
+    threads.run(Box::pin(handle_offloaded(listener, action, limits, &context, body))).await
+}
+
+/// Checks the entries of a request, waits for memory, and follows its route or reports the missing permission.
+async fn handle_offloaded(
+    listener: &ListenerContext,
+    action: Result<Route, Permission>,
+    limits: &Limits,
+    context: &RequestContext,
+    mut body: Decoder,
+) -> Result<EncodedResponse, Rejected> {
+    let entries = match offloaded::measure(listener, context, limits, &mut body) {
+        Err(Rejected::OverLimit(over)) => return limits::reject(context, over),
+        measured => measured?,
+    };
+    let handling = async move {
+        match action {
+            Ok(Route::Local) => call_offloaded(listener, listener.kind, context, body).await,
+            Ok(Route::Forward) => forward(listener, context, body).await,
+            Ok(Route::Envelope) => handle_envelope(listener, context, body).await,
+            Ok(Route::Pipelined) => produce_alone(listener, context, body).await,
+            Err(missing) => stages::deny(context, body, missing),
+        }
+    };
+    offloaded::within_budgets(listener.capacity(), context, entries, Box::pin(handling)).await
+}
+
+async fn call_offloaded(
+    listener: &ListenerContext,
+    kind: Listener,
+    context: &RequestContext,
+    body: Decoder,
+) -> Result<EncodedResponse, Rejected> {
+    match table::call_handler(listener, kind, context, body, Placement::Offloaded).await {
+        Ok(response) => Ok(response),
+        Err(Unhandled::Rejected(Rejected::OverLimit(over))) => limits::reject(context, over),
+        Err(Unhandled::Rejected(rejected)) => Err(rejected),
+        Err(Unhandled::Large(_)) => unreachable!("only a request on a network thread is handed back"),
     }
 }
 
 /// Decodes a produce request and queues its batches. `completed` is notified when it is ready for [`finish_produce`].
+/// If it [has deferred batches](PendingProduce::has_deferred), [`continue_produce`] must precede the next request.
 pub fn start_produce(
     listener: &ListenerContext,
     admission: Admission,
     context: RequestContext,
     body: Decoder,
     completed: &Arc<Notify>,
-) -> Result<PendingProduce, Rejected> {
-    assert!(admission.is_pipelined(), "{admission:?} is not the admission of a produce request");
-    let request = stages::decode(&context, body)?;
-    Ok(produce::start(listener.node.broker(), context, request, completed))
+) -> Result<Started, Rejected> {
+    let Verdict::Allowed(Route::Pipelined, limits) = admission.0 else {
+        panic!("{admission:?} is not the admission of a produce request");
+    };
+    match stages::decode(listener, &context, stages::limit_inline(body, limits), Placement::Inline) {
+        Ok(request) => {
+            Ok(Started::Pending(produce::start(listener.node.broker(), context, request, completed)))
+        }
+        Err(Unhandled::Large(body)) => Ok(Started::Large(context, body)),
+        Err(Unhandled::Rejected(rejected)) => Err(rejected),
+    }
+}
+
+/// Validates and writes the deferred batches of a produce request off the network threads.
+pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce) {
+    listener.capacity().large_threads.run(async { pending.append_deferred() }).await;
+}
+
+/// Handles a large produce request to completion.
+async fn produce_alone(
+    listener: &ListenerContext,
+    context: &RequestContext,
+    mut body: Decoder,
+) -> Result<EncodedResponse, Rejected> {
+    let request = ProduceRequest::decode(&mut body, context.api_version)?;
+    drop(body);
+    let completed = Arc::new(Notify::new());
+    let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed);
+    pending.append_deferred();
+    while !pending.is_complete() {
+        completed.notified().await;
+    }
+    Ok(finish_produce(pending)?.unwrap_or_default())
 }
 
 /// Runs the remaining stages of a complete produce request. A request with `acks=0` has no response.
@@ -132,15 +241,16 @@ async fn forward(
             return Ok(stages::respond_with_bytes(context, response));
         }
     }
-    table::call_handler(listener, Listener::Controller, context, body).await
+    call_offloaded(listener, Listener::Controller, context, body).await
 }
 
 async fn handle_envelope(
     listener: &ListenerContext,
     context: &RequestContext,
-    body: Decoder,
+    mut body: Decoder,
 ) -> Result<EncodedResponse, Rejected> {
-    let response = match handle_enclosed(listener, context, stages::decode(context, body)?).await {
+    let request = EnvelopeRequest::decode(&mut body, context.api_version)?;
+    let response = match handle_enclosed(listener, context, request).await {
         Ok(response_data) => EnvelopeResponse { response_data: Some(response_data), error_code: 0 },
         Err(error) => EnvelopeResponse { response_data: None, error_code: error.code() },
     };
@@ -159,6 +269,7 @@ async fn handle_enclosed(
     let epoch = controller.active_epoch().ok_or(ErrorCode::NotController)?;
     let response = run_all_stages(listener, context, body).await.map_err(|rejected| match rejected {
         Rejected::Undecodable(_) | Rejected::NotServed { .. } => ErrorCode::UnsupportedVersion,
+        Rejected::OverLimit(_) => ErrorCode::InvalidRequest,
         _ => ErrorCode::UnknownServerError,
     })?;
     let response = response.into_bytes();
@@ -184,7 +295,7 @@ async fn run_all_stages(
         Some(Intervention::Replace(other)) => body = Decoder::new(other),
         Some(Intervention::Respond(response)) => return Ok(EncodedResponse::from_bytes(response)),
     }
-    let admission = admit(listener, &context)?;
+    let admission = admit(listener, &context, &body)?;
     let response = Box::pin(handle(listener, admission, context, body)).await?;
     if drop_response { Err(Rejected::DroppedByHook) } else { Ok(response) }
 }

@@ -1,11 +1,20 @@
 //! The outcomes of a request: a response, or the end of the connection.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use ottla_protocol::{ApiKey, DecodeError, EncodeError, Message, Segment, encode_response};
+use ottla_protocol::{
+    ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, ResponseHeader, Segment,
+};
 use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
 
 use super::context::RequestContext;
+
+/// The limit on a response, not counting its records and other large byte fields, which it shares with their owners.
+pub const RESPONSE_BYTES_MAX: usize = 192 << 20;
+/// The memory of a response besides its bytes: the spare room of its buffer, and its entry in the send queue.
+const RESPONSE_OVERHEAD_BYTES: usize = 256;
 
 /// The result of a handler: a response message, and the file ranges that its external records refer to by index.
 pub struct Reply<M> {
@@ -45,6 +54,44 @@ pub enum Rejected {
     Unauthorized(ApiKey),
     #[error("the request hook dropped the request")]
     DroppedByHook,
+    #[error(transparent)]
+    OverLimit(#[from] OverLimit),
+}
+
+/// A limit that a request has exceeded. The text goes into the log and, if possible, into the response.
+#[derive(Clone, Copy, Debug, Error)]
+pub enum OverLimit {
+    #[error(
+        "the request has at least {count} entries, and the limit is {limit}; split it into smaller requests"
+    )]
+    Entries { count: usize, limit: usize },
+    #[error("the request has {count} bytes, and the limit is {limit}")]
+    Bytes { count: usize, limit: usize },
+    #[error("the request header has at least {count} entries, and the limit is {limit}")]
+    HeaderEntries { count: usize, limit: usize },
+    #[error("the response exceeds the limit of {limit} bytes; request less at a time")]
+    ResponseBytes { limit: usize },
+    #[error("the request needs more than {limit} different descriptions; use one list of config keys")]
+    ConfigVariants { limit: usize },
+    #[error("the request of {entries} entries has waited for {time:?} while others need its memory")]
+    HeldMemory { entries: usize, time: Duration },
+    #[error(
+        "the response has {bytes} bytes, {unsent} bytes of responses are unsent, and the limit is {limit}"
+    )]
+    UnsentResponses { bytes: usize, unsent: u64, limit: u64 },
+}
+
+/// Why a handler was not called, or its response cannot be sent.
+pub enum Unhandled {
+    Rejected(Rejected),
+    /// The request is too large for a network thread. The decoder is at the start of its body.
+    Large(Decoder),
+}
+
+impl From<Rejected> for Unhandled {
+    fn from(rejected: Rejected) -> Self {
+        Self::Rejected(rejected)
+    }
 }
 
 impl From<Rejected> for std::io::Error {
@@ -53,7 +100,8 @@ impl From<Rejected> for std::io::Error {
     }
 }
 
-/// A response frame that is ready to send.
+/// A response frame that is ready to send. The default is empty, for a request that has no response.
+#[derive(Default)]
 pub struct EncodedResponse {
     segments: Vec<Segment>,
     files: Vec<Option<FileRange>>,
@@ -62,9 +110,33 @@ pub struct EncodedResponse {
 impl EncodedResponse {
     /// Encodes a response with its frame length and header.
     pub(super) fn new<M: Message>(context: &RequestContext, reply: Reply<M>) -> Result<Self, Rejected> {
-        let segments =
-            encode_response(context.api_key, context.api_version, context.correlation_id, &reply.message)?;
-        Ok(Self { segments, files: reply.files.into_iter().map(Some).collect() })
+        let mut e = Self::encoder(context)?;
+        match reply.message.encode(&mut e, context.api_version) {
+            Err(error) if error.kind() == EncodeErrorKind::TooLong && e.len() > RESPONSE_BYTES_MAX => {
+                return Err(OverLimit::ResponseBytes { limit: RESPONSE_BYTES_MAX }.into());
+            }
+            encoded => encoded?,
+        }
+        Ok(Self { segments: e.finish_frame()?, files: reply.files.into_iter().map(Some).collect() })
+    }
+
+    /// Starts a response frame with its header. The caller encodes the body and calls [`Self::finish`].
+    pub(super) fn encoder(context: &RequestContext) -> Result<Encoder, EncodeError> {
+        let mut e = Encoder::frame();
+        e.limit_buffer(RESPONSE_BYTES_MAX);
+        let header = ResponseHeader { correlation_id: context.correlation_id };
+        header.encode(&mut e, context.api_key.response_header_version(context.api_version))?;
+        Ok(e)
+    }
+
+    pub(super) fn finish(encoder: Encoder) -> Result<Self, Rejected> {
+        Ok(Self { segments: encoder.finish_frame()?, ..Self::default() })
+    }
+
+    /// Returns the memory that the response holds until it is sent. File ranges hold none.
+    pub fn memory_bytes(&self) -> usize {
+        let in_memory = self.segments.iter().filter(|segment| matches!(segment, Segment::Bytes(_)));
+        RESPONSE_OVERHEAD_BYTES + in_memory.map(Segment::len).sum::<usize>()
     }
 
     /// Frames a response that is already encoded, header included.

@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use ottla_protocol::error_response::RequestTree;
-use ottla_protocol::{Decoder, Message};
+use ottla_protocol::{DecodeError, DecodeErrorKind, Decoder, Message};
 
 use super::authorizer::Permission;
 use super::context::RequestContext;
+use super::implied;
+use super::limits::{INLINE_ENTRIES_MAX, Limits, Placement};
 use super::listener::ListenerContext;
-use super::response::{EncodedResponse, Rejected, Reply};
+use super::response::{EncodedResponse, Rejected, Reply, Unhandled};
 
 /// Returns the first of the `required` permissions that the sender lacks.
 pub fn authorize(
@@ -29,9 +31,32 @@ pub fn deny(
     Ok(respond_with_bytes(context, response.ok_or(Rejected::Unauthorized(context.api_key))?))
 }
 
+/// Limits the entries of `body` to those that a network thread may handle.
+pub fn limit_inline(mut body: Decoder, limits: &Limits) -> Decoder {
+    body.limit_entries(limits.entries_max.min(INLINE_ENTRIES_MAX));
+    body
+}
+
 /// Decodes a request body, and drops the decoder so that only the request's own slices keep the frame alive.
-pub fn decode<R: Message>(context: &RequestContext, mut body: Decoder) -> Result<R, Rejected> {
-    Ok(R::decode(&mut body, context.api_version)?)
+///
+/// On a network thread, a request that exceeds [`limit_inline`] or reads a large fetch session is handed back.
+pub fn decode<R: Message>(
+    listener: &ListenerContext,
+    context: &RequestContext,
+    mut body: Decoder,
+    placement: Placement,
+) -> Result<R, Unhandled> {
+    let start = body.position();
+    let decoded = R::decode(&mut body, context.api_version);
+    let is_large = |decoded: &Result<R, _>| match decoded {
+        Ok(request) => implied::session_entries(listener, request) > 0,
+        Err(error) => DecodeError::kind(error) == DecodeErrorKind::TooManyElements,
+    };
+    if placement == Placement::Inline && is_large(&decoded) {
+        body.rewind(start);
+        return Err(Unhandled::Large(body));
+    }
+    Ok(decoded.map_err(Rejected::from)?)
 }
 
 /// Runs the stages that follow the handler: throttle, metrics and encode.

@@ -1,15 +1,22 @@
-//! The API table: for each API key, its required ACLs and how each kind of listener serves it.
+//! The API table: for each API key, its required ACLs, its limits, and how each kind of listener serves it.
 //!
-//! A row reads `Key: ACLs, route on a broker listener, route on a controller listener;`.
+//! A row reads `Key: ACLs, limits, route on a broker listener, route on a controller listener;`.
 //!
 //! The ACLs are `open` or a non-empty list of every `Operation ResourceType` that a request of this API may need. A
-//! row without them does not compile. The routes are:
+//! row without them does not compile.
+//!
+//! The limits are `inline(entries, bytes)` or `offloaded(entries, bytes)`; see [`Limits`]. Choose `inline` only if a
+//! small request always takes little time: its work must not grow with the cluster or wait for a disk. Choose limits
+//! well above real use at which a request takes about a second, and state them in `docs/limits.md`.
+//!
+//! The routes are:
 //!
 //! | route | meaning |
 //! |---|---|
 //! | `none` | The listener does not advertise the API, and closes a connection that uses it. |
 //! | `local(handler)` | This node handles it. The future is boxed, so that it does not enlarge every connection. |
 //! | `unboxed(handler)` | As `local`, without the allocation. |
+//! | `encoded(handler)` | As `local`, for a handler that encodes its response itself. |
 //! | `forward` | The active controller handles it, with the handler of the controller route. |
 //! | `pipelined` | Produce: the connection reads on while the response is pending. |
 //! | `envelope` | Envelope: the request inside passes the pipeline again. |
@@ -27,14 +34,20 @@ use ottla_protocol::{ApiKey, Decoder, Listener};
 use super::authorizer::{Operation, Permission, ResourceType};
 use super::context::RequestContext;
 use super::handlers::*;
+use super::limits::{Limits, Placement};
 use super::listener::{ListenerContext, Role};
-use super::response::{EncodedResponse, IntoReply, Rejected};
-use super::stages;
+use super::response::{EncodedResponse, IntoReply, Rejected, Unhandled};
+use super::{config_descriptions, stages};
+
+const MIB: usize = 1 << 20;
+/// No limit besides `socket.request.max.bytes`.
+const ANY_SIZE: usize = usize::MAX;
 
 /// One row of the table.
 pub struct Api {
     /// The permissions that a request needs; none for an open API.
     pub acls: &'static [Permission],
+    pub limits: Limits,
     on_broker: Option<Route>,
     on_controller: Option<Route>,
 }
@@ -66,15 +79,23 @@ pub fn advertised(listener: Listener) -> Vec<ApiKey> {
 
 /// Defines [`row`] and [`call_handler`] from the rows of the table.
 macro_rules! api_table {
-    ($($key:ident: $acls:tt, $broker:ident $(($on_broker:expr))?, $controller:ident $(($on_controller:expr))?;)*) => {
+    ($(
+        $key:ident: $acls:tt, $placement:ident($entries_max:expr, $bytes_max:expr),
+        $broker:ident $(($on_broker:expr))?, $controller:ident $(($on_controller:expr))?;
+    )*) => {
         /// Returns the row of `key`, or `None` if the API is not implemented.
         pub fn row(key: ApiKey) -> Option<&'static Api> {
             match key {
-                $(ApiKey::$key => Some(&Api {
+                $(ApiKey::$key => Some(const { &Api {
                     acls: api_table!(@acls $acls),
+                    limits: Limits {
+                        entries_max: $entries_max,
+                        bytes_max: $bytes_max,
+                        placement: api_table!(@placement $placement),
+                    },
                     on_broker: api_table!(@route $broker),
                     on_controller: api_table!(@route $controller),
-                }),)*
+                } }),)*
                 _ => None,
             }
         }
@@ -85,17 +106,18 @@ macro_rules! api_table {
             kind: Listener,
             context: &RequestContext,
             body: Decoder,
-        ) -> Result<EncodedResponse, Rejected> {
+            placement: Placement,
+        ) -> Result<EncodedResponse, Unhandled> {
             match (context.api_key, kind) {
                 $(
                     $((ApiKey::$key, Listener::Broker) => {
-                        api_table!(@call $broker $on_broker, listener, context, body)
+                        api_table!(@call $broker $on_broker, listener, context, body, placement)
                     })?
                     $((ApiKey::$key, Listener::Controller) => {
-                        api_table!(@call $controller $on_controller, listener, context, body)
+                        api_table!(@call $controller $on_controller, listener, context, body, placement)
                     })?
                 )*
-                (key, _) => Err(Rejected::NotServed { key, version: context.api_version }),
+                (key, _) => Err(Rejected::NotServed { key, version: context.api_version }.into()),
             }
         }
     };
@@ -103,87 +125,129 @@ macro_rules! api_table {
     (@acls [$($operation:ident $resource:ident),+]) => {
         &[$(Permission { operation: Operation::$operation, resource: ResourceType::$resource }),+]
     };
+    (@placement inline) => { Placement::Inline };
+    (@placement offloaded) => { Placement::Offloaded };
     (@route none) => { None };
     (@route local) => { Some(Route::Local) };
     (@route unboxed) => { Some(Route::Local) };
+    (@route encoded) => { Some(Route::Local) };
     (@route forward) => { Some(Route::Forward) };
     (@route pipelined) => { Some(Route::Pipelined) };
     (@route envelope) => { Some(Route::Envelope) };
-    (@call local $handler:expr, $listener:ident, $context:ident, $body:ident) => {
-        Box::pin(async move { api_table!(@call unboxed $handler, $listener, $context, $body) }).await
+    (@call local $handler:expr, $($argument:ident),+) => {
+        Box::pin(async move { api_table!(@call unboxed $handler, $($argument),+) }).await
     };
-    (@call unboxed $handler:expr, $listener:ident, $context:ident, $body:ident) => {{
-        let reply = $handler(Role::of($listener), $context, stages::decode($context, $body)?).await;
-        stages::respond($context, reply.into_reply())
+    (@call unboxed $handler:expr, $listener:ident, $context:ident, $body:ident, $placement:ident) => {{
+        let request = stages::decode($listener, $context, $body, $placement)?;
+        let reply = $handler(Role::of($listener), $context, request).await;
+        stages::respond($context, reply.into_reply()).map_err(Unhandled::Rejected)
+    }};
+    (@call encoded $handler:expr, $listener:ident, $context:ident, $body:ident, $placement:ident) => {{
+        let request = stages::decode($listener, $context, $body, $placement)?;
+        let response = Box::pin($handler(Role::of($listener), $context, request)).await;
+        stages::complete($context);
+        response.map_err(Unhandled::Rejected)
     }};
 }
 
 api_table! {
-    Produce: [Write Topic, Write TransactionalId], pipelined, none;
-    Fetch: [Read Topic, ClusterAction Cluster], unboxed(fetch::handle), local(quorum::handle::<FetchRequest>);
-    ListOffsets: [Describe Topic], local(list_offsets::handle), none;
-    Metadata: [Describe Topic, Create Topic], local(metadata::handle), none;
-    OffsetCommit: [Read Group, Read Topic], local(offset_commit::handle), none;
-    OffsetFetch: [Describe Group, Describe Topic], local(offset_fetch::handle), none;
+    Produce: [Write Topic, Write TransactionalId], inline(250_000, ANY_SIZE), pipelined, none;
+    Fetch: [Read Topic, ClusterAction Cluster], inline(500_000, 64 * MIB),
+        unboxed(fetch::handle), local(quorum::handle::<FetchRequest>);
+    ListOffsets: [Describe Topic], offloaded(500_000, 64 * MIB), local(list_offsets::handle), none;
+    Metadata: [Describe Topic, Create Topic], offloaded(250_000, 32 * MIB), local(metadata::handle), none;
+    OffsetCommit: [Read Group, Read Topic], inline(100_000, 32 * MIB), local(offset_commit::handle), none;
+    OffsetFetch: [Describe Group, Describe Topic], offloaded(250_000, 32 * MIB),
+        local(offset_fetch::handle), none;
     FindCoordinator: [Describe Group, Describe TransactionalId, ClusterAction Cluster],
+        inline(250_000, 32 * MIB),
         local(find_coordinator::handle), none;
-    JoinGroup: [Read Group], local(join_group::handle), none;
-    Heartbeat: [Read Group], local(heartbeat::handle), none;
-    LeaveGroup: [Read Group], local(leave_group::handle), none;
-    SyncGroup: [Read Group], local(sync_group::handle), none;
-    DescribeGroups: [Describe Group], local(describe_groups::handle), none;
-    ListGroups: [Describe Group], local(list_groups::handle), none;
-    SaslHandshake: open, local(sasl_handshake::handle), none;
-    ApiVersions: open, local(api_versions::handle), local(api_versions::handle);
-    CreateTopics: [Create Topic, DescribeConfigs Topic], forward, local(create_topics::handle);
-    DeleteTopics: [Delete Topic], forward, local(delete_topics::handle);
-    DeleteRecords: [Delete Topic], local(delete_records::handle), none;
-    InitProducerId: [IdempotentWrite Cluster, Write TransactionalId], local(init_producer_id::handle), none;
-    OffsetForLeaderEpoch: [Describe Topic], local(offset_for_leader_epoch::handle), none;
+    JoinGroup: [Read Group], inline(1_000, 16 * MIB), local(join_group::handle), none;
+    Heartbeat: [Read Group], inline(1_000, MIB), local(heartbeat::handle), none;
+    LeaveGroup: [Read Group], inline(100_000, 32 * MIB), local(leave_group::handle), none;
+    SyncGroup: [Read Group], inline(100_000, 32 * MIB), local(sync_group::handle), none;
+    DescribeGroups: [Describe Group], offloaded(250_000, 32 * MIB), local(describe_groups::handle), none;
+    ListGroups: [Describe Group], offloaded(100, MIB), local(list_groups::handle), none;
+    SaslHandshake: open, inline(1_000, MIB), local(sasl_handshake::handle), none;
+    ApiVersions: open, inline(1_000, MIB), local(api_versions::handle), local(api_versions::handle);
+    CreateTopics: [Create Topic, DescribeConfigs Topic], offloaded(50_000, 16 * MIB),
+        forward, local(create_topics::handle);
+    DeleteTopics: [Delete Topic], offloaded(100_000, 32 * MIB), forward, local(delete_topics::handle);
+    DeleteRecords: [Delete Topic], offloaded(250_000, 32 * MIB), local(delete_records::handle), none;
+    InitProducerId: [IdempotentWrite Cluster, Write TransactionalId], inline(1_000, MIB),
+        local(init_producer_id::handle), none;
+    OffsetForLeaderEpoch: [Describe Topic], inline(500_000, 64 * MIB),
+        local(offset_for_leader_epoch::handle), none;
     AddPartitionsToTxn: [Write TransactionalId, Write Topic, ClusterAction Cluster],
+        inline(250_000, 32 * MIB),
         local(add_partitions_to_txn::handle), none;
-    WriteTxnMarkers: [ClusterAction Cluster], local(write_txn_markers::handle), none;
+    WriteTxnMarkers: [ClusterAction Cluster], offloaded(50_000, 16 * MIB),
+        local(write_txn_markers::handle), none;
     DescribeConfigs: [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster],
-        local(describe_configs::handle), local(describe_configs::handle);
-    AlterConfigs: [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster],
+        offloaded(250_000, 32 * MIB),
+        encoded(config_descriptions::handle), encoded(config_descriptions::handle);
+    AlterConfigs: [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster], offloaded(50_000, 16 * MIB),
         local(alter_configs::handle), local(alter_configs::at_controller::handle);
-    AlterReplicaLogDirs: [Alter Cluster], local(alter_replica_log_dirs::handle), none;
-    DescribeLogDirs: [Describe Cluster], local(describe_log_dirs::handle), none;
-    SaslAuthenticate: open, local(sasl_authenticate::handle), none;
-    CreatePartitions: [Alter Topic], forward, local(create_partitions::handle);
-    DeleteGroups: [Delete Group], local(delete_groups::handle), none;
-    ElectLeaders: [Alter Cluster], forward, local(decisions::elect_leaders::handle);
+    AlterReplicaLogDirs: [Alter Cluster], offloaded(100_000, 32 * MIB),
+        local(alter_replica_log_dirs::handle), none;
+    DescribeLogDirs: [Describe Cluster], offloaded(500_000, 32 * MIB), local(describe_log_dirs::handle), none;
+    SaslAuthenticate: open, inline(1_000, MIB), local(sasl_authenticate::handle), none;
+    CreatePartitions: [Alter Topic], offloaded(100_000, 32 * MIB), forward, local(create_partitions::handle);
+    DeleteGroups: [Delete Group], offloaded(100_000, 32 * MIB), local(delete_groups::handle), none;
+    ElectLeaders: [Alter Cluster], offloaded(250_000, 32 * MIB),
+        forward, local(decisions::elect_leaders::handle);
     IncrementalAlterConfigs: [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster],
+        offloaded(50_000, 16 * MIB),
         local(incremental_alter_configs::handle), local(incremental_alter_configs::at_controller::handle);
-    AlterPartitionReassignments: [Alter Cluster],
+    AlterPartitionReassignments: [Alter Cluster], offloaded(100_000, 32 * MIB),
         forward, local(decisions::alter_partition_reassignments::handle);
-    ListPartitionReassignments: [Describe Cluster],
+    ListPartitionReassignments: [Describe Cluster], offloaded(500_000, 32 * MIB),
         forward, local(decisions::list_partition_reassignments::handle);
-    OffsetDelete: [Delete Group, Read Topic], local(offset_delete::handle), none;
-    DescribeClientQuotas: [DescribeConfigs Cluster], local(describe_client_quotas::handle), none;
-    AlterClientQuotas: [AlterConfigs Cluster], forward, local(alter_client_quotas::handle);
-    Vote: [ClusterAction Cluster], none, local(quorum::handle::<VoteRequest>);
-    BeginQuorumEpoch: [ClusterAction Cluster], none, local(quorum::handle::<BeginQuorumEpochRequest>);
-    EndQuorumEpoch: [ClusterAction Cluster], none, local(quorum::handle::<EndQuorumEpochRequest>);
-    DescribeQuorum: [Describe Cluster], forward, local(describe_quorum::handle);
-    AlterPartition: [ClusterAction Cluster], none, local(decisions::alter_partition::handle);
-    UpdateFeatures: [Alter Cluster], forward, local(decisions::update_features::handle);
-    Envelope: [ClusterAction Cluster], none, envelope;
-    FetchSnapshot: [ClusterAction Cluster], none, local(quorum::handle::<FetchSnapshotRequest>);
-    DescribeCluster: open, local(describe_cluster::handle), local(describe_cluster::at_controller);
-    DescribeProducers: [Read Topic], local(describe_producers::handle), none;
-    BrokerRegistration: [ClusterAction Cluster], none, local(decisions::register_broker::handle);
-    BrokerHeartbeat: [ClusterAction Cluster], none, local(broker_heartbeat::handle);
-    UnregisterBroker: [Alter Cluster], forward, local(decisions::unregister_broker::handle);
-    AllocateProducerIds: [ClusterAction Cluster], none, local(decisions::allocate_producer_ids::handle);
-    ControllerRegistration: [ClusterAction Cluster], none, local(decisions::register_controller::handle);
-    AssignReplicasToDirs: [ClusterAction Cluster], none, local(decisions::assign_replicas_to_dirs::handle);
-    ListConfigResources: [DescribeConfigs Cluster], local(list_config_resources::handle), none;
-    DescribeTopicPartitions: [Describe Topic], local(describe_topic_partitions::handle), none;
-    AddRaftVoter: [Alter Cluster], forward, local(quorum::handle::<AddRaftVoterRequest>);
-    RemoveRaftVoter: [Alter Cluster], forward, local(quorum::handle::<RemoveRaftVoterRequest>);
-    UpdateRaftVoter: [ClusterAction Cluster], none, local(quorum::handle::<UpdateRaftVoterRequest>);
-    UnregisterController: [Alter Cluster], forward, local(decisions::unregister_controller::handle);
+    OffsetDelete: [Delete Group, Read Topic], offloaded(100_000, 32 * MIB),
+        local(offset_delete::handle), none;
+    DescribeClientQuotas: [DescribeConfigs Cluster], offloaded(1_000, MIB),
+        local(describe_client_quotas::handle), none;
+    AlterClientQuotas: [AlterConfigs Cluster], offloaded(50_000, 16 * MIB),
+        forward, local(alter_client_quotas::handle);
+    Vote: [ClusterAction Cluster], inline(1_000, MIB), none, local(quorum::handle::<VoteRequest>);
+    BeginQuorumEpoch: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(quorum::handle::<BeginQuorumEpochRequest>);
+    EndQuorumEpoch: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(quorum::handle::<EndQuorumEpochRequest>);
+    DescribeQuorum: [Describe Cluster], offloaded(1_000, MIB), forward, local(describe_quorum::handle);
+    AlterPartition: [ClusterAction Cluster], inline(1_000_000, 32 * MIB),
+        none, local(decisions::alter_partition::handle);
+    UpdateFeatures: [Alter Cluster], offloaded(1_000, MIB),
+        forward, local(decisions::update_features::handle);
+    Envelope: [ClusterAction Cluster], offloaded(1_000, 33 * MIB), none, envelope;
+    FetchSnapshot: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(quorum::handle::<FetchSnapshotRequest>);
+    DescribeCluster: open, inline(1_000, MIB),
+        local(describe_cluster::handle), local(describe_cluster::at_controller);
+    DescribeProducers: [Read Topic], offloaded(250_000, 32 * MIB), local(describe_producers::handle), none;
+    BrokerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(decisions::register_broker::handle);
+    BrokerHeartbeat: [ClusterAction Cluster], inline(1_000, MIB), none, local(broker_heartbeat::handle);
+    UnregisterBroker: [Alter Cluster], offloaded(1_000, MIB),
+        forward, local(decisions::unregister_broker::handle);
+    AllocateProducerIds: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(decisions::allocate_producer_ids::handle);
+    ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(decisions::register_controller::handle);
+    AssignReplicasToDirs: [ClusterAction Cluster], offloaded(500_000, 32 * MIB),
+        none, local(decisions::assign_replicas_to_dirs::handle);
+    ListConfigResources: [DescribeConfigs Cluster], offloaded(1_000, MIB),
+        local(list_config_resources::handle), none;
+    DescribeTopicPartitions: [Describe Topic], offloaded(250_000, 32 * MIB),
+        local(describe_topic_partitions::handle), none;
+    AddRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
+        forward, local(quorum::handle::<AddRaftVoterRequest>);
+    RemoveRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
+        forward, local(quorum::handle::<RemoveRaftVoterRequest>);
+    UpdateRaftVoter: [ClusterAction Cluster], inline(1_000, MIB),
+        none, local(quorum::handle::<UpdateRaftVoterRequest>);
+    UnregisterController: [Alter Cluster], offloaded(1_000, MIB),
+        forward, local(decisions::unregister_controller::handle);
 }
 
 #[cfg(test)]
@@ -206,6 +270,38 @@ mod tests {
             if api.on_broker == Some(Route::Forward) {
                 assert!(key.is_forwarded() && api.on_controller == Some(Route::Local), "{key:?}");
             }
+        }
+    }
+
+    /// Formats a number with a comma between the groups of three digits.
+    fn grouped(number: usize) -> String {
+        match number / 1000 {
+            0 => number.to_string(),
+            thousands => format!("{},{:03}", grouped(thousands), number % 1000),
+        }
+    }
+
+    #[test]
+    fn documentation_states_the_limits_of_every_api() {
+        let line = |(key, api): (ApiKey, &Api)| {
+            let Limits { entries_max, bytes_max, placement } = api.limits;
+            let bytes = if bytes_max == ANY_SIZE { "any".to_owned() } else { (bytes_max / MIB).to_string() };
+            let thread = if placement == Placement::Inline { "inline" } else { "offloaded" };
+            format!("| {} | {} | {bytes} | {thread} |\n", key.name(), grouped(entries_max))
+        };
+        let table = format!("|---|--:|--:|---|\n{}\n", rows().map(line).collect::<String>());
+        assert!(
+            include_str!("../../../../docs/limits.md").contains(&table),
+            "docs/limits.md must have:\n{table}"
+        );
+    }
+
+    #[test]
+    fn forwarded_requests_are_offloaded_and_fit_into_an_envelope() {
+        let envelope = row(ApiKey::Envelope).unwrap().limits;
+        for (key, api) in rows().filter(|(_, api)| api.on_broker == Some(Route::Forward)) {
+            let Limits { bytes_max, placement, .. } = api.limits;
+            assert!(placement == Placement::Offloaded && bytes_max < envelope.bytes_max, "{key:?}");
         }
     }
 

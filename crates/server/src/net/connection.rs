@@ -2,9 +2,10 @@
 //!
 //! Produce requests are pipelined. The next one is dispatched while earlier ones wait for their acknowledgement, and
 //! the shards process all requests from one socket read together. Any other request waits until all earlier responses
-//! are ready, which matches the behaviour of Apache Kafka.
+//! are ready, which matches the behaviour of Apache Kafka. So does a produce request with thousands of partitions.
 
 use std::collections::VecDeque;
+use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::mem;
@@ -17,22 +18,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
 use ottla_protocol::records::embedded::DefaultPrincipalData;
-use ottla_protocol::{ApiKey, Decoder, RequestHeader, Str};
-use ottla_transport::{Connection, Received};
+use ottla_protocol::{ApiKey, Decoder, Str};
+use ottla_transport::{Connection, FrameError, Received};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::stopping::Stopping;
-use crate::api::pipeline::{self, Admission};
+use super::unsent::{NotReading, Unsent};
+use crate::api::limits;
+use crate::api::pipeline::{self, Admission, Started};
 use crate::api::{
     self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
 };
 
 /// The maximum number of pending produce requests per connection.
 const PIPELINED_MAX: usize = 128;
-/// The amount of unsent response data at which the connection stops reading requests from a slow client.
-const OUTGOING_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// The number of entries in pending produce requests at which the connection stops reading requests.
+const PIPELINED_ENTRIES_MAX: usize = 16_384;
+/// The time after which a connection that is validating produce requests lets other connections run.
+const TURN_MS: i64 = 10;
 
 /// The interval for checking that a large request makes progress while other connections wait for its reserved memory.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -51,12 +56,14 @@ pub async fn serve(
 ) {
     let mut session = Session {
         connection,
+        unsent: Unsent::new(&listener.capacity().responses),
         peer,
         listener,
         principal: api::anonymous(),
         client_id: None,
         heartbeat_broker: None,
         pending: VecDeque::new(),
+        pending_entries: 0,
         completed: Arc::new(Notify::new()),
         more_received: Arc::new(Notify::new()),
     };
@@ -68,6 +75,9 @@ pub async fn serve(
             if error.kind() == io::ErrorKind::InvalidData {
                 let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, session.finish()).await;
             }
+            if error.get_ref().is_some_and(is_limit) {
+                limits::warn(None, peer, session.client_id.as_deref(), &error);
+            }
             debug!(%peer, %error, "connection closed");
         }
     }
@@ -76,8 +86,14 @@ pub async fn serve(
     }
 }
 
+/// Returns whether the error is one of the limits that the connection itself enforces.
+fn is_limit(error: &(dyn Error + Send + Sync + 'static)) -> bool {
+    error.is::<NotReading>() || matches!(error.downcast_ref(), Some(FrameError::TooLarge { .. }))
+}
+
 struct Session {
     connection: Connection,
+    unsent: Unsent,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
     /// Every listener is PLAINTEXT, so this is always `User:ANONYMOUS`.
@@ -87,6 +103,8 @@ struct Session {
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
     pending: VecDeque<PendingProduce>,
+    /// The sum of the entries of `pending`.
+    pending_entries: usize,
     /// Notified when a request in `pending` completes on another thread.
     completed: Arc<Notify>,
     /// Notified when more data arrives while a fetch is waiting.
@@ -124,7 +142,7 @@ impl Session {
                 poll_fn(|cx| {
                     // Send before receiving, because the peer may be waiting for a response.
                     let unsent = self.connection.outgoing().len();
-                    if let Poll::Ready(result) = self.connection.poll_flush(cx) {
+                    if let Poll::Ready(result) = self.unsent.poll_send(&mut self.connection, cx) {
                         result?;
                     }
                     is_active |= self.connection.outgoing().len() < unsent;
@@ -192,17 +210,20 @@ impl Session {
 
     /// Returns whether the pending and unsent responses leave room for more requests.
     fn takes_more(&mut self) -> bool {
-        self.pending.len() < PIPELINED_MAX && self.connection.outgoing().len() < OUTGOING_BYTES_MAX
+        self.pending.len() < PIPELINED_MAX
+            && self.pending_entries < PIPELINED_ENTRIES_MAX
+            && self.unsent.has_room(&mut self.connection)
     }
 
     /// Dispatches the complete frames in the buffer while there is room, and queues the responses that are ready.
     async fn take_frames(&mut self) -> io::Result<()> {
         self.queue_completed()?;
         let mut entered = self.pending.len();
+        let mut turn_began = None;
         while self.takes_more()
             && let Some(frame) = self.connection.next_frame()?
         {
-            let (context, mut body) = self.parse(frame)?;
+            let (mut context, mut body) = self.parse(frame)?;
             let mut drop_response = false;
             if let Some(intervention) = pipeline::intervene(&self.listener, &context, &body) {
                 self.enter_shards(entered);
@@ -228,17 +249,30 @@ impl Session {
                     }
                 }
             }
-            let admission = pipeline::admit(&self.listener, &context)?;
+            let admission = pipeline::admit(&self.listener, &context, &body)?;
             if admission.is_pipelined() {
-                let pending =
-                    pipeline::start_produce(&self.listener, admission, context, body, &self.completed)?;
-                self.pending.push_back(pending);
-                if drop_response {
-                    self.enter_shards(entered);
-                    self.wait_for_pending().await?;
-                    return Err(closed_by_hook());
+                match pipeline::start_produce(&self.listener, admission, context, body, &self.completed)? {
+                    Started::Large(returned, rewound) => (context, body) = (returned, rewound),
+                    Started::Pending(mut pending) => {
+                        let turn_ms = pending.began() - *turn_began.get_or_insert(pending.began());
+                        if pending.has_deferred() || turn_ms > TURN_MS {
+                            self.enter_shards(entered);
+                            (entered, turn_began) = (self.pending.len(), None);
+                            match pending.has_deferred() {
+                                true => pipeline::continue_produce(&self.listener, &mut pending).await,
+                                false => tokio::task::yield_now().await,
+                            }
+                        }
+                        self.pending_entries += pending.entries();
+                        self.pending.push_back(pending);
+                        if drop_response {
+                            self.enter_shards(entered);
+                            self.wait_for_pending().await?;
+                            return Err(closed_by_hook());
+                        }
+                        continue;
+                    }
                 }
-                continue;
             }
             self.enter_shards(entered);
             self.wait_for_pending().await?;
@@ -251,6 +285,8 @@ impl Session {
                 return Err(closed_by_hook());
             }
             self.queue(response);
+            // One read can yield thousands of requests that never wait.
+            tokio::task::coop::consume_budget().await;
         }
         // Under load, other connections have batches too. Yield, so that the first task to resume writes them together.
         if self.pending.len() > entered + 1 {
@@ -260,7 +296,8 @@ impl Session {
         self.queue_completed()
     }
 
-    /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile.
+    /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile, and
+    /// the request is abandoned if the node needs their memory.
     ///
     /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
     /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
@@ -270,7 +307,7 @@ impl Session {
         mut context: RequestContext,
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
-        let Self { connection, listener, more_received, .. } = self;
+        let Self { connection, unsent, listener, more_received, .. } = self;
         let mut reads_ahead = context.api_key == ApiKey::Fetch;
         if reads_ahead {
             context.more_received = Some(Arc::clone(more_received));
@@ -280,8 +317,12 @@ impl Session {
             if let Poll::Ready(response) = handling.as_mut().poll(cx) {
                 return Poll::Ready(response.map_err(io::Error::from));
             }
-            // Ignore a flush error here. It recurs when the response is sent.
-            let _ = connection.poll_flush(cx);
+            // Ignore other errors here. They recur when the response is sent.
+            if let Poll::Ready(Err(error)) = unsent.poll_send(connection, cx)
+                && error.get_ref().is_some_and(is_limit)
+            {
+                return Poll::Ready(Err(error));
+            }
             if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
                 reads_ahead = false;
                 if matches!(more, Ok(Received::Closed)) {
@@ -296,7 +337,7 @@ impl Session {
 
     fn parse(&mut self, frame: Bytes) -> Result<(RequestContext, Decoder), Rejected> {
         let mut body = Decoder::new(frame);
-        let (api_key, header) = RequestHeader::decode_frame(&mut body)?;
+        let (api_key, header) = limits::decode_header(&mut body, self.peer)?;
         // Keep one copy of the client id instead of a slice that retains the frame.
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(Str::from);
@@ -325,6 +366,7 @@ impl Session {
     /// Queues the responses of the oldest produce requests that are complete.
     fn queue_completed(&mut self) -> io::Result<()> {
         while let Some(pending) = self.pending.pop_front_if(|pending| pending.is_complete()) {
+            self.pending_entries -= pending.entries();
             if let Some(response) = pipeline::finish_produce(pending)? {
                 self.queue(response);
             }
@@ -341,7 +383,7 @@ impl Session {
             let completed = Arc::clone(&self.completed);
             let mut completed = pin!(completed.notified());
             poll_fn(|cx| {
-                if let Poll::Ready(result) = self.connection.poll_flush(cx) {
+                if let Poll::Ready(result) = self.unsent.poll_send(&mut self.connection, cx) {
                     result?;
                 }
                 completed.as_mut().poll(cx).map(io::Result::Ok)
@@ -351,12 +393,12 @@ impl Session {
     }
 
     fn queue(&mut self, response: EncodedResponse) {
-        response.append_to(self.connection.outgoing());
+        self.unsent.queue(&mut self.connection, response);
     }
 
     /// Completes the pending requests and sends all responses before the connection closes.
     async fn finish(&mut self) -> io::Result<()> {
         self.wait_for_pending().await?;
-        self.connection.flush().await
+        poll_fn(|cx| self.unsent.poll_send(&mut self.connection, cx)).await
     }
 }

@@ -19,6 +19,7 @@ mod quorum_damage;
 mod reconcile;
 mod replicas;
 mod replication;
+mod request_limits;
 mod rpc;
 mod storage;
 mod tiered_topics;

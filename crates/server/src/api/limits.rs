@@ -1,0 +1,90 @@
+//! The limits on one request, and the rejection of a request that exceeds them. The API table sets them per API, and
+//! `docs/limits.md` states them.
+//!
+//! A request is measured in bytes and in entries; see [`Decoder::entries`]. The time and memory that a handler needs
+//! are proportional to the entries, apart from the state that it returns.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::net::SocketAddr;
+
+use ottla_model::{ErrorCode, Millis};
+use ottla_protocol::error_response::top_level_error;
+use ottla_protocol::{ApiKey, DecodeErrorKind, Decoder, RequestHeader};
+use ottla_runtime::clock;
+use parking_lot::Mutex;
+
+use super::context::RequestContext;
+use super::response::{EncodedResponse, OverLimit, Rejected};
+
+/// The most entries of a request that runs on a network thread. Handling them takes a few milliseconds.
+pub const INLINE_ENTRIES_MAX: usize = 2_000;
+/// The most bytes of a request that runs on a network thread. Produce limits its time instead.
+pub const INLINE_BYTES_MAX: usize = 1 << 20;
+/// The most entries of a request header, or of a principal in an Envelope.
+pub const HEADER_ENTRIES_MAX: usize = 1_000;
+
+/// The minimum interval between the warnings for one API. Rejected clients retry.
+const WARNING_INTERVAL_MS: i64 = 10_000;
+
+/// The limits of one API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    pub entries_max: usize,
+    /// The limit on the request's body. `socket.request.max.bytes` also applies.
+    pub bytes_max: usize,
+    /// Where a small request runs. A large one is always offloaded.
+    pub placement: Placement,
+}
+
+/// The kind of thread that runs a handler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// The network thread of the connection.
+    Inline,
+    /// A thread that serves no connections meanwhile.
+    Offloaded,
+}
+
+/// Decodes the header of a request that `peer` sent, directly or through a broker.
+pub fn decode_header(frame: &mut Decoder, peer: SocketAddr) -> Result<(ApiKey, RequestHeader), Rejected> {
+    frame.limit_entries(HEADER_ENTRIES_MAX);
+    RequestHeader::decode_frame(frame).map_err(|error| {
+        if error.kind() != DecodeErrorKind::TooManyElements {
+            return error.into();
+        }
+        let over = OverLimit::HeaderEntries { count: frame.entries(), limit: HEADER_ENTRIES_MAX };
+        frame.rewind(0);
+        warn(frame.i16().ok().and_then(ApiKey::from_i16), peer, None, &over);
+        over.into()
+    })
+}
+
+/// Rejects a request with INVALID_REQUEST if its response has a top-level error code, and otherwise closes the
+/// connection. An error for each entry would cost as much as the request itself.
+pub fn reject(context: &RequestContext, over: OverLimit) -> Result<EncodedResponse, Rejected> {
+    let (key, version, code) = (context.api_key, context.api_version, ErrorCode::InvalidRequest);
+    warn_of(context, &over);
+    // Clients would read a Metadata response without brokers as the state of the cluster.
+    let response = top_level_error(key, version, context.correlation_id, code, &over.to_string())
+        .filter(|_| key != ApiKey::Metadata);
+    response.map(EncodedResponse::from_bytes).ok_or(over.into())
+}
+
+/// Logs that a request has exceeded a limit, unless another request of its API did so recently.
+pub fn warn_of(context: &RequestContext, reason: &dyn Display) {
+    warn(Some(context.api_key), context.peer, context.client_id.as_deref(), reason);
+}
+
+/// As [`warn_of`], for a client whose request may be unknown.
+pub fn warn(key: Option<ApiKey>, peer: SocketAddr, client_id: Option<&str>, reason: &dyn Display) {
+    static WARNED: Mutex<BTreeMap<Option<ApiKey>, Millis>> = Mutex::new(BTreeMap::new());
+    let (mut warned, now) = (WARNED.lock(), clock::steady());
+    if warned.get(&key).is_some_and(|last| (0..WARNING_INTERVAL_MS).contains(&(now - *last))) {
+        return;
+    }
+    warned.insert(key, now);
+    drop(warned);
+    let client_id = client_id.map(|id| &id[..id.floor_char_boundary(200)]);
+    tracing::warn!(%peer, client_id, api = key.map(ApiKey::name), "a client reached a limit: {reason}");
+}
