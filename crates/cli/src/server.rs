@@ -12,7 +12,8 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
 use ottla_commit_log::RealDisk;
-use ottla_server::config::{self, ServerConfig};
+use ottla_runtime::memory;
+use ottla_server::config::{self, MemoryBudgets, ServerConfig};
 use ottla_server::environment::Environment;
 use ottla_server::node::RunningNode;
 use ottla_server::storage;
@@ -59,7 +60,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
     overrides: &[String],
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
-    let (config, warnings) = config::load(file, overrides)?;
+    let (mut config, warnings) = config::load(file, overrides)?;
     for warning in warnings {
         warn!("{warning}");
     }
@@ -67,7 +68,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
     if file.is_none() && storage::format_if_new(&RealDisk, &config)? {
         info!("formatted the log directory for a new single-node cluster");
     }
-    let runtime = start_runtime("ottla", network_threads(&config))?;
+    let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
     let environment =
         Environment { quorum_runtime: Some(quorum_runtime.handle().clone()), ..Environment::default() };
@@ -98,11 +99,28 @@ fn start_runtime(name: &str, threads: usize) -> Result<Runtime> {
         .context("start the runtime")
 }
 
-/// Returns the number of network threads: half the processors, because the kernel needs as much time for the
-/// connections. Waking another thread for each record costs more than it gains.
-fn network_threads(config: &ServerConfig) -> usize {
+/// Fills in the memory limit of the process unless one is configured, and logs what is derived from the machine.
+/// Returns the number of network threads.
+fn size_for_machine(config: &mut ServerConfig) -> usize {
+    let layers = config.layers();
+    let resources = &mut config.resources;
+    let source = match (resources.memory_bytes, memory::limit()) {
+        (Some(_), _) => "memory.limit.bytes",
+        (None, Some(limit)) => {
+            resources.memory_bytes = Some(limit.bytes);
+            limit.source
+        }
+        (None, None) => "assumed",
+    };
+    let budgets = MemoryBudgets { cleaner: resources.cleaner_bytes(&layers), ..resources.budgets() };
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    (processors / 2).clamp(1, config.network.threads_max.unwrap_or(usize::MAX))
+    let threads = resources.request_threads(processors);
+    let memory_mib = resources.memory_bytes() >> 20;
+    info!("network threads: {threads}, processors: {processors}, memory: {memory_mib} MiB ({source})");
+    for line in budgets.summary() {
+        info!("{line}");
+    }
+    threads
 }
 
 async fn serve<Stop: Future<Output = &'static str>>(
