@@ -283,7 +283,10 @@ impl Node {
                 ]);
             }
             Implementation::Ottla => {
-                words.extend([artifacts::ottla_binary()?.display().to_string(), "server".into()])
+                words.extend([artifacts::ottla_binary()?.display().to_string(), "server".into()]);
+                if let Ok(threads) = std::env::var("E2E_THREADS") {
+                    words.extend(["--override".into(), format!("num.request.threads={threads}")]);
+                }
             }
         }
         let mut command = process::bound(&words[0]);

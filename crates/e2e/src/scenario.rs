@@ -317,9 +317,10 @@ fn without_apis(output: &str, names: &str) -> String {
     offered.map(|line| line.trim_end_matches(',')).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns whether a line depends on the JVM and not on the node, or shows the one config that only Ottla has.
+/// Returns whether a line depends on the JVM and not on the node, or shows a config that only Ottla has.
 fn noise(line: &str) -> bool {
     line.trim_start().starts_with("acks.durability=")
+        || line.trim_start().starts_with("num.request.threads=")
         || line.starts_with("\tat ")
         || line.starts_with("\t... ")
         || line.starts_with("SLF4J")
