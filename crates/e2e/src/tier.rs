@@ -16,6 +16,8 @@ pub enum Need {
     Root,
     /// A client that compiles librdkafka, which takes minutes.
     LibrdkafkaBuild,
+    /// An optimised node, for a test of its CPU time.
+    ReleaseBuild,
 }
 
 impl fmt::Display for Need {
@@ -24,6 +26,7 @@ impl fmt::Display for Need {
             Need::ApacheKafka => "a live Apache Kafka",
             Need::Root => "root",
             Need::LibrdkafkaBuild => "a build of librdkafka",
+            Need::ReleaseBuild => "a release build",
         })
     }
 }

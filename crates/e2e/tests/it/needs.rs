@@ -1,6 +1,6 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
-use ottla_e2e::tier::Need::{self, ApacheKafka, LibrdkafkaBuild, Root};
+use ottla_e2e::tier::Need::{self, ApacheKafka, LibrdkafkaBuild, ReleaseBuild, Root};
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
 pub const NEEDS: &[(&str, Need)] = &[
@@ -32,6 +32,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),
+    ("hostile::limits_*", ReleaseBuild),
     ("operations::migration", ApacheKafka),
 ];
 
