@@ -1,9 +1,12 @@
-//! Malformed input on live sockets. The node must respond or disconnect as Apache Kafka does, without affecting other
-//! clients.
+//! Malformed and oversized input on live sockets. The node must respond or disconnect, as Apache Kafka does if the
+//! input is malformed, without affecting other clients.
 
 mod batches;
+mod confined;
 mod crowd;
 mod frames;
+mod limits;
+mod oversized;
 
 use std::time::Duration;
 
@@ -22,6 +25,9 @@ pub const TESTS: &[Named] = &[
     ("batches", batches::batches),
     ("bombs", batches::bombs),
     ("crowd", crowd::crowd),
+    ("limits_of_every_api", limits::every_api),
+    ("limits_of_expensive_requests", limits::expensive_requests),
+    ("limits_of_many_clients", limits::many_clients),
 ];
 
 /// Bytes for a fresh connection, by what they show.
