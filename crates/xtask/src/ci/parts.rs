@@ -57,6 +57,7 @@ pub const PARTS: &[Part] = &[
     part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS], || {
         e2e::run(&e2e::Args { full: true, arguments: vec![] })
     }),
+    part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),
     part("schemas", Tiers::Full, &[&[Program("mvn"), Program("unzip")]], || {
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
     }),
@@ -75,6 +76,16 @@ pub const PARTS: &[Part] = &[
 fn format() -> Result<()> {
     run(&mut cargo("fmt --all --check"))?;
     run(&mut cargo("fmt --manifest-path fuzz/Cargo.toml --check"))
+}
+
+/// Runs the in-process nodes and the crash, fault and client suites with as many threads as a server has.
+fn eight_threads() -> Result<()> {
+    run(cargo("test --workspace --test it").env("TOKIO_WORKER_THREADS", "8"))?;
+    for suite in ["crashes::", "faults::", "failures::", "clients::", "clients_suite::"] {
+        let arguments = [suite, "--skip", "_apache"].map(String::from).into();
+        run(e2e::prepare(&e2e::Args { full: true, arguments })?.env("E2E_THREADS", "8"))?;
+    }
+    Ok(())
 }
 
 fn shellcheck() -> Result<()> {
