@@ -230,6 +230,12 @@ impl MetadataLoader {
         self.delta.as_ref().is_some_and(MetadataDelta::in_transaction)
     }
 
+    /// Returns the state after all loaded records, except those of an open transaction. The published image is older if
+    /// the records before that transaction were loaded together with its beginning.
+    pub fn loaded_image(&self) -> MetadataImage {
+        self.delta.as_ref().map_or_else(|| (*self.image).clone(), |delta| delta.apply(self.last))
+    }
+
     fn publish(&mut self) {
         let Some(delta) = self.delta.take_if(|delta| !delta.in_transaction()) else { return };
         let image = Arc::new(delta.apply(self.last));

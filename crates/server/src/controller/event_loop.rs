@@ -454,10 +454,9 @@ impl ControllerThread {
     fn activate(&mut self, now: Millis) -> Result<(), Fault> {
         let epoch = self.driver.raft().epoch();
         let end = self.driver.raft().end().offset;
-        let image = self.loader.image();
+        let image = self.loader.loaded_image();
         let open_transaction = self.loader.in_transaction();
         let seed = [self.seed[0], self.seed[1] ^ epoch.0 as u64];
-        let image = (**image).clone();
         let active = Active::new(
             now,
             epoch,
