@@ -27,7 +27,10 @@ impl AlterOperation {
     }
 }
 
-/// The list `base` after the entries of `edit` were appended or subtracted.
+/// Returns the list `base` with the entries of `edit` appended or subtracted.
+///
+/// As in Kafka, an empty `edit` is one empty entry, and only trailing commas are ignored. Appending an empty entry
+/// gives a list that fails validation.
 pub fn edit_list(base: &str, operation: AlterOperation, edit: &str) -> String {
     fn entries(text: &str) -> impl Iterator<Item = &str> {
         text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
@@ -35,7 +38,8 @@ pub fn edit_list(base: &str, operation: AlterOperation, edit: &str) -> String {
     let mut list: Vec<&str> = entries(base).collect();
     if operation == AlterOperation::Append {
         let mut known: HashSet<&str> = list.iter().copied().collect();
-        list.extend(entries(edit).filter(|entry| known.insert(entry)));
+        let appended = edit.trim_end_matches(',').split(',').map(str::trim);
+        list.extend(appended.filter(|entry| known.insert(entry)));
     } else {
         let removed: HashSet<&str> = entries(edit).collect();
         list.retain(|entry| !removed.contains(entry));
@@ -52,5 +56,11 @@ mod tests {
         assert_eq!(edit_list("", AlterOperation::Append, "compact"), "compact");
         assert_eq!(edit_list("delete", AlterOperation::Append, "compact,delete"), "delete,compact");
         assert_eq!(edit_list("delete,compact", AlterOperation::Subtract, "delete,x"), "compact");
+    }
+
+    #[test]
+    fn appending_keeps_empty_entries_except_after_a_trailing_comma() {
+        assert_eq!(edit_list("delete", AlterOperation::Append, ""), "delete,");
+        assert_eq!(edit_list("delete", AlterOperation::Append, "compact,"), "delete,compact");
     }
 }

@@ -162,9 +162,13 @@ impl Layers {
         listed.map(|def| self.describe_topic(overrides, def)).collect()
     }
 
-    /// Describes all configs of a group that are not internal.
+    /// Describes a group's configs: all that are not internal, and any others that are set on the group or the broker.
     pub fn describe_group_configs(&self, overrides: &ConfigMap) -> Vec<Described> {
-        all_group().filter(|def| !def.internal).map(|def| self.describe_group(overrides, def)).collect()
+        let listed = |def: &'static ConfigDef| {
+            let described = self.describe_group(overrides, def);
+            (!def.internal || described.source != ConfigSource::Default).then_some(described)
+        };
+        all_group().filter_map(listed).collect()
     }
 
     /// Describes a client metrics subscription.
