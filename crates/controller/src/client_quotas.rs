@@ -1,4 +1,4 @@
-//! Client quotas: what users, client ids and addresses may use.
+//! Client quotas of users, client ids and IP addresses.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -6,19 +6,19 @@ use std::collections::BTreeMap;
 use ottla_metadata::QuotaEntity;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::alter_client_quotas::{
-    AlterClientQuotasRequest, AlterClientQuotasRequestEntryData, AlterClientQuotasResponse,
-    AlterClientQuotasResponseEntityData, AlterClientQuotasResponseEntryData, OpData,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterClientQuotasResponseEntityData,
+    AlterClientQuotasResponseEntryData, OpData,
 };
 use ottla_protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
 
-use crate::outcome::code_and_message;
+use crate::outcome::{code_and_message, each_once};
 use crate::{Outcome, Rejection, State};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// Further from a whole number than this is a fraction.
+/// The largest fractional part that a value may have and still count as a whole number.
 const FRACTION_MIN: f64 = 1e-6;
 
 pub(crate) struct ClientQuotaControl<'a> {
@@ -28,13 +28,19 @@ pub(crate) struct ClientQuotaControl<'a> {
 impl ClientQuotaControl<'_> {
     pub fn alter(&self, request: &AlterClientQuotasRequest) -> Outcome<AlterClientQuotasResponse> {
         let mut records = Vec::new();
-        let entries = request.entries.iter().map(|entry| {
-            let result = self.alter_one(entry);
+        let with_entity = request.entries.iter().map(|entry| {
+            let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
+            (QuotaEntity::new(parts), &entry.ops)
+        });
+        let requested: Vec<_> = with_entity.collect();
+        let distinct = each_once(&requested, |(entity, _)| entity, "Each entity must appear at most once.");
+        let entries = distinct.map(|((entity, ops), is_once)| {
+            let result = is_once.and_then(|()| self.alter_one(entity, ops));
             let (error_code, error_message) = code_and_message(&result);
             records.extend(result.unwrap_or_default());
-            let entity = entry.entity.iter().map(|part| AlterClientQuotasResponseEntityData {
-                entity_type: part.entity_type.clone(),
-                entity_name: part.entity_name.clone(),
+            let entity = entity.parts().map(|(kind, name)| AlterClientQuotasResponseEntityData {
+                entity_type: kind.into(),
+                entity_name: name.map(Into::into),
             });
             AlterClientQuotasResponseEntryData { error_code, error_message, entity: entity.collect() }
         });
@@ -45,17 +51,15 @@ impl ClientQuotaControl<'_> {
         Outcome::new(records, response)
     }
 
-    fn alter_one(&self, entry: &AlterClientQuotasRequestEntryData) -> Result<Vec<MetadataRecord>, Rejection> {
-        let parts = entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref()));
-        let entity = QuotaEntity::new(parts);
-        let keys = keys_of(&entity)?;
+    fn alter_one(&self, entity: &QuotaEntity, ops: &[OpData]) -> Result<Vec<MetadataRecord>, Rejection> {
+        let keys = keys_of(entity)?;
         let mut changes: BTreeMap<&str, &OpData> = BTreeMap::new();
-        for op in &entry.ops {
+        for op in ops {
             if changes.insert(&op.key, op).is_some() {
                 return Err(invalid(format!("Duplicate quota key {}", op.key)));
             }
         }
-        let current = self.state.image.client_quotas.of(&entity);
+        let current = self.state.image.client_quotas.of(entity);
         let mut records = Vec::new();
         for (key, op) in changes {
             let known = current.and_then(|quotas| quotas.get(key));
@@ -124,7 +128,7 @@ fn keys_of(entity: &QuotaEntity) -> Result<&'static [Key], Rejection> {
     }
 }
 
-/// An address, or what could be a host's name: whether it resolves is not known here.
+/// Returns whether `name` is an IP address or has the syntax of a host name. The name is not resolved.
 fn is_host(name: &str) -> bool {
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')

@@ -1,10 +1,13 @@
 //! Brokers and controllers: registration, heartbeats, fencing, controlled shutdown.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use ottla_metadata::features::{KRAFT_VERSION, METADATA_VERSION};
 use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset, Uuid};
-use ottla_protocol::Str;
 use ottla_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::api::broker_registration::{
-    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
 };
 use ottla_protocol::api::controller_registration::ControllerRegistrationRequest;
 use ottla_protocol::records::metadata::{
@@ -18,9 +21,8 @@ use crate::heartbeats::{BrokerState, HeartbeatState, Heartbeats};
 use crate::replication::{BrokerChange, ReplicationControl};
 use crate::{Outcome, Rejection, State};
 
-const METADATA_VERSION: &str = "metadata.version";
-/// What a broker that names no metadata.version supports: the first one there was.
-const METADATA_VERSION_UNNAMED: i16 = 1;
+/// The ids of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
+const SECURITY_PROTOCOLS: RangeInclusive<i16> = 0..=3;
 
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;
@@ -36,6 +38,7 @@ impl ClusterControl<'_> {
         &self,
         now: Millis,
         request: &BrokerRegistrationRequest,
+        kraft_version: i16,
         next_offset: Offset,
     ) -> Result<Outcome<BrokerRegistrationResponse>, Rejection> {
         if *request.cluster_id != *self.state.config.cluster_id {
@@ -63,7 +66,15 @@ impl ClusterControl<'_> {
         if self.state.has_directories() {
             self.check_directories(id, &request.log_dirs)?;
         }
-        let features = self.check_features(&request.features)?;
+        let features = self.check_features(&request.features, kraft_version)?;
+        let end_points = endpoints(&request.listeners)?;
+        // A negative id would be taken for "no leader" or "no change" in partition records.
+        if id.0 < 0 {
+            return Err(Rejection::new(
+                ErrorCode::InvalidRegistration,
+                format!("Broker id {id} is negative"),
+            ));
+        }
 
         let mut records = Vec::new();
         if same_incarnation.is_none() {
@@ -79,16 +90,7 @@ impl ClusterControl<'_> {
             is_migrating_zk_broker: false,
             incarnation_id: request.incarnation_id,
             broker_epoch: epoch,
-            end_points: request
-                .listeners
-                .iter()
-                .map(|listener| BrokerEndpoint {
-                    name: listener.name.clone(),
-                    host: listener.host.clone(),
-                    port: listener.port,
-                    security_protocol: listener.security_protocol,
-                })
-                .collect(),
+            end_points,
             features,
             rack: request.rack.clone(),
             fenced: same_incarnation.is_none_or(|broker| broker.fenced),
@@ -120,38 +122,44 @@ impl ClusterControl<'_> {
         Ok(())
     }
 
-    /// Every finalized feature must be within what the broker supports.
-    fn check_features(&self, offered: &[Feature]) -> Result<Vec<BrokerFeature>, Rejection> {
-        let mut features: Vec<BrokerFeature> = offered
-            .iter()
-            .map(|feature| BrokerFeature {
-                name: feature.name.clone(),
-                min_supported_version: feature.min_supported_version,
-                max_supported_version: feature.max_supported_version,
-            })
-            .collect();
-        if !features.iter().any(|feature| *feature.name == *METADATA_VERSION) {
-            features.push(BrokerFeature {
-                name: Str::from(METADATA_VERSION),
-                min_supported_version: METADATA_VERSION_UNNAMED,
-                max_supported_version: METADATA_VERSION_UNNAMED,
-            });
-        }
-        for (name, level) in self.state.image.features.iter() {
-            let supported = features
-                .iter()
-                .find(|feature| *feature.name == *name)
-                .map_or((0, 0), |feature| (feature.min_supported_version, feature.max_supported_version));
-            if level < supported.0 || level > supported.1 {
-                let message = format!(
-                    "Unable to register because the broker does not support finalized version {level} of {name}. The \
-                     broker wants a version between {} and {}, inclusive.",
-                    supported.0, supported.1
-                );
-                return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+    /// Checks that the broker supports the level of every feature. A feature that is not finalized has level 0, and a
+    /// feature that the broker does not name is supported at level 0 only.
+    fn check_features(
+        &self,
+        offered: &[Feature],
+        kraft_version: i16,
+    ) -> Result<Vec<BrokerFeature>, Rejection> {
+        let finalized = &self.state.image.features;
+        let check = |name: &str, min: i16, max: i16| {
+            let level = if name == KRAFT_VERSION { kraft_version } else { finalized.level(name) };
+            if (min..=max).contains(&level) {
+                return Ok(());
             }
+            let message = format!(
+                "Unable to register because the broker does not support finalized version {level} of {name}. The \
+                 broker wants a version between {min} and {max}, inclusive."
+            );
+            Err(Rejection::new(ErrorCode::UnsupportedVersion, message))
+        };
+        for feature in offered {
+            check(&feature.name, feature.min_supported_version, feature.max_supported_version)?;
         }
-        Ok(features)
+        let is_offered = |name: &str| offered.iter().any(|feature| feature.name == name);
+        if !is_offered(METADATA_VERSION) {
+            let message = format!("Request features do not contain '{METADATA_VERSION}'");
+            return Err(Rejection::new(ErrorCode::InvalidRegistration, message));
+        }
+        for name in
+            finalized.iter().map(|(name, _)| name).chain([KRAFT_VERSION]).filter(|name| !is_offered(name))
+        {
+            check(name, 0, 0)?;
+        }
+        let feature = |feature: &Feature| BrokerFeature {
+            name: feature.name.clone(),
+            min_supported_version: feature.min_supported_version,
+            max_supported_version: feature.max_supported_version,
+        };
+        Ok(offered.iter().map(feature).collect())
     }
 
     /// The epoch a broker's request carries must be that of its registration.
@@ -300,6 +308,30 @@ impl ClusterControl<'_> {
         }
         Ok(vec![MetadataRecord::UnregisterController(UnregisterControllerRecord { controller_id: id.0 })])
     }
+}
+
+/// Converts a broker's listeners to the endpoints of its registration. If a name occurs twice, the last entry wins.
+///
+/// Errors: INVALID_REGISTRATION for an empty name or an unknown security protocol, which Apache Kafka nodes could not
+/// replay.
+fn endpoints(listeners: &[Listener]) -> Result<Vec<BrokerEndpoint>, Rejection> {
+    let last: BTreeMap<&str, usize> =
+        listeners.iter().enumerate().map(|(position, listener)| (listener.name.as_str(), position)).collect();
+    let mut endpoints = Vec::new();
+    for (position, Listener { name, host, port, security_protocol }) in listeners.iter().cloned().enumerate()
+    {
+        if name.is_empty() {
+            return Err(Rejection::new(ErrorCode::InvalidRegistration, "A listener has no name"));
+        }
+        if !SECURITY_PROTOCOLS.contains(&security_protocol) {
+            let message = format!("Unknown security protocol {security_protocol} in listener {name}");
+            return Err(Rejection::new(ErrorCode::InvalidRegistration, message));
+        }
+        if last[name.as_str()] == position {
+            endpoints.push(BrokerEndpoint { name, host, port, security_protocol });
+        }
+    }
+    Ok(endpoints)
 }
 
 fn change(id: NodeId, epoch: i64, set: impl FnOnce(&mut BrokerRegistrationChangeRecord)) -> MetadataRecord {

@@ -277,12 +277,14 @@ impl Controller {
         })
     }
 
+    /// Registers a broker. `kraft_version` is the quorum's current level, which the broker must support.
     pub fn register_broker(
         &self,
         now: Millis,
         request: &BrokerRegistrationRequest,
+        kraft_version: i16,
     ) -> Outcome<BrokerRegistrationResponse> {
-        self.cluster().register(now, request, self.next_offset).unwrap_or_else(|rejection| {
+        self.cluster().register(now, request, kraft_version, self.next_offset).unwrap_or_else(|rejection| {
             tracing::warn!(broker = request.broker_id, error = %rejection, "rejected a broker registration");
             Outcome::answer(BrokerRegistrationResponse {
                 error_code: rejection.code.code(),
@@ -348,6 +350,7 @@ impl Controller {
     ) -> Outcome<UnregisterControllerResponse> {
         let result = self.cluster().unregister_controller(NodeId(request.controller_id));
         let (error_code, error_message) = code_and_message(&result);
+        let error_message = Some(error_message.unwrap_or_default());
         let response = UnregisterControllerResponse { error_code, error_message, ..Default::default() };
         Outcome::new(result.unwrap_or_default(), response)
     }

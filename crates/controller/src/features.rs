@@ -37,24 +37,24 @@ pub struct FeatureOutcome {
 }
 
 impl FeatureControl<'_> {
-    /// All updates or none.
+    /// Applies all updates or none. If a feature is named twice, its last update applies.
     pub fn update(&self, request: &UpdateFeaturesRequest) -> FeatureOutcome {
         let mut proposed: BTreeMap<&str, i16> = self.state.image.features.iter().collect();
-        for update in &request.feature_updates {
+        let mut last: BTreeMap<&str, usize> = BTreeMap::new();
+        for (position, update) in request.feature_updates.iter().enumerate() {
             proposed.insert(&update.feature, update.max_version_level);
+            last.insert(&update.feature, position);
         }
-        let mut seen = Vec::new();
         let (mut records, mut kraft_version) = (Vec::new(), None);
-        for update in &request.feature_updates {
-            let result = if seen.contains(&&update.feature) {
-                let message = "Each feature must appear at most once.";
-                Err(Rejection::new(ErrorCode::InvalidRequest, message))
-            } else {
-                seen.push(&update.feature);
-                // Version 0 of the request has a flag where later ones have the type.
-                let upgrade_type = if update.allow_downgrade { SAFE_DOWNGRADE } else { update.upgrade_type };
-                self.update_one(&update.feature, update.max_version_level, upgrade_type, &proposed)
-            };
+        for (position, update) in request.feature_updates.iter().enumerate() {
+            if last[update.feature.as_str()] != position {
+                continue;
+            }
+            // Version 0 of the request has a flag instead of the type. The flag does not forbid an upgrade.
+            let is_downgrade =
+                update.allow_downgrade && update.max_version_level < self.level(&update.feature);
+            let upgrade_type = if is_downgrade { SAFE_DOWNGRADE } else { update.upgrade_type };
+            let result = self.update_one(&update.feature, update.max_version_level, upgrade_type, &proposed);
             match result {
                 Ok(Change::Records(more)) => records.extend(more),
                 Ok(Change::KRaftVersion(level)) => kraft_version = Some(level),
@@ -62,16 +62,26 @@ impl FeatureControl<'_> {
                 Err(rejection) => return failure(&rejection),
             }
         }
-        // Whether the voters can take another kraft.version, the quorum says.
+        // `kraft_version` is returned in either case, because the quorum validates it.
         if request.validate_only {
             records.clear();
         }
-        let results = request
-            .feature_updates
-            .iter()
-            .map(|update| UpdatableFeatureResult { feature: update.feature.clone(), ..Default::default() });
+        let results = request.feature_updates.iter().map(|update| UpdatableFeatureResult {
+            feature: update.feature.clone(),
+            error_code: 0,
+            error_message: Some(Str::from("NONE")),
+        });
         let response = UpdateFeaturesResponse { results: results.collect(), ..Default::default() };
         FeatureOutcome { outcome: Outcome::new(records, response), kraft_version }
+    }
+
+    /// Returns the finalized level of a feature, or 0 if it has none.
+    fn level(&self, name: &str) -> i16 {
+        match name {
+            METADATA_VERSION => self.state.metadata_version().0,
+            KRAFT_VERSION => self.kraft_version,
+            _ => self.state.image.features.level(name),
+        }
     }
 
     fn update_one(
@@ -85,11 +95,7 @@ impl FeatureControl<'_> {
         if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&upgrade_type) {
             return Err(invalid("The controller does not support the given upgrade type.".into()));
         }
-        let current = match name {
-            METADATA_VERSION => self.state.metadata_version().0,
-            KRAFT_VERSION => self.kraft_version,
-            _ => self.state.image.features.level(name),
-        };
+        let current = self.level(name);
         if level < 0 {
             return Err(invalid("A feature version cannot be less than 0.".into()));
         }

@@ -49,6 +49,8 @@ impl ReassignmentControl<'_> {
         }
         let response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: request.allow_replication_factor_change,
+            // Kafka sends an empty message instead of null if the request has no topics.
+            error_message: request.topics.is_empty().then(Str::default),
             responses,
             ..Default::default()
         };

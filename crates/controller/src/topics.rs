@@ -19,8 +19,8 @@ use crate::partition_change::ids;
 use crate::topic_names::MetricNames;
 use crate::{Outcome, Random, Rejection, State, placement, topic_names};
 
-/// The most partitions one request may create: they are one atomic batch.
-const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
+/// The most records that one request may write, because they are one atomic batch. Each partition takes one record.
+const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -36,19 +36,22 @@ impl TopicControl<'_> {
         names: &MetricNames,
         random: &mut Random,
     ) -> Outcome<CreateTopicsResponse> {
-        if self.partitions_wanted(request) > PARTITIONS_PER_REQUEST_MAX {
-            let rejection = Rejection::new(
-                ErrorCode::PolicyViolation,
-                "Excessively large number of partitions per request.",
-            );
+        let too_large = |message: &str| {
+            let rejection = Rejection::new(ErrorCode::PolicyViolation, message);
             let topics = request.topics.iter().map(|topic| rejected(&topic.name, &rejection)).collect();
-            return Outcome::answer(CreateTopicsResponse { topics, ..Default::default() });
+            Outcome::answer(CreateTopicsResponse { topics, ..Default::default() })
+        };
+        if self.partitions_wanted(request) > RECORDS_PER_REQUEST_MAX {
+            return too_large("Excessively large number of partitions per request.");
         }
         let mut records = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
             let result = is_once.and_then(|()| self.create_one(topic, names, &mut records, random));
             topics.push(result.unwrap_or_else(|rejection| rejected(&topic.name, &rejection)));
+        }
+        if records.len() > RECORDS_PER_REQUEST_MAX {
+            return too_large("Unable to perform excessively large batch operation.");
         }
         if request.validate_only {
             records.clear();
@@ -339,7 +342,7 @@ impl TopicControl<'_> {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(request.topics.len());
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
-            let room = PARTITIONS_PER_REQUEST_MAX.saturating_sub(records.len());
+            let room = RECORDS_PER_REQUEST_MAX.saturating_sub(records.len());
             let result = is_once.and_then(|()| self.create_partitions_of(topic, room, random));
             let (error_code, error_message) = code_and_message(&result);
             results.push(CreatePartitionsTopicResult { name: topic.name.clone(), error_code, error_message });

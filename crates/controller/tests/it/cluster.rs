@@ -95,7 +95,7 @@ impl Cluster {
             previous_broker_epoch: previous_epoch,
             ..Default::default()
         };
-        let outcome = self.controller.register_broker(self.now, &request);
+        let outcome = self.controller.register_broker(self.now, &request, 1);
         let response = self.perform(outcome);
         if response.error_code == 0 {
             self.epochs.insert(id, response.broker_epoch);

@@ -8,4 +8,5 @@ mod repeated_partitions;
 mod requests;
 mod scenario;
 mod tiered_topics;
+mod unusual_requests;
 mod world;

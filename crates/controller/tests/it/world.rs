@@ -168,7 +168,7 @@ impl World {
             previous_broker_epoch: previous,
             ..Default::default()
         };
-        let outcome = self.cluster.controller.register_broker(self.cluster.now, &request);
+        let outcome = self.cluster.controller.register_broker(self.cluster.now, &request, 1);
         if outcome.response.error_code == 0 {
             self.epochs.insert(id, outcome.response.broker_epoch);
         }

@@ -214,7 +214,9 @@ impl ControllerHandle {
         &self,
         request: BrokerRegistrationRequest,
     ) -> Result<BrokerRegistrationResponse, ControllerError> {
-        let decide = move |now, controller: &mut Controller| controller.register_broker(now, &request);
+        let kraft_version = self.kraft_version();
+        let decide =
+            move |now, controller: &mut Controller| controller.register_broker(now, &request, kraft_version);
         self.decide(Recipient::Broker, Atomicity::Splittable, decide).await
     }
 
