@@ -90,10 +90,11 @@ impl Join {
     }
 }
 
-/// Wraps a response, replacing a null protocol name with an empty one in versions that do not allow null.
+/// Wraps a response. As in Kafka, a missing or empty protocol name is null, or empty in versions that do not allow
+/// null.
 pub(crate) fn join_response(mut response: JoinGroupResponse, version: i16) -> Response {
-    if version <= PROTOCOL_NAME_NOT_NULL_UNTIL && response.protocol_name.is_none() {
-        response.protocol_name = Some(Str::default());
+    if response.protocol_name.as_ref().is_none_or(Str::is_empty) {
+        response.protocol_name = (version <= PROTOCOL_NAME_NOT_NULL_UNTIL).then(Str::default);
     }
     Response::JoinGroup(response)
 }

@@ -40,9 +40,11 @@ impl GroupCoordinator {
     }
 
     /// Lists the groups that match the case-insensitive filters. An unknown name matches no group, and an empty filter
-    /// matches all groups.
+    /// matches all groups. As in Kafka, spaces are allowed around a state, but not around a type.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
-        let matches = |filter: &[Str], name: &str| {
+        let states: Vec<&str> = request.states_filter.iter().map(|state| state.trim()).collect();
+        let types: Vec<&str> = request.types_filter.iter().map(Str::as_str).collect();
+        let matches = |filter: &[&str], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
         let mut listed = Vec::new();
@@ -54,7 +56,7 @@ impl GroupCoordinator {
                 }
                 Some(Body::Other(group)) => (group.kind.name(), group.state_name(), group.kind.name().into()),
             };
-            if matches(&request.states_filter, state) && matches(&request.types_filter, group_type) {
+            if matches(&states, state) && matches(&types, group_type) {
                 listed.push(ListedGroup {
                     group_id: group_id.clone(),
                     protocol_type,
