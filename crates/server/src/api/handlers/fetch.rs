@@ -14,7 +14,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fetch_reads::{
-    Files, TOPIC_ID_VERSION, diverging_epoch, failed, failed_partition, response_bytes_max,
+    Files, TOPIC_ID_VERSION, diverging_epoch, failed, failed_partition, failed_request, response_bytes_max,
+    unknown_partitions_last,
 };
 use super::leaders;
 use crate::api::context::RequestContext;
@@ -40,14 +41,14 @@ pub async fn handle(
     context: &RequestContext,
     mut request: FetchRequest,
 ) -> Reply<FetchResponse> {
-    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        return super::replica_fetch::handle(broker, context, request).await;
-    }
     let isolation = match request.isolation_level {
         READ_UNCOMMITTED => ReadLimit::HighWatermark,
         READ_COMMITTED => ReadLimit::LastStableOffset,
-        _ => return failed(ErrorCode::UnknownServerError),
+        _ => return failed_request(request, context.api_version, ErrorCode::UnknownServerError),
     };
+    if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        return super::replica_fetch::handle(broker, context, request).await;
+    }
     let rack = std::mem::take(&mut request.rack_id);
     let max_bytes = response_bytes_max(broker, &request);
     let limits = Limits {
@@ -94,7 +95,8 @@ pub async fn handle(
         }
     }
     let (session_id, responses) = broker.fetch_sessions.finish(plan, partitions);
-    let mut response = FetchResponse { session_id, responses, ..Default::default() };
+    let mut response =
+        FetchResponse { session_id, responses: unknown_partitions_last(responses), ..Default::default() };
     leaders::add_to_fetch_response(&broker.image(), context, &mut response);
     Reply { message: response, files }
 }

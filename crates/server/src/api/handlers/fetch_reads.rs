@@ -8,12 +8,13 @@ use ottla_commit_log::{FileHandle, LogView, ReadPart, ReadPlan};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::Records;
 use ottla_protocol::api::fetch::{
-    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, PartitionData,
+    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
 use ottla_transport::{FileRange, FileSource, SendFromFd};
 
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
+use crate::broker::fetch_session::{TopicKey, by_topic, targets_of};
 
 /// The first version that identifies topics by id.
 pub(super) const TOPIC_ID_VERSION: i16 = 13;
@@ -26,6 +27,32 @@ pub(super) fn response_bytes_max(broker: &Broker, request: &FetchRequest) -> u64
 /// Returns a response with a top-level error.
 pub(super) fn failed(error: ErrorCode) -> Reply<FetchResponse> {
     FetchResponse { error_code: error.code(), ..Default::default() }.into_reply()
+}
+
+/// Returns a response with a top-level error. As in Kafka, versions without topic ids repeat the error for each
+/// partition, because the oldest of them have no top-level error code.
+pub(super) fn failed_request(request: FetchRequest, version: i16, error: ErrorCode) -> Reply<FetchResponse> {
+    let mut reply = failed(error);
+    if version < TOPIC_ID_VERSION {
+        let targets = targets_of(request).into_iter();
+        reply.message.responses =
+            by_topic(targets.map(|it| (it.topic, failed_partition(it.request.partition, error))));
+    }
+    reply
+}
+
+/// Moves the partitions that do not exist to the end of a response, where Kafka lists them.
+pub(super) fn unknown_partitions_last(topics: Vec<FetchableTopicResponse>) -> Vec<FetchableTopicResponse> {
+    let is_unknown = |data: &PartitionData| data.error_code == ErrorCode::UnknownTopicOrPartition.code();
+    if topics.len() < 2 || !topics.iter().flat_map(|topic| &topic.partitions).any(is_unknown) {
+        return topics;
+    }
+    let all = topics.into_iter().flat_map(|topic| {
+        let key = TopicKey { id: topic.topic_id, name: topic.topic };
+        topic.partitions.into_iter().map(move |data| (key.clone(), data))
+    });
+    let (unknown, known): (Vec<_>, Vec<_>) = all.partition(|(_, data)| is_unknown(data));
+    by_topic(known.into_iter().chain(unknown))
 }
 
 /// Returns the epoch and end offset at which the fetcher's log diverges from this one, based on its last fetched epoch.
@@ -92,7 +119,10 @@ impl FileSource for LogFile {
 }
 
 pub(super) fn failed_partition(index: i32, error: ErrorCode) -> PartitionData {
+    // Kafka sends an empty list if the partition does not exist, and null for the errors of a read.
+    let is_unknown = matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
     PartitionData {
+        aborted_transactions: is_unknown.then(Vec::new),
         partition_index: index,
         error_code: error.code(),
         high_watermark: -1,
