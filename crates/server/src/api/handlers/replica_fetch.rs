@@ -103,7 +103,8 @@ impl Replica {
     fn of(broker: &Broker, id: NodeId, epoch: BrokerEpoch) -> Self {
         let image = broker.image();
         let known = image.cluster.broker(id);
-        let outdated = epoch.is_some() && known.is_some_and(|known| !known.fenced && known.epoch > epoch);
+        let outdated =
+            epoch != BrokerEpoch::NONE && known.is_some_and(|known| !known.fenced && known.epoch > epoch);
         Self { id, epoch, outdated }
     }
 }
