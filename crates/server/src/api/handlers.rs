@@ -44,6 +44,7 @@ pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 pub mod produce;
 pub mod quorum;
+mod repeats;
 mod replica_fetch;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;

@@ -23,3 +23,4 @@ mod request_limits;
 mod rpc;
 mod storage;
 mod tiered_topics;
+mod unusual_requests;

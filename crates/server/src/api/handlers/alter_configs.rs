@@ -1,5 +1,6 @@
 //! AlterConfigs (33): versions 0 to 2. The legacy API, which deletes every config that the request omits.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_metadata::configs::ConfigMap;
@@ -8,7 +9,9 @@ use ottla_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::incremental_alter_configs::{Checked, Rejection, alter, check_keys, target};
+use super::incremental_alter_configs::{
+    Checked, Rejection, alter, check_keys, check_type_at_controller, keep_last_of_each_key, target,
+};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::config::dynamic::check_broker_change;
@@ -28,9 +31,18 @@ pub mod at_controller {
     pub async fn handle(
         broker: &Arc<Broker>,
         _: &RequestContext,
-        request: AlterConfigsRequest,
+        mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
-        process(broker, request, |_, _| Checked::Forward).await
+        // A Kafka controller is more lenient than a broker: a key may be repeated, and null deletes it.
+        for resource in &mut request.resources {
+            keep_last_of_each_key(&mut resource.configs, |config| &config.name);
+            resource.configs.retain(|config| config.value.is_some());
+        }
+        let mut response =
+            process(broker, request, |_, resource| check_type_at_controller(resource.resource_type)).await;
+        let mut seen = HashSet::new();
+        response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
+        response
     }
 }
 

@@ -1,6 +1,5 @@
 //! AlterReplicaLogDirs (34): versions 1 and 2. Moves partitions between this broker's log directories.
 
-use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use ottla_protocol::api::alter_replica_log_dirs::{
     AlterReplicaLogDirsResponse,
 };
 
+use super::repeats;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -20,23 +20,20 @@ pub async fn handle(
     _: &RequestContext,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
-    let mut positions: HashMap<Str, usize> = HashMap::new();
-    for dir in request.dirs {
+    let targets = request.dirs.into_iter().flat_map(|dir| {
         let to = directory(broker, &dir.path);
-        for topic in dir.topics {
-            let partitions = topic.partitions.iter().map(|&partition_index| {
-                let started = to.and_then(|to| start(broker, &topic.name, partition_index, to));
-                let error_code = started.err().unwrap_or(ErrorCode::None).code();
-                AlterReplicaLogDirPartitionResult { partition_index, error_code }
-            });
-            let position = *positions.entry(topic.name.clone()).or_insert(results.len());
-            if position == results.len() {
-                let (topic_name, partitions) = (topic.name.clone(), Vec::new());
-                results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
-            }
-            results[position].partitions.extend(partitions);
-        }
+        let topics = dir.topics.into_iter();
+        topics.map(move |topic| (topic.name, topic.partitions.into_iter().map(move |index| (index, to))))
+    });
+    let mut results = Vec::new();
+    for (topic_name, targets) in repeats::merge(targets, repeats::keep_last) {
+        let partitions = targets.into_iter().map(|(partition_index, to)| {
+            let started = to.and_then(|to| start(broker, &topic_name, partition_index, to));
+            let error_code = started.err().unwrap_or(ErrorCode::None).code();
+            AlterReplicaLogDirPartitionResult { partition_index, error_code }
+        });
+        let partitions = partitions.collect();
+        results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
     }
     AlterReplicaLogDirsResponse { results, ..Default::default() }
 }

@@ -1,7 +1,7 @@
 //! ApiVersions (18): versions 0 to 5. Lists the API keys and versions that this listener serves, and the features.
 //!
 //! A request with an unknown version gets a version 0 response, so that every client can negotiate a common version.
-//! Version 5 checks that the client reached the intended node. See KIP-35, KIP-511 and KIP-584.
+//! Version 5 checks that the client reached the intended broker. See KIP-35, KIP-511 and KIP-584.
 
 use ottla_metadata::features::KRAFT_VERSION;
 use ottla_model::ErrorCode;
@@ -49,7 +49,8 @@ fn check(listener: &ListenerContext, context: &RequestContext, request: &ApiVers
         match (&request.cluster_id, request.node_id) {
             (None, -1) => {}
             (Some(cluster_id), node_id) if node_id != -1 => {
-                if **cluster_id != *node.cluster_id() || node_id != node.id().0 {
+                let is_other_node = **cluster_id != *node.cluster_id() || node_id != node.id().0;
+                if is_other_node && listener.kind == Listener::Broker {
                     return ErrorCode::RebootstrapRequired;
                 }
             }

@@ -5,6 +5,7 @@ use ottla_protocol::api::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
 };
 
+use super::decisions::within;
 use crate::api::context::RequestContext;
 use crate::controller::ControllerHandle;
 
@@ -14,12 +15,10 @@ pub async fn handle(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    controller.create_partitions(request).await.unwrap_or_else(|error| {
-        let failed = |name| CreatePartitionsTopicResult {
-            name,
-            error_code: error.error_code().code(),
-            error_message: Some(Str::from(error.to_string())),
-        };
+    let decided = within(request.timeout_ms, controller.create_partitions(request)).await;
+    decided.unwrap_or_else(|(error_code, error_message)| {
+        let failed =
+            |name| CreatePartitionsTopicResult { name, error_code, error_message: error_message.clone() };
         CreatePartitionsResponse { results: names.into_iter().map(failed).collect(), ..Default::default() }
     })
 }

@@ -3,6 +3,7 @@
 use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse};
 
+use super::decisions::within;
 use crate::api::context::RequestContext;
 use crate::controller::ControllerHandle;
 
@@ -12,11 +13,12 @@ pub async fn handle(
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    controller.create_topics(request).await.unwrap_or_else(|error| {
+    let decided = within(request.timeout_ms, controller.create_topics(request)).await;
+    decided.unwrap_or_else(|(error_code, error_message)| {
         let failed = |name| CreatableTopicResult {
             name,
-            error_code: error.error_code().code(),
-            error_message: Some(Str::from(error.to_string())),
+            error_code,
+            error_message: error_message.clone(),
             ..Default::default()
         };
         CreateTopicsResponse { topics: names.into_iter().map(failed).collect(), ..Default::default() }

@@ -1,6 +1,7 @@
 //! Requests that are passed to the controller unchanged. If the controller cannot process one, the response reports the
 //! reason in its error code and, if it has the field, its error message.
 
+use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
@@ -14,7 +15,9 @@ use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Broker
 use ottla_protocol::api::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
-use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use ottla_protocol::api::elect_leaders::{
+    ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
+};
 use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
@@ -23,19 +26,39 @@ use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, Un
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::api::context::RequestContext;
-use crate::controller::ControllerHandle;
+use crate::controller::{ControllerError, ControllerHandle};
 
-/// Declares one handler per entry. An entry names the controller's method and the error fields of the response.
+/// The error code and message of a request that the controller has not processed.
+type Failure = (i16, Option<Str>);
+
+/// Runs a controller request that has a timeout. A negative timeout has already expired, so nothing is changed.
+pub(super) async fn within<R>(
+    timeout_ms: i32,
+    decision: impl Future<Output = Result<R, ControllerError>>,
+) -> Result<R, Failure> {
+    if timeout_ms < 0 {
+        let message = Str::from(format!("The request's timeout of {timeout_ms} ms is negative."));
+        return Err((ErrorCode::RequestTimedOut.code(), Some(message)));
+    }
+    decision.await.map_err(|error| (error.error_code().code(), Some(Str::from(error.to_string()))))
+}
+
+/// Declares one handler per entry. An entry names the controller's method, the request's timeout field if Kafka honours
+/// it, and the error fields of the response.
 macro_rules! decisions {
-    ($($(#[$doc:meta])* $name:ident($request:ident) -> $response:ident { error_code $(, $message:ident)? };)*) => {$(
+    ($(
+        $(#[$doc:meta])*
+        $name:ident($request:ident $(, $timeout:ident)?) -> $response:ident { error_code $(, $message:ident)? };
+    )*) => {$(
         $(#[$doc])*
         pub mod $name {
             use super::*;
 
             pub async fn handle(controller: &ControllerHandle, _: &RequestContext, request: $request) -> $response {
-                controller.$name(request).await.unwrap_or_else(|error| $response {
-                    error_code: error.error_code().code(),
-                    $($message: Some(Str::from(error.to_string())),)?
+                let decided = within(0 $(+ request.$timeout)?, controller.$name(request)).await;
+                decided.unwrap_or_else(|failure| $response {
+                    error_code: failure.0,
+                    $($message: failure.1,)?
                     ..Default::default()
                 })
             }
@@ -49,7 +72,7 @@ decisions! {
     /// AlterPartition (56): versions 2 and 3. A leader requests an ISR change (KIP-497).
     alter_partition(AlterPartitionRequest) -> AlterPartitionResponse { error_code };
     /// AlterPartitionReassignments (45): versions 0 and 1.
-    alter_partition_reassignments(AlterPartitionReassignmentsRequest)
+    alter_partition_reassignments(AlterPartitionReassignmentsRequest, timeout_ms)
         -> AlterPartitionReassignmentsResponse { error_code, error_message };
     /// AssignReplicasToDirs (73): version 0. A broker reports the log directories of its replicas (KIP-858).
     assign_replicas_to_dirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse { error_code };
@@ -57,8 +80,6 @@ decisions! {
     register_broker(BrokerRegistrationRequest) -> BrokerRegistrationResponse { error_code };
     /// ControllerRegistration (70): version 0. A controller registers its endpoints and features (KIP-919).
     register_controller(ControllerRegistrationRequest) -> ControllerRegistrationResponse { error_code, error_message };
-    /// ElectLeaders (43): versions 0 to 2. Moves leadership to the preferred replica, or to any live replica.
-    elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse { error_code };
     /// ListPartitionReassignments (46): version 0.
     list_partition_reassignments(ListPartitionReassignmentsRequest)
         -> ListPartitionReassignmentsResponse { error_code, error_message };
@@ -68,4 +89,35 @@ decisions! {
     unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse { error_code, error_message };
     /// UpdateFeatures (57): versions 0 to 2. Raises and lowers finalized feature levels.
     update_features(UpdateFeaturesRequest) -> UpdateFeaturesResponse { error_code, error_message };
+}
+
+/// ElectLeaders (43): versions 0 to 2. Moves leadership to the preferred replica, or to any live replica.
+pub mod elect_leaders {
+    use super::*;
+
+    pub async fn handle(
+        controller: &ControllerHandle,
+        context: &RequestContext,
+        request: ElectLeadersRequest,
+    ) -> ElectLeadersResponse {
+        let requested = request.topic_partitions.clone().unwrap_or_default();
+        let decided = within(request.timeout_ms, controller.elect_leaders(request)).await;
+        decided.unwrap_or_else(|(error_code, error_message)| {
+            let failed = |partition_id| PartitionResult {
+                partition_id,
+                error_code,
+                error_message: error_message.clone(),
+            };
+            let results = requested.into_iter().map(|topic| ReplicaElectionResult {
+                topic: topic.topic,
+                partition_result: topic.partitions.into_iter().map(failed).collect(),
+            });
+            let replica_election_results: Vec<_> = results.collect();
+            // Version 0 has no top-level error code. If no partition reports the error either, the code stays set, so
+            // that encoding fails and closes the connection: an empty response would mean success.
+            let is_reported = context.api_version == 0 && !replica_election_results.is_empty();
+            let error_code = if is_reported { 0 } else { error_code };
+            ElectLeadersResponse { error_code, replica_election_results, ..Default::default() }
+        })
+    }
 }

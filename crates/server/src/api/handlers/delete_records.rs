@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
-    DeleteRecordsTopicResult,
+    DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::repeats;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::PartitionHandle;
@@ -24,29 +24,33 @@ pub async fn handle(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let offsets = request.topics.into_iter().map(|topic| {
+        (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, entry.offset)))
+    });
+    let requested = repeats::merge(offsets, repeats::keep_last);
     // Start the deletion on every partition before waiting for any replicas.
     let mut deleted = Vec::new();
-    for topic in &request.topics {
-        for partition in &topic.partitions {
-            deleted.push(delete(broker, &topic.name, partition).await);
+    for (name, offsets) in &requested {
+        for &(index, offset) in offsets {
+            deleted.push(delete(broker, name, index, offset).await);
         }
     }
     let mut deleted = deleted.into_iter();
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for (partition, deleted) in topic.partitions.iter().zip(&mut deleted) {
+    let mut topics = Vec::with_capacity(requested.len());
+    for (name, offsets) in requested {
+        let mut partitions = Vec::with_capacity(offsets.len());
+        for ((partition_index, _), deleted) in offsets.into_iter().zip(&mut deleted) {
             let low_watermark = match deleted {
                 Ok((handle, offset)) => wait_for_replicas(broker, &handle, offset, deadline).await,
                 Err(error) => Err(error),
             };
             partitions.push(DeleteRecordsPartitionResult {
-                partition_index: partition.partition_index,
+                partition_index,
                 low_watermark: low_watermark.unwrap_or(Offset::NONE).0,
                 error_code: low_watermark.err().unwrap_or(ErrorCode::None).code(),
             });
         }
-        topics.push(DeleteRecordsTopicResult { name: topic.name, partitions });
+        topics.push(DeleteRecordsTopicResult { name, partitions });
     }
     DeleteRecordsResponse { topics, ..Default::default() }
 }
@@ -79,14 +83,14 @@ async fn wait_for_replicas(
 async fn delete(
     broker: &Broker,
     topic: &str,
-    partition: &DeleteRecordsPartition,
+    index: i32,
+    offset: i64,
 ) -> Result<(Arc<PartitionHandle>, Offset), ErrorCode> {
-    let handle = broker.partitions.by_name(topic, partition.partition_index)?;
+    let handle = broker.partitions.by_name(topic, index)?;
     if handle.is_internal {
         return Err(ErrorCode::InvalidTopicException);
     }
     handle.check_leader_epoch(LeaderEpoch::NONE)?;
-    let offset = partition.offset;
     let deleted = handle.run(move |partition| {
         let config = partition.log.config();
         if config.cleanup_compact && !config.cleanup_delete {

@@ -1,10 +1,10 @@
 //! DeleteTopics (20): versions 1 to 6. By name, or from version 6 by id.
 
-use ottla_protocol::Str;
 use ottla_protocol::api::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 
+use super::decisions::within;
 use crate::api::context::RequestContext;
 use crate::controller::ControllerHandle;
 
@@ -18,12 +18,13 @@ pub async fn handle(
         .iter()
         .map(|name| DeleteTopicState { name: Some(name.clone()), ..Default::default() });
     let requested: Vec<DeleteTopicState> = by_name.chain(request.topics.iter().cloned()).collect();
-    controller.delete_topics(request).await.unwrap_or_else(|error| {
+    let decided = within(request.timeout_ms, controller.delete_topics(request)).await;
+    decided.unwrap_or_else(|(error_code, error_message)| {
         let failed = |topic: DeleteTopicState| DeletableTopicResult {
             name: topic.name,
             topic_id: topic.topic_id,
-            error_code: error.error_code().code(),
-            error_message: Some(Str::from(error.to_string())),
+            error_code,
+            error_message: error_message.clone(),
         };
         DeleteTopicsResponse { responses: requested.into_iter().map(failed).collect(), ..Default::default() }
     })

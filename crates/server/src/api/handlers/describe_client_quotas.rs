@@ -48,7 +48,12 @@ pub async fn handle(
             .map(|(key, value)| ValueData { key: key.as_ref().into(), value: *value })
             .collect(),
     });
-    DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
+    // Kafka sends an empty message instead of null here.
+    DescribeClientQuotasResponse {
+        error_message: Some(Str::EMPTY),
+        entries: Some(entries.collect()),
+        ..Default::default()
+    }
 }
 
 type Filter<'a> = BTreeMap<&'a str, Match<'a>>;

@@ -21,13 +21,24 @@ pub async fn handle(
     _: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    // As in Kafka, one resource of an unknown type fails all resources.
+    let has_unknown_type = request
+        .resources
+        .iter()
+        .any(|resource| ConfigResourceType::from_number(resource.resource_type).is_none());
+    // A result can be large, so identical entries share one.
     let mut seen = HashSet::new();
     let results = request
         .resources
         .iter()
-        .filter(|resource| seen.insert((resource.resource_type, &resource.resource_name)))
+        .filter(|resource| {
+            seen.insert((resource.resource_type, &resource.resource_name, &resource.configuration_keys))
+        })
         .map(|resource| {
-            let described = describe(broker, resource);
+            let described = match has_unknown_type {
+                true => Err((ErrorCode::InvalidRequest, UNKNOWN_TYPE.to_owned())),
+                false => describe(broker, resource),
+            };
             let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
             let keys: Option<HashSet<&str>> = keys.map(|keys| keys.iter().map(|key| &**key).collect());
             let wanted = |name: &str| keys.as_ref().is_none_or(|keys| keys.contains(name));

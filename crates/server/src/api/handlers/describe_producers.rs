@@ -1,13 +1,14 @@
 //! DescribeProducers (61): version 0. Lists the active producers of partitions.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_model::{ErrorCode, LeaderEpoch};
+use ottla_controller::invalid_topic_name;
+use ottla_model::{ErrorCode, LeaderEpoch, Uuid};
 use ottla_protocol::api::describe_producers::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
 
+use super::repeats::SeenPartitions;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
@@ -18,12 +19,18 @@ pub async fn handle(
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
-    let mut seen = HashSet::new();
-    for topic in request.topics {
+    let mut seen = SeenPartitions::default();
+    for mut topic in request.topics {
+        if !seen.retain_new(Uuid::ZERO, &topic.name, &mut topic.partition_indexes) {
+            continue;
+        }
+        let is_valid_name = invalid_topic_name(&topic.name).is_none();
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
-        let is_new = |index: &i32| seen.insert((topic.name.clone(), *index));
-        for index in topic.partition_indexes.into_iter().filter(is_new) {
-            let described = describe(broker, &topic.name, index).await;
+        for index in topic.partition_indexes {
+            let described = match is_valid_name {
+                true => describe(broker, &topic.name, index).await,
+                false => Err(ErrorCode::InvalidTopicException),
+            };
             partitions.push(PartitionResponse {
                 partition_index: index,
                 error_code: described.as_ref().err().copied().unwrap_or(ErrorCode::None).code(),

@@ -49,15 +49,52 @@ pub mod at_controller {
     pub async fn handle(
         broker: &Arc<Broker>,
         _: &RequestContext,
-        request: IncrementalAlterConfigsRequest,
+        mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        process(broker, request, |broker, resource, validate_only| {
-            match ConfigResourceType::from_number(resource.resource_type) {
-                Some(ConfigResourceType::BrokerLogger) => check(broker, resource, validate_only),
-                _ => Checked::Forward,
+        // A Kafka controller is more lenient than a broker: loggers and keys may be repeated, and setting null deletes.
+        let is_logger =
+            |it: &mut AlterConfigsResource| it.resource_type == ConfigResourceType::BrokerLogger as i8;
+        let of_logger = |resource: AlterConfigsResource| {
+            let (error_code, error_message) =
+                code_and_message(alter_loggers(broker, &resource, request.validate_only));
+            let AlterConfigsResource { resource_type, resource_name, .. } = resource;
+            AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
+        };
+        let of_loggers: Vec<_> = request.resources.extract_if(.., is_logger).map(of_logger).collect();
+        for resource in &mut request.resources {
+            keep_last_of_each_key(&mut resource.configs, |config| &config.name);
+            for config in resource.configs.iter_mut().filter(|config| config.value.is_none()) {
+                if config.config_operation == AlterOperation::Set as i8 {
+                    config.config_operation = AlterOperation::Delete as i8;
+                }
             }
-        })
-        .await
+        }
+        let check =
+            |_: &Broker, resource: &AlterConfigsResource, _| check_type_at_controller(resource.resource_type);
+        let mut response = process(broker, request, check).await;
+        let mut seen = HashSet::new();
+        response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
+        response.responses.extend(of_loggers);
+        response
+    }
+}
+
+/// Removes the entries of `configs` whose key occurs again later.
+pub(super) fn keep_last_of_each_key<C>(configs: &mut Vec<C>, key: impl Fn(&C) -> &Str) {
+    let mut seen = HashSet::new();
+    configs.reverse();
+    configs.retain(|config| seen.insert(key(config).clone()));
+    configs.reverse();
+}
+
+/// Rejects an unknown resource type on a controller listener, where the error differs from a broker's.
+pub(super) fn check_type_at_controller(resource_type: i8) -> Checked {
+    match ConfigResourceType::from_number(resource_type) {
+        Some(_) => Checked::Forward,
+        None => Checked::Done(Err((
+            ErrorCode::UnsupportedVersion,
+            format!("Unknown resource type {resource_type}."),
+        ))),
     }
 }
 
@@ -205,8 +242,8 @@ fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), 
     };
     for config in &resource.configs {
         let Some(operation) = AlterOperation::from_number(config.config_operation) else {
-            let message = format!("Unknown operation type {}", config.config_operation);
-            return Err((ErrorCode::UnknownServerError, message));
+            let message = format!("Unknown operations type {}", config.config_operation);
+            return Err((ErrorCode::InvalidRequest, message));
         };
         let value = config.value.as_deref().unwrap_or_default();
         apply_change(&mut after, &config.name, operation, value)

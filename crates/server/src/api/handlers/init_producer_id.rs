@@ -19,6 +19,9 @@ pub async fn handle(
         producer_epoch: -1,
         ..Default::default()
     };
+    if (request.producer_id == -1) != (request.producer_epoch == -1) {
+        return failed(ErrorCode::InvalidRequest);
+    }
     match &request.transactional_id {
         Some(id) if id.is_empty() => return failed(ErrorCode::InvalidRequest),
         // There is no transaction coordinator yet, so return an error that clients do not retry.

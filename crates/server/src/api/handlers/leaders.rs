@@ -47,6 +47,14 @@ pub fn leader(
     registration.listener(listener).map(|_| partition.leader).ok_or(ErrorCode::ListenerNotFound)
 }
 
+/// Converts the current leader epoch of a ListOffsets or OffsetForLeaderEpoch request. Unlike in Fetch, only -1 means
+/// that the client has none.
+///
+/// Errors: FENCED_LEADER_EPOCH for a lower value, which is older than the epoch of any leader.
+pub fn current_epoch(epoch: i32) -> Result<LeaderEpoch, ErrorCode> {
+    if epoch < LeaderEpoch::NONE.0 { Err(ErrorCode::FencedLeaderEpoch) } else { Ok(LeaderEpoch(epoch)) }
+}
+
 /// Returns the replicas whose broker is unreachable on `listener`, or whose log directory is offline.
 pub fn offline_replicas(
     image: &MetadataImage,

@@ -1,6 +1,5 @@
 //! ListOffsets (2): versions 1 to 11. Finds the offset of a log's start or end, its largest timestamp, or a given time.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_commit_log::{LogView, ReadLimit};
@@ -10,6 +9,7 @@ use ottla_protocol::api::list_offsets::{
     ListOffsetsTopicResponse,
 };
 
+use super::{leaders, repeats};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
@@ -21,7 +21,10 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
+/// The replica id of a client. Any other caller sees uncommitted records too.
+const CONSUMER: i32 = -1;
 /// The replica id of a debugging tool, which may query any replica.
 const DEBUGGING: i32 = -2;
 /// The first version whose clients know OFFSET_NOT_AVAILABLE.
@@ -39,45 +42,32 @@ pub async fn handle(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let limit = match (request.replica_id, request.isolation_level) {
-        (0.., _) => ReadLimit::LogEnd,
-        (_, READ_COMMITTED) => ReadLimit::LastStableOffset,
-        _ => ReadLimit::HighWatermark,
+        (CONSUMER, READ_UNCOMMITTED) => Ok(ReadLimit::HighWatermark),
+        (CONSUMER, READ_COMMITTED) => Ok(ReadLimit::LastStableOffset),
+        (_, READ_UNCOMMITTED | READ_COMMITTED) => Ok(ReadLimit::LogEnd),
+        _ => Err(ErrorCode::UnknownServerError),
     };
     let served = if request.replica_id == DEBUGGING { Served::ByAnyReplica } else { Served::ByLeader };
-    let topics = request
-        .topics
-        .into_iter()
-        .map(|topic| {
-            let mut times_named: HashMap<i32, usize> = HashMap::with_capacity(topic.partitions.len());
-            for partition in &topic.partitions {
-                *times_named.entry(partition.partition_index).or_default() += 1;
+    let requested = request.topics.into_iter().map(|topic| {
+        (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, Ok(entry))))
+    });
+    let mut topics = Vec::new();
+    for (name, entries) in repeats::merge(requested, |entry, _| *entry = Err(ErrorCode::InvalidRequest)) {
+        let partitions = entries.into_iter().map(|(partition_index, entry)| {
+            let found =
+                limit.and_then(|limit| list(broker, context.api_version, &name, &entry?, (limit, served)));
+            let (timestamp, offset, epoch) = found.unwrap_or(NOTHING);
+            ListOffsetsPartitionResponse {
+                partition_index,
+                error_code: found.err().unwrap_or(ErrorCode::None).code(),
+                timestamp: timestamp.0,
+                offset: offset.0,
+                leader_epoch: if context.api_version >= LEADER_EPOCH_VERSION { epoch.0 } else { -1 },
             }
-            let mut partitions: Vec<ListOffsetsPartitionResponse> = Vec::with_capacity(times_named.len());
-            for partition in &topic.partitions {
-                let index = partition.partition_index;
-                let found = match times_named.remove(&index) {
-                    Some(1) => list(broker, context.api_version, &topic.name, partition, (limit, served)),
-                    Some(_) => Err(ErrorCode::InvalidRequest),
-                    None => continue,
-                };
-                partitions.push(match found {
-                    Ok((timestamp, offset, epoch)) => ListOffsetsPartitionResponse {
-                        partition_index: index,
-                        timestamp: timestamp.0,
-                        offset: offset.0,
-                        leader_epoch: if context.api_version >= LEADER_EPOCH_VERSION { epoch.0 } else { -1 },
-                        ..Default::default()
-                    },
-                    Err(error) => ListOffsetsPartitionResponse {
-                        partition_index: index,
-                        error_code: error.code(),
-                        ..Default::default()
-                    },
-                });
-            }
-            ListOffsetsTopicResponse { name: topic.name.clone(), partitions }
-        })
-        .collect();
+        });
+        let partitions = partitions.collect();
+        topics.push(ListOffsetsTopicResponse { name, partitions });
+    }
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
@@ -100,7 +90,7 @@ fn list(
         return Err(ErrorCode::UnsupportedVersion);
     }
     let handle = broker.partitions.by_name(topic, partition.partition_index)?;
-    let leader_epoch = handle.check_epoch(LeaderEpoch(partition.current_leader_epoch), served)?;
+    let leader_epoch = handle.check_epoch(leaders::current_epoch(partition.current_leader_epoch)?, served)?;
     let view = handle.view();
     let latest = view.limit(limit);
     // A newly elected leader does not yet know how far the previous leader had committed.

@@ -20,6 +20,8 @@ use crate::broker::{Broker, internal_topics};
 const LIVE_REPLICAS_ONLY_VERSION: i16 = 0;
 /// The first version that reports a missing listener as LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION: i16 = 6;
+/// The first version with a top-level error code.
+const ERROR_CODE_VERSION: i16 = 13;
 /// The versions whose request has a topic id field but must identify topics by name.
 const IDS_NOT_ALLOWED_VERSIONS: std::ops::RangeInclusive<i16> = 10..=11;
 
@@ -38,24 +40,28 @@ pub async fn handle(
     if request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorized_operations::CLUSTER;
     }
-    let wanted = match request.topics {
+    let mut wanted = match request.topics {
         // Version 0 has no null list: an empty list requests all topics.
         Some(topics) if version > 0 || !topics.is_empty() => Some(topics),
         _ => None,
     };
     if let Some(topics) = &wanted
         && IDS_NOT_ALLOWED_VERSIONS.contains(&version)
+        && topics.iter().any(|topic| !topic.topic_id.is_zero() || topic.name.is_none())
+    {
+        return failed(topics, version, ErrorCode::InvalidRequest);
+    }
+    if let Some(topics) = &mut wanted
         && topics.iter().any(|topic| !topic.topic_id.is_zero())
     {
-        response.topics = topics.iter().map(|topic| failed_topic(topic, ErrorCode::InvalidRequest)).collect();
-        return response;
+        // As in Kafka, a request with topic ids ignores all names.
+        topics.retain(|topic| !topic.topic_id.is_zero());
+        topics.iter_mut().for_each(|topic| topic.name = None);
     }
     if let Some(topics) = &wanted
         && topics.iter().any(|topic| topic.topic_id.is_zero() && topic.name.is_none())
     {
-        response.topics =
-            topics.iter().map(|topic| failed_topic(topic, ErrorCode::UnknownServerError)).collect();
-        return response;
+        return failed(topics, version, ErrorCode::UnknownServerError);
     }
     response.brokers = leaders::brokers(&image, broker.context.node_id, &context.listener)
         .map(|(registration, listener)| MetadataResponseBroker {
@@ -107,6 +113,15 @@ pub async fn handle(
         broker.auto_topics.create_in_background(missing);
     }
     response
+}
+
+/// Returns the response to an invalid request, which says nothing about the cluster.
+fn failed(topics: &[MetadataRequestTopic], version: i16, error: ErrorCode) -> MetadataResponse {
+    MetadataResponse {
+        error_code: if version >= ERROR_CODE_VERSION { error.code() } else { 0 },
+        topics: topics.iter().map(|topic| failed_topic(topic, error)).collect(),
+        ..Default::default()
+    }
 }
 
 fn failed_topic(topic: &MetadataRequestTopic, error: ErrorCode) -> MetadataResponseTopic {

@@ -95,11 +95,13 @@ fn reject_unknown_topics(
             partition_index: partition.partition_index,
             error_code: if exists(partition.partition_index) { 0 } else { missing.code() },
         });
-        response.topics.push(OffsetCommitResponseTopic {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: partitions.collect(),
-        });
+        if known.is_none() || !topic.partitions.is_empty() {
+            response.topics.push(OffsetCommitResponseTopic {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            });
+        }
         topic.partitions.retain(|partition| exists(partition.partition_index));
         if let Some(known) = known {
             if version >= TOPIC_ID_VERSION {

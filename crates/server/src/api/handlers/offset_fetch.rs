@@ -1,6 +1,6 @@
 //! OffsetFetch (9): versions 1 to 10. Version 8 added multiple groups, and version 10 added topic ids.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_coordinator::group::Request;
@@ -14,6 +14,7 @@ use ottla_protocol::api::offset_fetch::{
 };
 
 use super::groups::{self, expect_response};
+use super::repeats::SeenPartitions;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -27,13 +28,13 @@ const TOPIC_ID_VERSION: i16 = 10;
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
-    request: OffsetFetchRequest,
+    mut request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let version = context.api_version;
     if version >= GROUPS_VERSION {
-        let mut seen = HashSet::new();
-        let groups = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
-        let fetched = groups.map(|group| fetch(broker, context, group, request.require_stable));
+        drop_repeated(&mut request.groups);
+        let fetched =
+            request.groups.into_iter().map(|group| fetch(broker, context, group, request.require_stable));
         return OffsetFetchResponse { groups: groups::all(fetched).await, ..Default::default() };
     }
     let topics = request.topics.map(|topics| {
@@ -44,8 +45,11 @@ pub async fn handle(
         });
         topics.collect::<Vec<_>>()
     });
-    let requested = topics.clone().unwrap_or_default();
-    let group = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() };
+    let mut groups =
+        vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() }];
+    drop_repeated(&mut groups);
+    let group = groups.remove(0);
+    let requested = group.topics.clone().unwrap_or_default();
     let group = fetch(broker, context, group, request.require_stable).await;
     if group.error_code != 0 && version < GROUP_ERROR_VERSION {
         let failed = |topic: OffsetFetchRequestTopics| OffsetFetchResponseTopics {
@@ -64,17 +68,26 @@ pub async fn handle(
     OffsetFetchResponse { topics, error_code: group.error_code, ..Default::default() }
 }
 
+/// Removes what earlier entries already request, because committed metadata can be large. The first entry of each group
+/// always remains.
+fn drop_repeated(groups: &mut Vec<OffsetFetchRequestGroup>) {
+    let mut with_all_topics = HashSet::new();
+    let mut seen: HashMap<Str, SeenPartitions> = HashMap::new();
+    groups.retain_mut(|group| {
+        let Some(topics) = &mut group.topics else { return with_all_topics.insert(group.group_id.clone()) };
+        let is_first = !seen.contains_key(&group.group_id);
+        let seen = seen.entry(group.group_id.clone()).or_default();
+        topics.retain_mut(|topic| seen.retain_new(topic.topic_id, &topic.name, &mut topic.partition_indexes));
+        is_first || !topics.is_empty()
+    });
+}
+
 async fn fetch(
     broker: &Arc<Broker>,
     context: &RequestContext,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    // Committed metadata can be large, so return each partition only once.
-    let mut seen = HashSet::new();
-    for topic in group.topics.iter_mut().flatten() {
-        topic.partition_indexes.retain(|index| seen.insert((topic.topic_id, topic.name.clone(), *index)));
-    }
     let by_id = context.api_version >= TOPIC_ID_VERSION;
     let unknown = if by_id { name_topics(&broker.image(), &mut group) } else { Vec::new() };
     if !by_id {

@@ -9,19 +9,15 @@ use ottla_protocol::api::offset_for_leader_epoch::{
     OffsetForLeaderTopicResult,
 };
 
+use super::leaders;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
-
-/// The replica id of a debugging tool, which may query any replica.
-const DEBUGGING: i32 = -2;
 
 pub async fn handle(
     broker: &Arc<Broker>,
     _: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let served = if request.replica_id == DEBUGGING { Served::ByAnyReplica } else { Served::ByLeader };
     let topics = request
         .topics
         .into_iter()
@@ -30,7 +26,7 @@ pub async fn handle(
                 .partitions
                 .iter()
                 .map(|partition| {
-                    let found = end_offset(broker, &topic.topic, partition, served);
+                    let found = end_offset(broker, &topic.topic, partition);
                     let (epoch, end) = found.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
                     EpochEndOffset {
                         error_code: found.err().unwrap_or(ErrorCode::None).code(),
@@ -50,10 +46,14 @@ fn end_offset(
     broker: &Broker,
     topic: &str,
     partition: &OffsetForLeaderPartition,
-    served: Served,
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let handle = broker.partitions.by_name(topic, partition.partition)?;
-    handle.check_epoch(LeaderEpoch(partition.current_leader_epoch), served)?;
-    let found = handle.view().end_offset_for_epoch(LeaderEpoch(partition.leader_epoch));
+    handle.check_leader_epoch(leaders::current_epoch(partition.current_leader_epoch)?)?;
+    let (view, epoch) = (handle.view(), LeaderEpoch(partition.leader_epoch));
+    let found = match epoch < LeaderEpoch::NONE {
+        // Only -1 means no epoch. A lower one ends where the first epoch of the log starts.
+        true => view.epochs().earliest().map(|first| (epoch, first.start_offset)),
+        false => view.end_offset_for_epoch(epoch),
+    };
     Ok(found.unwrap_or((LeaderEpoch::NONE, Offset::NONE)))
 }

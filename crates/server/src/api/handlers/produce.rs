@@ -16,7 +16,7 @@ use ottla_protocol::{Records, Str};
 use ottla_record::validate;
 use tokio::sync::Notify;
 
-use super::leaders;
+use super::{leaders, repeats};
 use crate::api::context::RequestContext;
 use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
@@ -124,33 +124,31 @@ pub fn start(
     pending
 }
 
-/// Keeps only the last entry of a partition that occurs more than once, as Apache Kafka does.
+/// Leaves one entry per topic that has partitions, and the last entry of each partition, as Apache Kafka does.
 fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
-    let count = topics.iter().map(|topic| topic.partition_data.len()).sum();
+    topics.retain(|topic| !topic.partition_data.is_empty());
+    let count: usize = topics.iter().map(|topic| topic.partition_data.len()).sum();
     if count < 2 {
         return;
     }
-    let mut seen = HashSet::with_capacity(count);
-    // The positions of the entries to remove, in reverse order.
-    let mut repeated = Vec::new();
-    for (at, topic) in topics.iter().enumerate().rev() {
-        for (place, data) in topic.partition_data.iter().enumerate().rev() {
-            if !seen.insert((topic.topic_id, &*topic.name, data.index)) {
-                repeated.push((at, place));
-            }
-        }
-    }
-    if repeated.is_empty() {
+    let mut seen = HashSet::with_capacity(topics.len() + count);
+    let has_no_repeats = topics.iter().all(|topic| {
+        // `None` stands for the topic's entry itself.
+        let mut entries = topic.partition_data.iter().map(|data| Some(data.index)).chain([None]);
+        entries.all(|entry| seen.insert((topic.topic_id, &*topic.name, entry)))
+    });
+    if has_no_repeats {
         return;
     }
-    for (at, topic) in topics.iter_mut().enumerate() {
-        let mut places = 0..;
-        topic.partition_data.retain(|_| {
-            let place = places.next().map(|place| (at, place));
-            repeated.pop_if(|last| Some(*last) == place).is_none()
-        });
-    }
-    topics.retain(|topic| !topic.partition_data.is_empty());
+    let entries = topics.drain(..).map(|topic| {
+        ((topic.topic_id, topic.name), topic.partition_data.into_iter().map(|data| (data.index, data)))
+    });
+    let merged = repeats::merge(entries, repeats::keep_last);
+    topics.extend(merged.into_iter().map(|((topic_id, name), partitions)| TopicProduceData {
+        name,
+        topic_id,
+        partition_data: partitions.into_iter().map(|(_, data)| data).collect(),
+    }));
 }
 
 /// Returns the error that fails every partition of the request, if any. Kafka checks the first batch of every partition
@@ -356,6 +354,6 @@ mod tests {
             topic("b", &[(0, b"7")]),
         ];
         drop_repeated(&mut topics);
-        assert_eq!(topics, [topic("a", &[(0, b"4")]), topic("a", &[(1, b"6")]), topic("b", &[(0, b"7")])]);
+        assert_eq!(topics, [topic("a", &[(0, b"4"), (1, b"6")]), topic("b", &[(0, b"7")])]);
     }
 }

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (27): versions 1 and 2. A transaction coordinator ends transactions in partitions that this broker
 //! leads. The coordinator retries markers that fail.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_commit_log::AppendOrigin;
@@ -14,6 +14,7 @@ use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::{Batch, ValidBatch};
 use tokio::sync::oneshot;
 
+use super::repeats::{self, Topic};
 use crate::api::context::RequestContext;
 use crate::broker::coordinator_runtime::MarkerTarget;
 use crate::broker::partition::AppendOutcome;
@@ -36,34 +37,64 @@ pub async fn handle(
     // Append all markers before waiting for any, so that one partition's followers do not delay the other partitions.
     let mut pushed = Vec::new();
     for marker in &request.markers {
-        for topic in &marker.topics {
-            let push = |partition| (partition, push(broker, marker, &topic.name, partition));
-            // Write one marker per partition, even if the request repeats the partition.
-            let partitions: BTreeSet<i32> = topic.partition_indexes.iter().copied().collect();
-            pushed.push((marker.producer_id, topic, partitions.into_iter().map(push).collect::<Vec<_>>()));
+        // Write one marker per partition, even if the request repeats the partition.
+        let named = marker
+            .topics
+            .iter()
+            .map(|topic| (topic.name.clone(), topic.partition_indexes.iter().map(|index| (*index, ()))));
+        for (name, partitions) in repeats::merge(named, repeats::keep_last) {
+            let push = |(index, ())| (index, push(broker, marker, &name, index));
+            let written: Vec<_> = partitions.into_iter().map(push).collect();
+            pushed.push((marker.producer_id, name, written));
         }
     }
     // The coordinator expects one result per producer.
-    let mut results: BTreeMap<i64, Vec<WritableTxnMarkerTopicResult>> = BTreeMap::new();
-    for (producer_id, topic, written) in pushed {
-        let mut partitions = Vec::with_capacity(written.len());
-        for (partition_index, written) in written {
+    let mut results: BTreeMap<i64, Vec<Topic<ErrorCode>>> = BTreeMap::new();
+    for (producer_id, name, written) in pushed {
+        let mut errors = Vec::with_capacity(written.len());
+        for (index, written) in written {
             let error = match written {
                 Ok(written) => written.await.unwrap_or(ErrorCode::NotLeaderOrFollower),
                 Err(error) => error,
             };
-            partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code: error.code() });
+            errors.push((index, error));
         }
-        let result = WritableTxnMarkerTopicResult { name: topic.name.clone(), partitions };
-        results.entry(producer_id).or_default().push(result);
+        results.entry(producer_id).or_default().push((name, errors));
     }
-    let result = |(producer_id, topics)| WritableTxnMarkerResult { producer_id, topics };
+    let result = |(producer_id, topics): (i64, Vec<Topic<ErrorCode>>)| {
+        let topics = repeats::merge(topics, repeats::keep_last).into_iter().map(topic_result).collect();
+        WritableTxnMarkerResult { producer_id, topics }
+    };
     WriteTxnMarkersResponse { markers: results.into_iter().map(result).collect() }
+}
+
+fn topic_result((name, errors): Topic<ErrorCode>) -> WritableTxnMarkerTopicResult {
+    let result = |(partition_index, error): (i32, ErrorCode)| WritableTxnMarkerPartitionResult {
+        partition_index,
+        error_code: error.code(),
+    };
+    WritableTxnMarkerTopicResult { name, partitions: errors.into_iter().map(result).collect() }
+}
+
+/// Checks what does not depend on the producer's state, in which both epochs are at least -1.
+///
+/// Errors: UNKNOWN_SERVER_ERROR without a producer id or epoch, INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED.
+fn check(marker: &WritableTxnMarker) -> Result<(), ErrorCode> {
+    if marker.producer_id == -1 || marker.producer_epoch == -1 {
+        Err(ErrorCode::UnknownServerError)
+    } else if marker.producer_epoch < -1 {
+        Err(ErrorCode::InvalidProducerEpoch)
+    } else if marker.coordinator_epoch < -1 {
+        Err(ErrorCode::TransactionCoordinatorFenced)
+    } else {
+        Ok(())
+    }
 }
 
 /// Appends the marker to a partition. The returned channel receives the result once the marker is replicated.
 ///
-/// Errors: those of an append, and NOT_LEADER_OR_FOLLOWER if the partition's group offsets are not loaded yet.
+/// Errors: those of [`check`] and of an append, and NOT_LEADER_OR_FOLLOWER if the partition's group offsets are not
+/// loaded yet.
 fn push(
     broker: &Arc<Broker>,
     marker: &WritableTxnMarker,
@@ -71,6 +102,7 @@ fn push(
     partition: i32,
 ) -> Result<oneshot::Receiver<ErrorCode>, ErrorCode> {
     let handle = broker.partitions.by_name(topic, partition)?;
+    check(marker)?;
     let producer_id = ProducerId(marker.producer_id);
     let result = if marker.transaction_result { TransactionResult::Commit } else { TransactionResult::Abort };
     let control = EndTxnMarker { result, coordinator_epoch: marker.coordinator_epoch };
