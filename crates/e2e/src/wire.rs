@@ -329,6 +329,9 @@ pub fn await_applied(bootstrap: &str) -> Result<()> {
     while committed.is_none() {
         ensure!(Instant::now() < deadline, "no broker reports the high watermark of the metadata log");
         committed = brokers.iter_mut().find_map(|broker| Some(broker.quorum().ok()?.high_watermark));
+        if committed.is_none() {
+            crate::cluster::pause();
+        }
     }
     for broker in &mut brokers {
         while Some(broker.applied()? + 1) < committed {
