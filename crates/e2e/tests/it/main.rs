@@ -8,6 +8,7 @@ mod commands;
 mod crashes;
 mod disk_changes;
 mod disks;
+mod differential;
 mod failures;
 mod faults;
 mod groups;
@@ -44,6 +45,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("scripts", scripts::TESTS),
     ("commands", commands::TESTS),
     ("groups", groups::TESTS),
+    ("differential", differential::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
     ("old_brokers", old_brokers::TESTS),

@@ -1,0 +1,221 @@
+//! The differential test: Ottla and Apache Kafka receive the same requests, and must respond in the same way.
+//!
+//! Every advertised API has a valid [sample](samples). It is sent to each listener that advertises the API, in the
+//! lowest and the highest version: unchanged, and with each of the [`mutations`] that its schema yields. Every case
+//! gets its own [fixtures]. The [outcomes](outcome) must match, except in the [`allowed`] cases.
+//!
+//! The full tier runs Apache Kafka and records its outcomes, and the standard tier compares Ottla with that recording.
+//! `E2E_APIS=Fetch,Metadata` restricts a run to these APIs. `target/e2e/differential` receives the report, and the
+//! complete responses of each broker.
+
+mod allowed;
+mod codec;
+mod fixtures;
+mod mutations;
+mod outcome;
+mod report;
+mod samples;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use ottla_e2e::node::Implementation;
+use ottla_e2e::{artifacts, recording};
+use ottla_protocol::{ApiKey, Listener};
+use serde_json::{Value, json};
+
+use self::outcome::Outcomes;
+use self::report::Report;
+use self::samples::Sample;
+use self::session::Session;
+use crate::Named;
+
+pub const TESTS: &[Named] = &[
+    ("mutated_requests_get_the_responses_of_apache_kafka", compare_all),
+    ("mutations_cover_every_field", mutations::cover_every_field),
+    ("only_repeated_entries_and_fields_beside_errors_are_tolerated", outcome::tolerances_are_narrow),
+];
+
+/// The APIs that need no sample: the quorum's own, Envelope and ControllerRegistration. Fetch is one of the quorum's
+/// APIs on a controller listener.
+const EXEMPT: &[ApiKey] = &[
+    ApiKey::Vote,
+    ApiKey::BeginQuorumEpoch,
+    ApiKey::EndQuorumEpoch,
+    ApiKey::DescribeQuorum,
+    ApiKey::FetchSnapshot,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
+    ApiKey::UpdateRaftVoter,
+    ApiKey::Envelope,
+    ApiKey::ControllerRegistration,
+];
+
+/// The names of the cases that send a sample unchanged, before and after its mutations. The second shows that the
+/// mutations have left nothing behind that changes the outcome.
+const VALID: [&str; 2] = ["valid", "valid-again"];
+
+/// How long a broker may take to respond to a case before its outcome is `silence`.
+const SILENCE: Duration = Duration::from_secs(8);
+
+/// The APIs that the broker under test advertises, and on which listeners.
+type Advertised = BTreeMap<ApiKey, Vec<Listener>>;
+
+/// The cases of one sample on one listener in one version.
+struct Series<'a> {
+    /// For example `Fetch/consumer v4 broker`.
+    name: String,
+    sample: &'a Sample,
+    listener: Listener,
+    version: i16,
+    /// The name and the request of each case.
+    cases: Vec<(String, Value)>,
+}
+
+fn compare_all() -> Result<()> {
+    let mut ottla = fixtures::start(Implementation::under_test())?;
+    let advertised = ottla.advertised()?;
+    let samples = samples::all();
+    let mut kafka = None;
+    let mut report = Report::default();
+    for key in selected(&advertised)? {
+        let compared = plan(key, &advertised[&key], &samples).and_then(|plan| {
+            let ours = run(&mut ottla, &plan, &advertised, |_| false)?;
+            let theirs = recording::apache_output(&format!("differential/{key:?}"), || {
+                let kafka = match &mut kafka {
+                    Some(kafka) => kafka,
+                    None => kafka.insert(fixtures::start(Implementation::Apache)?),
+                };
+                Ok(outcome::to_text(&run(kafka, &plan, &advertised, |case| {
+                    allowed::breaks_kafka(key, case)
+                })?))
+            })?;
+            report.compare(key, &plan, &outcome::from_text(&theirs)?, &ours)
+        });
+        if let Err(error) = compared {
+            report.failures.push(format!("{key:?}: {error:#}"));
+            // The failed case may have left Kafka in a state that would fail the next API too.
+            kafka = None;
+        }
+    }
+    report.finish(&output_file("report.txt")?)
+}
+
+/// Returns the APIs to compare: those in `E2E_APIS`, or all that are advertised and not exempt.
+fn selected(advertised: &Advertised) -> Result<Vec<ApiKey>> {
+    let all = advertised.keys().copied().filter(|key| !EXEMPT.contains(key));
+    let Ok(names) = std::env::var("E2E_APIS") else { return Ok(all.collect()) };
+    let named = |name: &str| {
+        let key = all.clone().find(|key| key.name() == name);
+        key.with_context(|| format!("E2E_APIS names {name}, which is exempt or not advertised"))
+    };
+    names.split(',').map(named).collect()
+}
+
+/// Returns all cases of an API. Fails unless the samples cover its lowest and highest version on each listener.
+fn plan<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> Result<Vec<Series<'a>>> {
+    let extremes = BTreeSet::from([key.stable_versions().min, key.stable_versions().max]);
+    let mut plan = Vec::new();
+    for &listener in listeners.iter().filter(|it| (key, **it) != (ApiKey::Fetch, Listener::Controller)) {
+        let mut missing = extremes.clone();
+        for sample in
+            samples.iter().filter(|it| it.key == key && it.listener.is_none_or(|only| only == listener))
+        {
+            for version in sample.versions.clone().unwrap_or_else(|| extremes.iter().copied().collect()) {
+                missing.remove(&version);
+                let name = format!("{} v{version} {}", sample.name, format!("{listener:?}").to_lowercase());
+                let schema = key.request_schema();
+                let valid = codec::complete(schema.body, version, &sample.request).context(name.clone())?;
+                let mut cases = mutations::of(schema, version, &valid);
+                cases.insert(0, (VALID[0].to_owned(), valid.clone()));
+                cases.push((VALID[1].to_owned(), valid));
+                plan.push(Series { name, sample, listener, version, cases });
+            }
+        }
+        ensure!(
+            missing.is_empty(),
+            "no sample for versions {missing:?}: add one in tests/it/differential/samples"
+        );
+    }
+    Ok(plan)
+}
+
+/// Runs all cases of an API on one broker, and returns their outcomes as they are compared.
+fn run(
+    session: &mut Session,
+    plan: &[Series<'_>],
+    advertised: &Advertised,
+    is_withheld: impl Fn(&str) -> bool,
+) -> Result<Outcomes> {
+    let (mut outcomes, mut transcript) = (Outcomes::new(), String::new());
+    session.await_metadata()?;
+    for series in plan {
+        for (case, request) in &series.cases {
+            let name = format!("{} {case}", series.name);
+            let outcome = match is_withheld(&name) {
+                true => Ok(json!({"Response": "not sent"})),
+                false => run_case(session, series, request, advertised),
+            };
+            let cleaned = session.clean_up();
+            let outcome = outcome.and_then(|outcome| cleaned.map(|()| outcome)).context(name.clone())?;
+            transcript += &format!("{name}\t{outcome}\n");
+            if VALID.contains(&case.as_str()) {
+                let (response, expected) = (&outcome["Response"], series.sample.error);
+                let is_expected = response.is_object() && outcome::errors(response).iter().eq(&expected);
+                ensure!(is_expected, "{name}: expected the error code {expected:?}, but got {response}");
+            }
+            outcomes.insert((series.name.clone(), case.clone()), outcome::comparable(outcome));
+        }
+        let [first, last] = VALID.map(|case| &outcomes[&(series.name.clone(), case.to_owned())]);
+        ensure!(
+            first == last,
+            "{}: the mutations changed the valid outcome from {first} to {last}",
+            series.name
+        );
+    }
+    let path = output_file(&format!("{:?}-{:?}.txt", plan[0].sample.key, session.node.implementation()))?;
+    fs::write(&path, transcript).with_context(|| format!("write {}", path.display()))?;
+    Ok(outcomes)
+}
+
+/// Sets up the sample's fixtures and sends one request. Returns the response, and the effect if the sample reads it.
+fn run_case(
+    session: &mut Session,
+    series: &Series<'_>,
+    request: &Value,
+    advertised: &Advertised,
+) -> Result<Value> {
+    let Series { sample, listener, version, .. } = *series;
+    sample.fixtures.iter().try_for_each(|set_up| set_up(session)).context("set up")?;
+    let mut response = session.exchange(listener, sample.key, version, request, SILENCE)?;
+    // Apache Kafka also advertises the APIs that Ottla does not implement yet.
+    if let Some(Value::Array(apis)) = response.get_mut("ApiKeys") {
+        let is_served = |key: ApiKey| advertised.get(&key).is_some_and(|served| served.contains(&listener));
+        apis.retain(|api| session::key_of(api).is_some_and(is_served));
+    }
+    // Ottla also describes the one config that it adds.
+    outcome::edit_objects(&mut response, &|fields| {
+        if let Some(Value::Array(configs)) = fields.get_mut("Configs") {
+            configs.retain(|config| config["Name"] != "acks.durability");
+        }
+    });
+    let mut outcome = json!({ "Response": response });
+    if let Some(effect) = &sample.effect {
+        if sample.key.is_served_on(Listener::Controller) {
+            session.await_metadata()?;
+        }
+        let state = session.send(effect.key, &effect.request).context("read the effect")?;
+        outcome["Effect"] = outcome::select(state, effect.fields);
+    }
+    Ok(outcome::mask(outcome, &session.variables))
+}
+
+fn output_file(name: &str) -> Result<PathBuf> {
+    let dir = artifacts::target_dir().join("e2e/differential");
+    fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+    Ok(dir.join(name))
+}

@@ -1,0 +1,200 @@
+//! The cases in which Ottla may differ from Apache Kafka. `docs/compatibility.md` lists them for users.
+//!
+//! The test fails if an entry matches no case, or matches a case that does not differ in the stated way.
+
+use ottla_protocol::ApiKey::{self, *};
+use regex::Regex;
+
+/// The only reasons for which a difference may stay.
+#[derive(Clone, Copy, Debug)]
+pub enum Reason {
+    /// Kafka returns UNKNOWN_SERVER_ERROR.
+    UnknownServerError,
+    /// Kafka never responds, or closes the connection.
+    NoResponse,
+    /// Kafka's behaviour is a bug.
+    PlainlyWrong,
+    /// Kafka's behaviour is a bug from which it does not recover, so only Ottla receives the request.
+    BreaksKafka,
+    /// The mutation selects a feature that Ottla does not have yet.
+    NotImplemented,
+}
+
+pub struct Allowed {
+    pub apis: &'static [ApiKey],
+    /// A regular expression for the end of the names of the cases.
+    pub cases: &'static str,
+    pub reason: Reason,
+    /// Ottla's outcome: `success`, `closed`, `silence` or its error codes.
+    pub ottla: &'static str,
+    pub why: &'static str,
+}
+
+impl Allowed {
+    pub fn pattern(&self) -> Regex {
+        Regex::new(&format!(r"\b(?:{})$", self.cases)).expect("the cases are a regular expression")
+    }
+}
+
+/// Returns whether a case must not be sent to Apache Kafka.
+pub fn breaks_kafka(key: ApiKey, case: &str) -> bool {
+    let mut entries = ALLOWED.iter().filter(|entry| matches!(entry.reason, Reason::BreaksKafka));
+    entries.any(|entry| entry.apis.contains(&key) && entry.pattern().is_match(case))
+}
+
+pub const ALLOWED: &[Allowed] = &[
+    Allowed {
+        apis: &[Fetch],
+        cases: "(Partition)?MaxBytes=-[17]",
+        reason: Reason::UnknownServerError,
+        ottla: "success",
+        why: "Ottla treats a negative limit as 0, and so returns only the first batch.",
+    },
+    Allowed {
+        apis: &[Fetch],
+        cases: "Topics.TopicId=empty",
+        reason: Reason::UnknownServerError,
+        ottla: "100",
+        why: "The zero id is an unknown topic id like any other.",
+    },
+    Allowed {
+        apis: &[WriteTxnMarkers],
+        cases: "Markers.Producer(Id|Epoch)=-1",
+        reason: Reason::UnknownServerError,
+        ottla: "-1",
+        why: "Ottla fails only the invalid marker, and writes the others.",
+    },
+    Allowed {
+        apis: &[WriteTxnMarkers],
+        cases: "Markers.TransactionVersion=-1",
+        reason: Reason::UnknownServerError,
+        ottla: "success",
+        why: "Ottla treats every version below 2 alike.",
+    },
+    Allowed {
+        apis: &[AlterPartition],
+        cases: "LeaderRecoveryState=(-1|-7|unknown)",
+        reason: Reason::UnknownServerError,
+        ottla: "42",
+        why: "Ottla rejects only the partition with the unknown state.",
+    },
+    Allowed {
+        apis: &[BrokerRegistration],
+        cases: "v[24] controller Listeners.SecurityProtocol=(-1|-7|unknown)",
+        reason: Reason::UnknownServerError,
+        ottla: "119",
+        why: "Ottla rejects the registration as invalid.",
+    },
+    Allowed {
+        apis: &[BrokerRegistration],
+        cases: "v[24] controller Listeners.(Host|Port)=empty",
+        reason: Reason::UnknownServerError,
+        ottla: "success",
+        why: "Ottla registers the endpoint as it is given.",
+    },
+    Allowed {
+        apis: &[IncrementalAlterConfigs],
+        cases: "topic v[01] controller Resources.Configs.Value=null",
+        reason: Reason::UnknownServerError,
+        ottla: "42",
+        why: "Ottla rejects appending null, as a Kafka broker does.",
+    },
+    Allowed {
+        apis: &[IncrementalAlterConfigs],
+        cases: "logger v1 controller Resources.Configs.Value=null",
+        reason: Reason::UnknownServerError,
+        ottla: "40",
+        why: "Ottla rejects null like any other invalid log level.",
+    },
+    Allowed {
+        apis: &[Produce],
+        cases: "Records=null",
+        reason: Reason::NoResponse,
+        ottla: "87",
+        why: "Ottla rejects null records like empty ones.",
+    },
+    Allowed {
+        apis: &[AddPartitionsToTxn],
+        cases: "Transactions=empty",
+        reason: Reason::NoResponse,
+        ottla: "success",
+        why: "Ottla returns an empty list of results.",
+    },
+    Allowed {
+        apis: &[WriteTxnMarkers],
+        cases: "Markers.Topics(.PartitionIndexes)?=repeated",
+        reason: Reason::NoResponse,
+        ottla: "success",
+        why: "Ottla writes one marker to the repeated partition.",
+    },
+    Allowed {
+        apis: &[AlterConfigs],
+        cases: "broker Resources=(repeated|split)",
+        reason: Reason::NoResponse,
+        ottla: "42",
+        why: "Ottla rejects the repeated resource, as a Kafka controller does.",
+    },
+    Allowed {
+        apis: &[CreateTopics, DeleteTopics, CreatePartitions, ElectLeaders, AlterPartitionReassignments],
+        cases: "[Tt]imeoutMs=empty",
+        reason: Reason::PlainlyWrong,
+        ottla: "success",
+        why: "Clients send 0 in order not to wait, but Kafka then never attempts the operation.",
+    },
+    Allowed {
+        apis: &[AlterClientQuotas],
+        cases: "Entries(=repeated|.Entity=duplicated)",
+        reason: Reason::PlainlyWrong,
+        ottla: "42",
+        why: "Both reject the repeated entity, but Kafka still applies its first entry.",
+    },
+    Allowed {
+        apis: &[AddPartitionsToTxn],
+        cases: "Transactions=split",
+        reason: Reason::PlainlyWrong,
+        ottla: "16",
+        why: "For a repeated transactional id, Kafka returns the partitions of one entry twice.",
+    },
+    Allowed {
+        apis: &[Fetch],
+        cases: "session v18 broker ReplicaState.ReplicaId=(empty|unknown)",
+        reason: Reason::PlainlyWrong,
+        ottla: "70",
+        why: "Kafka lets a follower continue a consumer's fetch session.",
+    },
+    Allowed {
+        apis: &[BrokerRegistration],
+        cases: "v[24] controller BrokerId=-[17]",
+        reason: Reason::PlainlyWrong,
+        ottla: "119",
+        why: "Kafka registers a negative id, although partitions use -1 to say that they have no leader.",
+    },
+    Allowed {
+        apis: &[JoinGroup],
+        cases: "Protocols=repeated",
+        reason: Reason::PlainlyWrong,
+        ottla: "success",
+        why: "Kafka counts the member's preferred protocol twice, and so selects another one.",
+    },
+    Allowed {
+        apis: &[JoinGroup],
+        cases: "Protocols.Name=duplicated",
+        reason: Reason::BreaksKafka,
+        ottla: "success",
+        why: "Kafka finds no common protocol. The rebalance never ends, and the group cannot be deleted.",
+    },
+    Allowed {
+        apis: &[BrokerRegistration],
+        cases: "v[24] controller Listeners.Name=empty",
+        reason: Reason::BreaksKafka,
+        ottla: "119",
+        why: "Kafka's controller accepts the listener, cannot replay its own record, and exits.",
+    },
+    Allowed {
+        apis: &[InitProducerId],
+        cases: "TransactionalId=unknown",
+        reason: Reason::NotImplemented,
+        ottla: "35",
+        why: "Ottla has no transaction coordinator, and returns an error that clients do not retry.",
+    },
+];

@@ -1,0 +1,79 @@
+//! The valid requests from which all cases are derived.
+//!
+//! To add an API, write one request as JSON with Kafka's field names, and list the [fixtures](super::fixtures) that it
+//! needs. The request may hold the fields of all versions; omitted fields get their defaults. A string such as
+//! `"{topic}"` stands for a variable that a fixture sets. Give each list two different entries, because the mutations
+//! then also name an entry twice with different values.
+
+mod cluster;
+mod configs;
+mod groups;
+mod partitions;
+
+use ottla_model::ErrorCode;
+use ottla_protocol::{ApiKey, Listener};
+use serde_json::Value;
+
+use super::session::Step;
+
+pub struct Sample {
+    pub key: ApiKey,
+    /// The API's name, followed by a label if it has several samples.
+    pub name: String,
+    pub fixtures: Vec<Step>,
+    pub request: Value,
+    /// The versions to send, if these are not the lowest and the highest.
+    pub versions: Option<Vec<i16>>,
+    /// The listener to use, if the sample is not valid on all that advertise the API.
+    pub listener: Option<Listener>,
+    /// The error code of the valid request, if it cannot succeed on the test's node.
+    pub error: Option<i64>,
+    pub effect: Option<Effect>,
+}
+
+/// A request that follows each case and shows what it has changed.
+pub struct Effect {
+    pub key: ApiKey,
+    pub request: Value,
+    /// The fields of the response to compare, besides error codes.
+    pub fields: &'static [&'static str],
+}
+
+pub fn all() -> Vec<Sample> {
+    [partitions::samples(), groups::samples(), configs::samples(), cluster::samples()]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+impl Sample {
+    fn new(key: ApiKey, fixtures: &[Step], request: Value) -> Sample {
+        let (name, fixtures) = (key.name().to_owned(), fixtures.to_vec());
+        Sample { key, name, fixtures, request, versions: None, listener: None, error: None, effect: None }
+    }
+
+    fn label(self, label: &str) -> Sample {
+        Sample { name: format!("{}/{label}", self.name), ..self }
+    }
+
+    fn versions(self, versions: &[i16]) -> Sample {
+        Sample { versions: Some(versions.to_vec()), ..self }
+    }
+
+    fn highest_version(self) -> Sample {
+        let highest = self.key.stable_versions().max;
+        self.versions(&[highest])
+    }
+
+    fn only_on(self, listener: Listener) -> Sample {
+        Sample { listener: Some(listener), ..self }
+    }
+
+    fn fails_with(self, error: ErrorCode) -> Sample {
+        Sample { error: Some(error.code().into()), ..self }
+    }
+
+    fn effect(self, key: ApiKey, request: Value, fields: &'static [&'static str]) -> Sample {
+        Sample { effect: Some(Effect { key, request, fields }), ..self }
+    }
+}

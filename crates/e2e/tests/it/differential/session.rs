@@ -1,0 +1,190 @@
+//! One broker with its connections, and the variables and clean-up steps of the current case.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use ottla_e2e::cluster;
+use ottla_e2e::node::{CLUSTER_ID, Implementation, Node};
+use ottla_e2e::wire::{self, Connection, Reply};
+use ottla_protocol::{ApiKey, Listener};
+use serde_json::{Value, json};
+
+use super::{Advertised, codec, outcome};
+
+/// How long a broker may take to respond to the request of a fixture.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Nothing may happen in the background: no topic is created, no leader moves, no records expire, and the brokers that
+/// fixtures register are not fenced. An internal group config is set, because Kafka then describes it.
+const CONFIGS: &str = "auto.create.topics.enable=false\n\
+                       auto.leader.rebalance.enable=false\n\
+                       log.retention.ms=-1\n\
+                       broker.session.timeout.ms=600000\n\
+                       broker.heartbeat.interval.ms=20000\n\
+                       offsets.topic.num.partitions=1\n\
+                       group.consumer.assignor.offload.enable=false";
+
+const NOT_CONTROLLER: i64 = 41;
+
+/// A step that creates or removes state.
+pub type Step = fn(&mut Session) -> Result<()>;
+
+pub struct Session {
+    pub node: Node,
+    /// The values of the placeholders in requests, such as `{topic}`.
+    pub variables: BTreeMap<&'static str, Value>,
+    /// The open connection to each kind of listener.
+    connections: [Option<Connection>; 2],
+    clean_ups: Vec<Step>,
+    /// The number of names that [`Self::new_name`] has returned.
+    names: u32,
+}
+
+impl Session {
+    pub fn start(implementation: Implementation) -> Result<Session> {
+        let node = Node::start(implementation, CONFIGS)?;
+        wire::await_coordinators(node.address())?;
+        let variables = BTreeMap::from([
+            ("{cluster}", json!(CLUSTER_ID)),
+            ("{log_dir}", json!(node.data().display().to_string())),
+            ("{port}", json!(node.address().port())),
+            ("{controller_port}", json!(node.controller().port())),
+        ]);
+        let (connections, clean_ups) = ([None, None], Vec::new());
+        Ok(Session { node, variables, connections, clean_ups, names: 0 })
+    }
+
+    pub fn advertised(&mut self) -> Result<Advertised> {
+        let mut advertised = Advertised::new();
+        for listener in [Listener::Broker, Listener::Controller] {
+            let response = self.exchange(listener, ApiKey::ApiVersions, 0, &json!({}), TIMEOUT)?;
+            for api in entries(&response["ApiKeys"]) {
+                advertised
+                    .entry(key_of(api).context("an unknown API is advertised")?)
+                    .or_default()
+                    .push(listener);
+            }
+        }
+        ensure!(!advertised.is_empty(), "the broker advertises no API");
+        Ok(advertised)
+    }
+
+    /// Sets `variable` to a name that no other case uses.
+    pub fn new_name(&mut self, variable: &'static str) {
+        self.names += 1;
+        self.variables.insert(variable, json!(format!("name-{:06}", self.names)));
+    }
+
+    /// Registers a step to run at the end of the case. The last one runs first.
+    pub fn defer(&mut self, step: Step) {
+        self.clean_ups.push(step);
+    }
+
+    /// Runs all deferred steps, even if one fails.
+    pub fn clean_up(&mut self) -> Result<()> {
+        let results: Vec<_> =
+            std::mem::take(&mut self.clean_ups).iter().rev().map(|step| step(self)).collect();
+        results.into_iter().collect::<Result<()>>().context("clean up")
+    }
+
+    /// Sends a [complete](codec::complete) request. Returns the response, `"closed"` or `"silence"`.
+    pub fn exchange(
+        &mut self,
+        listener: Listener,
+        key: ApiKey,
+        version: i16,
+        request: &Value,
+        timeout: Duration,
+    ) -> Result<Value> {
+        const CORRELATION_ID: i32 = 7;
+        let mut bytes = codec::encode(key, version, CORRELATION_ID, &self.bind(request))?;
+        // Without acks, the response to a following request shows that there is none, sooner than the timeout.
+        let is_followed = request["Acks"] == 0;
+        if is_followed {
+            bytes.extend(wire::framed(&wire::api_versions_request()));
+        }
+        let address = if listener == Listener::Broker { self.node.address() } else { self.node.controller() };
+        let slot = &mut self.connections[listener as usize];
+        let mut connection = slot.take().map_or_else(|| Connection::open(address, timeout), Ok)?;
+        connection.stream.set_read_timeout(Some(timeout))?;
+        connection.send(&bytes);
+        match connection.read() {
+            Reply::Frame(frame) if frame.starts_with(&CORRELATION_ID.to_be_bytes()) => {
+                *slot = (!is_followed).then_some(connection);
+                codec::decode(key, version, frame).context("decode the response")
+            }
+            Reply::Frame(_) => {
+                ensure!(is_followed, "the response has the wrong correlation id");
+                Ok(json!("silence"))
+            }
+            Reply::Closed => Ok(json!("closed")),
+            Reply::Silence => Ok(json!("silence")),
+        }
+    }
+
+    /// Sends a request in its highest version to the listener that handles it, and requires a response.
+    pub fn send(&mut self, key: ApiKey, request: &Value) -> Result<Value> {
+        let at_broker = key.is_served_on(Listener::Broker) && !key.is_forwarded();
+        let listener = if at_broker { Listener::Broker } else { Listener::Controller };
+        let version = key.stable_versions().max;
+        let request = codec::complete(key.request_schema().body, version, request)?;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut response = self.exchange(listener, key, version, &request, TIMEOUT)?;
+        // Some cases make Kafka's controller resign, after which it elects itself again.
+        while outcome::errors(&response).contains(&NOT_CONTROLLER) && Instant::now() < deadline {
+            cluster::pause();
+            response = self.exchange(listener, key, version, &request, TIMEOUT)?;
+        }
+        ensure!(response.is_object(), "{key:?} {request}: {response}; the log:\n{}", self.node.log_tail());
+        Ok(response)
+    }
+
+    /// Like [`Self::send`], but requires success.
+    pub fn call(&mut self, key: ApiKey, request: Value) -> Result<Value> {
+        let response = self.send(key, &request)?;
+        ensure!(outcome::errors(&response).is_empty(), "{key:?} {request} failed: {response}");
+        Ok(response)
+    }
+
+    /// Repeats a request until it succeeds.
+    pub fn await_success(&mut self, key: ApiKey, request: Value) -> Result<Value> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let response = self.send(key, &request)?;
+            if outcome::errors(&response).is_empty() {
+                return Ok(response);
+            }
+            ensure!(Instant::now() < deadline, "{key:?} {request} still fails: {response}");
+            // Metadata propagation sends no notification (tidy: thread::sleep).
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    /// Waits until the broker has applied all changes to which the controller has responded.
+    pub fn await_metadata(&self) -> Result<()> {
+        wire::await_applied(&self.node.bootstrap())
+    }
+
+    /// Replaces each placeholder with the value of its variable.
+    fn bind(&self, request: &Value) -> Value {
+        match request {
+            Value::String(text) => self.variables.get(text.as_str()).unwrap_or(request).clone(),
+            Value::Array(entries) => entries.iter().map(|entry| self.bind(entry)).collect(),
+            Value::Object(fields) => {
+                fields.iter().map(|(name, value)| (name.clone(), self.bind(value))).collect()
+            }
+            _ => request.clone(),
+        }
+    }
+}
+
+/// Returns the entries of a list, and none for any other value.
+pub fn entries(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns the key of an entry of an ApiVersions response.
+pub fn key_of(api: &Value) -> Option<ApiKey> {
+    ApiKey::from_i16(api["ApiKey"].as_i64()?.try_into().ok()?)
+}
