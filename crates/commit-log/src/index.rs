@@ -317,17 +317,16 @@ impl<E: IndexEntry> SparseIndex<E> {
 
     /// How many entries satisfy `before`, which must hold for a prefix.
     pub fn partition_point(&self, before: impl Fn(&E) -> bool) -> io::Result<usize> {
-        let state = self.state.read();
-        self.search(&state, before).map(|(point, _)| point)
+        self.search(before).map(|(point, _)| point)
     }
 
     /// The last entry of the prefix that satisfies `before`.
     pub fn floor(&self, before: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        let state = self.state.read();
-        self.search(&state, before).map(|(_, floor)| floor)
+        self.search(before).map(|(_, floor)| floor)
     }
 
-    fn search(&self, state: &State<E>, before: impl Fn(&E) -> bool) -> io::Result<(usize, Option<E>)> {
+    fn search(&self, before: impl Fn(&E) -> bool) -> io::Result<(usize, Option<E>)> {
+        let state = self.state.read();
         if state.pending.first().is_some_and(&before) {
             let point = state.pending.partition_point(before);
             return Ok((state.flushed + point, Some(state.pending[point - 1])));
@@ -337,6 +336,8 @@ impl<E: IndexEntry> SparseIndex<E> {
         }
         let per_block = BLOCK_BYTES as usize / E::BYTES;
         let (mut low, mut high) = (0, state.flushed);
+        // The reads may wait for the disk, and must not block an append. After a truncation they fail.
+        drop(state);
         while high - low > per_block {
             let middle = low + (high - low) / 2;
             match self.read_entries(middle, 1)?.first() {

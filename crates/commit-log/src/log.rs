@@ -11,8 +11,8 @@
 
 mod append;
 mod epochs;
-mod gaps;
 mod full_disk;
+mod gaps;
 mod invariants;
 pub(crate) mod load;
 mod recover;

@@ -127,10 +127,14 @@ impl Node {
     }
 
     /// Like [`Node::formatted`], on the given kind of disk.
-    pub fn formatted_on(disk: Disk, implementation: Implementation, extra: &str, format: &[&str]) -> Result<Node> {
+    pub fn formatted_on(
+        disk: Disk,
+        implementation: Implementation,
+        extra: &str,
+        format: &[&str],
+    ) -> Result<Node> {
         let [broker, controller] = free_ports()?;
-        let place =
-            Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk };
+        let place = Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk };
         let extra = format!(
             "controller.quorum.bootstrap.servers={controller}\n\
              offsets.topic.replication.factor=1\n\

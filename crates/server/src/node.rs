@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_commit_log::{FileCache, LogContext, TailBudget};
+use ottla_commit_log::{FileCache, FileCacheConfig, LogContext, TailBudget};
 use ottla_model::BrokerEpoch;
 use ottla_protocol::Listener;
 use ottla_transport::ListenError;
@@ -41,10 +41,10 @@ use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
-use ottla_runtime::random;
+use ottla_runtime::{loops, random};
 
-/// The maximum number of idle log files that are kept open. It is capped at a quarter of the file descriptor limit.
-const OPEN_FILES_MAX: usize = 512;
+/// The most log files that stay open only because they were used recently.
+const RECENT_FILES_MAX: usize = 512;
 /// The time that the quorum has to elect another leader when the node stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -95,7 +95,7 @@ impl RunningNode {
         let opened_ports: Vec<(String, u16)> =
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
         let context = LogContext {
-            files: FileCache::new(disk, OPEN_FILES_MAX.min(descriptors_max() / 4)),
+            files: FileCache::with_config(disk, file_cache_config(descriptors.log_files)),
             tails: TailBudget::new(budgets.tail_cache as usize),
         };
         let directories = storage::open(&context, &config, random::uuid)?;
@@ -230,6 +230,13 @@ impl Ports {
             ports.into_iter().partition(|port| config.is_controller_listener(&port.endpoint.listener));
         Ok(Self { addresses, controllers: open(controllers)?, clients })
     }
+}
+
+/// Divides the descriptors of log files between recently used files and those with unsynced writes.
+fn file_cache_config(log_files: usize) -> FileCacheConfig {
+    let recent_files_max = RECENT_FILES_MAX.min(log_files / 2);
+    let unsynced_files_max = log_files - recent_files_max;
+    FileCacheConfig { recent_files_max, unsynced_files_max, run_blocking: |work| loops::run_long_here(work) }
 }
 
 fn new_broker(

@@ -1,8 +1,8 @@
 //! The binary `ottla` as its users see it: arguments in, lines and an exit code out.
 
 mod commands;
-mod damage;
 mod corruption;
+mod damage;
 mod dev;
 mod dump;
 mod format;

@@ -3,10 +3,10 @@
 mod checksums;
 mod compaction;
 mod crash;
-mod derived_files;
-mod gaps;
 mod deleted_logs;
+mod derived_files;
 mod full_disk;
+mod gaps;
 mod golden;
 mod invariants;
 mod life;

@@ -23,10 +23,16 @@ const KAFKA_STORAGE_ERROR: i16 = 56;
 const KEPT: &str = "kept";
 
 /// Sends a request that names one partition of one topic. Returns the response from the end of that partition's index.
-fn call(connection: &mut Connection, (key, version): (i16, i16), skipped: usize, body: Body) -> Result<Vec<u8>> {
+fn call(
+    connection: &mut Connection,
+    (key, version): (i16, i16),
+    skipped: usize,
+    body: Body,
+) -> Result<Vec<u8>> {
     let response = connection.query(&request(key, version, 1, Header::Plain, body))?;
     let mut cursor = Cursor(&response[skipped..]);
-    let (_topics, _name, _partitions, _index) = (cursor.i32()?, cursor.string()?, cursor.i32()?, cursor.i32()?);
+    let (_topics, _name, _partitions, _index) =
+        (cursor.i32()?, cursor.string()?, cursor.i32()?, cursor.i32()?);
     Ok(cursor.0.to_vec())
 }
 
@@ -78,12 +84,14 @@ fn delete_records(connection: &mut Connection, topic: &str) -> Result<i16> {
 }
 
 fn lower_retention(connection: &mut Connection, topic: &str) -> Result<i16> {
-    let body = Body::new().i32(1).i8(2).string(topic).i32(1).string("retention.bytes").i8(0).string("0").i8(0);
+    let body =
+        Body::new().i32(1).i8(2).string(topic).i32(1).string("retention.bytes").i8(0).string("0").i8(0);
     Cursor(&connection.query(&request(44, 0, 1, Header::Plain, body))?[8..]).i16()
 }
 
 fn delete_topic(connection: &mut Connection, topic: &str) -> Result<i16> {
-    let response = connection.query(&request(20, 1, 1, Header::Plain, Body::new().i32(1).string(topic).i32(5000)))?;
+    let response =
+        connection.query(&request(20, 1, 1, Header::Plain, Body::new().i32(1).string(topic).i32(5000)))?;
     Cursor(&response[response.len() - 2..]).i16()
 }
 
@@ -170,7 +178,10 @@ fn stall(node: &Node, pid: u32) -> Result<()> {
     let mut connection = connect()?;
     connection.create_topic("wide", PARTITIONS, &[])?;
     for partition in 0..PARTITIONS {
-        ensure!(produce(&mut connection, "wide", partition, RECORD_BYTES)? == 0, "cannot write to {partition}");
+        ensure!(
+            produce(&mut connection, "wide", partition, RECORD_BYTES)? == 0,
+            "cannot write to {partition}"
+        );
     }
     let body = Body::new().i32(-1).i32(0).i32(1).i32(50 << 20).i8(0).i32(1).string("wide").i32(PARTITIONS);
     let body = (0..PARTITIONS).fold(body, |body, partition| body.i32(partition).i64(0).i32(1 << 20));
@@ -192,7 +203,9 @@ fn stall(node: &Node, pid: u32) -> Result<()> {
     let expected = connection.query(&fetch)?;
     ensure!(expected.len() > complete + 90 * PARTITIONS as usize, "a fetch returns {} bytes", expected.len());
     match stalled[0].read() {
-        wire::Reply::Frame(frame) => ensure!(frame.ends_with(&expected), "a stalled consumer gets other bytes"),
+        wire::Reply::Frame(frame) => {
+            ensure!(frame.ends_with(&expected), "a stalled consumer gets other bytes")
+        }
         other => bail!("a stalled consumer that resumes gets {other:?}"),
     }
     Ok(())

@@ -273,17 +273,21 @@ impl Reconciler {
 
     /// Creates the logs that found no space earlier, in the directories that are no longer full.
     pub fn create_postponed(&mut self) {
-        let has_space = |dir: Uuid| !self.log_dirs.online().any(|known| known.id == dir && known.dir.is_full());
-        let due: Vec<_> = self.postponed.iter().filter(|(_, dir)| has_space(**dir)).map(|(key, _)| *key).collect();
+        let has_space =
+            |dir: Uuid| !self.log_dirs.online().any(|known| known.id == dir && known.dir.is_full());
+        let due: Vec<_> =
+            self.postponed.iter().filter(|(_, dir)| has_space(**dir)).map(|(key, _)| *key).collect();
         if due.is_empty() {
             return;
         }
         let image = self.broker.image().clone();
-        let (layers, mut table) = (self.broker.layers_of(&image), PartitionTable::clone(&self.partitions.table()));
+        let (layers, mut table) =
+            (self.broker.layers_of(&image), PartitionTable::clone(&self.partitions.table()));
         for keys in due.chunk_by(|a, b| a.0 == b.0) {
             if let Some(topic) = image.topics.by_id(keys[0].0) {
                 let partitions = keys.iter().map(|(_, index)| *index).collect();
-                let change = TopicChange { kind: TopicChangeKind::Changed, partitions };
+                let change =
+                    TopicChange { name: topic.name.clone(), kind: TopicChangeKind::Changed, partitions };
                 self.apply_topic(&image, &layers, (topic, &change), &mut table);
             }
             // Forget the partitions that were deleted or moved away in the meantime.

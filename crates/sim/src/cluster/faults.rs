@@ -6,7 +6,8 @@
 //! any number of hosts may lose power at any time, even all at once.
 //!
 //! Nodes also shut down on request, and disks fail writes and syncs until the next start. A failed sync counts as a
-//! power loss. One of two log directories may fail on its own, but not while its node starts.
+//! power loss. One of two log directories may fail on its own, but not while its node starts. A disk may also run full
+//! for a while, which its node must survive.
 
 use ottla_commit_log::disk::{CrashImage, SimFault};
 
@@ -65,9 +66,10 @@ pub fn inject(world: &mut World) {
         }
         12 | 13 if world.hosts[id as usize - 1].node().is_some() => world.stop(id),
         14 if is_up && !world.has_lost_power() => {
-            let fault = match world.random.below(2) {
+            let fault = match world.random.below(4) {
                 0 => SimFault::FailWrite(world.random.below(21) as u64),
-                _ => SimFault::Full(0),
+                1 => SimFault::Full(0),
+                _ => return world.fill_disk(id),
             };
             world.break_disk(id, fault);
         }

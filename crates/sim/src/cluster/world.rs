@@ -67,6 +67,8 @@ pub struct World {
     power_cuts: Vec<(u64, i32)>,
     /// When a broken disk is replaced.
     repairs: Vec<(u64, i32)>,
+    /// When the full disk of a host gets free space.
+    full_disks: Vec<(u64, i32)>,
     /// Whether no power loss takes away what was acknowledged.
     pub synced: bool,
     /// The host that lost power last, and with it what was acknowledged, until all replicas are in sync again.
@@ -178,6 +180,7 @@ impl World {
             due,
             power_cuts,
             repairs,
+            full_disks: Vec::new(),
             synced,
             lost_power,
             last_in_sync,
@@ -243,6 +246,12 @@ impl World {
             let host = &self.hosts[id as usize - 1];
             if host.disk_is_broken || host.dir_is_broken {
                 self.crash(id, CrashImage::ProcessKilled);
+            }
+        }
+        for (_, id) in self.full_disks.extract_if(.., |(at, _)| *at <= now) {
+            let host = &self.hosts[id as usize - 1];
+            if !host.disk_is_broken && !host.dir_is_broken {
+                host.disk.heal();
             }
         }
         self.replace_disk();
@@ -368,6 +377,17 @@ impl World {
             self.lost_power = Some(id);
         }
         self.is_repaired(id);
+    }
+
+    /// Leaves a host's disk only a few free bytes, for some seconds.
+    pub fn fill_disk(&mut self, id: i32) {
+        let (left, ms) = (self.random.below(2000) as u64, 500 + self.random.below(9000) as u64);
+        let host = &self.hosts[id as usize - 1];
+        if !host.disk_is_broken {
+            host.disk.inject(SimFault::Full(host.disk.used_bytes() + left));
+            self.note(format!("the disk of host {id} has {left} bytes left for {ms} ms"));
+            self.full_disks.push((self.now_ms + ms, id));
+        }
     }
 
     /// One directory of several fails, and is whole when the node starts again.
