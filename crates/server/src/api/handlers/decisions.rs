@@ -113,10 +113,11 @@ pub mod elect_leaders {
                 partition_result: topic.partitions.into_iter().map(failed).collect(),
             });
             let replica_election_results: Vec<_> = results.collect();
-            // Version 0 has no top-level error code. If no partition reports the error either, the code stays set, so
-            // that encoding fails and closes the connection: an empty response would mean success.
-            let is_reported = context.api_version == 0 && !replica_election_results.is_empty();
-            let error_code = if is_reported { 0 } else { error_code };
+            // Version 0 has no top-level error code. If no partition reports a missing controller either, the code
+            // stays set, so that encoding fails and closes the connection: an empty response would mean success.
+            let must_close =
+                replica_election_results.is_empty() && error_code == ErrorCode::NotController.code();
+            let error_code = if context.api_version == 0 && !must_close { 0 } else { error_code };
             ElectLeadersResponse { error_code, replica_election_results, ..Default::default() }
         })
     }
