@@ -170,6 +170,20 @@ pub const ALLOWED: &[Allowed] = &[
         why: "Kafka registers a negative id, although partitions use -1 to say that they have no leader.",
     },
     Allowed {
+        apis: &[AlterPartition],
+        cases: "Topics(=repeated|.Partitions=repeated|.Partitions.PartitionIndex=duplicated)",
+        reason: Reason::PlainlyWrong,
+        ottla: "95",
+        why: "Kafka accepts two ISRs for one partition epoch, and applies both records.",
+    },
+    Allowed {
+        apis: &[AlterPartitionReassignments],
+        cases: "Topics.Partitions=split",
+        reason: Reason::PlainlyWrong,
+        ottla: "success",
+        why: "Kafka decides both entries of a partition on its old state, and applies both records.",
+    },
+    Allowed {
         apis: &[JoinGroup],
         cases: "Protocols=repeated",
         reason: Reason::PlainlyWrong,
