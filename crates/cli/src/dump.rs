@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use ottla_commit_log::checkpoint::LOCK;
-use ottla_commit_log::names::PartitionDir;
+use ottla_commit_log::names::{self, PartitionDir};
 
 use content::Topic;
 use log_dir::LogDirCheck;
@@ -121,8 +121,10 @@ impl Dump {
                 (true, Some(_)) => PartitionDir::parse(name).is_none(),
                 (true, None) => is_partition,
                 // A `.log` file beside the partitions is some program's output, not a segment.
-                (false, Some(_)) => name != LOCK && kind.is_none_or(|kind| kind == Kind::Segment),
-                (false, None) => is_partition && kind.is_none(),
+                (false, Some(_)) => {
+                    ![LOCK, names::RESERVE].contains(&name) && kind.is_none_or(|kind| kind == Kind::Segment)
+                }
+                (false, None) => is_partition && kind.is_none() && !name.ends_with(names::UNSYNCED),
             };
             let dumped = match kind {
                 _ if is_foreign => self.output.skip(path),
