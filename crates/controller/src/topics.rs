@@ -49,9 +49,9 @@ impl TopicControl<'_> {
         for (topic, is_once) in each_once(&request.topics, |topic| &topic.name, "Duplicate topic name.") {
             let result = is_once.and_then(|()| self.create_one(topic, names, &mut records, random));
             topics.push(result.unwrap_or_else(|rejection| rejected(&topic.name, &rejection)));
-        }
-        if records.len() > RECORDS_PER_REQUEST_MAX {
-            return too_large("Unable to perform excessively large batch operation.");
+            if records.len() > RECORDS_PER_REQUEST_MAX {
+                return too_large("Unable to perform excessively large batch operation.");
+            }
         }
         if request.validate_only {
             records.clear();
