@@ -141,7 +141,8 @@ fn damaged_last_batch_is_rejected_after_a_clean_stop_and_truncated_after_a_crash
     let (stopped, killed) = (stopped(), killed(TOPICS));
     let last = batches(&killed).pop().unwrap();
     for byte in last.bytes.clone() {
-        let changes: [&dyn Fn(&mut Vec<u8>); 2] = [&|bytes| bytes[byte] ^= 4, &|bytes| bytes.truncate(byte)];
+        type Change<'a> = &'a dyn Fn(&mut Vec<u8>);
+        let changes: [Change<'_>; 2] = [&|bytes| bytes[byte] ^= 4, &|bytes| bytes.truncate(byte)];
         for change in &changes[..1 + usize::from(byte > last.bytes.start)] {
             let error = assert_rejected(&damaged(&stopped, &last.path, change), std::slice::from_ref(&last));
             assert!(error.contains("because the node stopped cleanly"), "{error}");
