@@ -40,7 +40,7 @@ fn call(
 fn produce(connection: &mut Connection, topic: &str, partition: i32, size: usize) -> Result<i16> {
     let batch = Batch::of(&[&vec![b'x'; size]]).encode();
     let body = Body::new().i16(-1).i16(-1).i32(5000).i32(1).string(topic).i32(1).i32(partition).bytes(&batch);
-    Cursor(&call(connection, (0, 3), 0, body)?).i16()
+    Cursor(&call(connection, (0, 4), 0, body)?).i16()
 }
 
 /// Produces until the node accepts a record.
