@@ -73,7 +73,7 @@ async fn set_listeners(client: &mut Client, listeners: &str, map: &str) -> (i16,
     alter(client, vec![resource(BROKER, "1", &changes)]).await.remove(0)
 }
 
-/// Returns the ports of the brokers that a listener's clients are told about.
+/// Returns the ports of the brokers in a Metadata response on a listener.
 async fn advertised_ports(client: &mut Client) -> Vec<i32> {
     client.send(&MetadataRequest::default(), 8).await.brokers.iter().map(|broker| broker.port).collect()
 }
