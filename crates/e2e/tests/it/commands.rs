@@ -153,6 +153,7 @@ fn json_fields() -> Result<()> {
     let page = fs::read_to_string(&page).with_context(|| format!("read {}", page.display()))?;
     let promised: BTreeMap<&str, Vec<&str>> = page
         .lines()
+        .skip_while(|line| *line != "## JSON output")
         .filter_map(|line| line.strip_prefix("| `")?.strip_suffix(" |")?.split_once(" | "))
         .map(|(command, fields)| {
             (command, fields.split_whitespace().map(|name| name.trim_matches('`')).collect())
