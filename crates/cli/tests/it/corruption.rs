@@ -42,14 +42,14 @@ fn run(node: &Node, words: &str) {
     assert!(output.status.success(), "{words}: {}", stderr(&output));
 }
 
-/// Returns the files in `dir` and below it, by relative path.
+/// Returns the files in `dir` and below it, by relative path. Leaves out the reserve, which holds no data.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let name = PathBuf::from(entry.file_name());
         if entry.path().is_dir() {
             found.extend(files(&entry.path()).into_iter().map(|(path, bytes)| (name.join(path), bytes)));
-        } else {
+        } else if entry.file_name() != ottla_commit_log::names::RESERVE {
             found.insert(name, fs::read(entry.path()).unwrap());
         }
     }
