@@ -56,14 +56,15 @@ pub struct TestBrokerBuilder {
     controller_port: u16,
     home: Home,
     overrides: Vec<String>,
+    features: Vec<(String, i16)>,
     cluster_id: Option<String>,
     quorum: Quorum,
 }
 
 /// An Ottla node that runs inside the test process as both broker and controller.
 ///
-/// It listens on the loopback address and uses the default configs, except that `offsets.topic.num.partitions` is 1.
-/// Dropping it stops the node immediately, like [`Self::kill`].
+/// It listens on the loopback address and uses the default configs, except that `__consumer_offsets` and
+/// `__transaction_state` have one partition each. Dropping it stops the node immediately, like [`Self::kill`].
 #[derive(Debug)]
 pub struct TestBroker {
     node_id: i32,
@@ -99,6 +100,7 @@ impl Default for TestBrokerBuilder {
             controller_port: 0,
             home: Home::Memory(SimDisk::new()),
             overrides: Vec::new(),
+            features: Vec::new(),
             cluster_id: None,
             quorum: Quorum::Standalone,
         }
@@ -115,6 +117,14 @@ impl TestBrokerBuilder {
     /// Sets a broker config, such as `num.partitions`. It is validated when the broker starts.
     pub fn property(mut self, name: &str, value: impl ToString) -> Self {
         self.overrides.push(format!("{name}={}", value.to_string()));
+        self
+    }
+
+    /// Sets the initial level of a feature instead of the latest one. For example, `transaction.version` 1 makes
+    /// clients use the original transaction protocol. All brokers of a cluster need the same levels.
+    pub fn feature(mut self, name: &str, level: i16) -> Self {
+        self.features.retain(|(known, _)| known != name);
+        self.features.push((name.to_owned(), level));
         self
     }
 
@@ -163,13 +173,19 @@ impl TestBrokerBuilder {
             ),
             format!("log.dirs={}", self.home.log_dir().display()),
             "offsets.topic.num.partitions=1".to_owned(),
+            "transaction.state.log.num.partitions=1".to_owned(),
         ];
         overrides.extend(self.overrides);
         let (config, _) = config::load(None, &overrides)?;
         let clock = TestClock::default();
         let cluster_id = self.cluster_id.unwrap_or_else(|| storage::random_id().to_string());
-        let options =
-            FormatOptions { cluster_id, quorum: self.quorum, ignore_formatted: true, ..Default::default() };
+        let options = FormatOptions {
+            cluster_id,
+            quorum: self.quorum,
+            features: self.features,
+            ignore_formatted: true,
+            ..Default::default()
+        };
         storage::format(&*self.home.disk(), &config, &options, clock.now(), storage::random_id)?;
         let mut broker = TestBroker {
             node_id: self.node_id,

@@ -29,7 +29,7 @@ impl TestCluster {
     /// Starts a cluster of `size` brokers and waits until all are ready. `configure` receives each node id and can
     /// customize that broker.
     ///
-    /// The default replication factor, also of `__consumer_offsets`, is `size`, up to a maximum of 3.
+    /// The default replication factor, also of the internal topics, is `size`, up to a maximum of 3.
     ///
     /// # Panics
     /// Panics if a broker fails to start.
@@ -56,6 +56,8 @@ impl TestCluster {
                     .property("controller.quorum.election.timeout.ms", id * 10)
                     .property("controller.quorum.election.backoff.max.ms", 10)
                     .property("offsets.topic.replication.factor", factor)
+                    .property("transaction.state.log.replication.factor", factor)
+                    .property("transaction.state.log.min.isr", factor / 2 + 1)
                     .property("default.replication.factor", factor)
                     .member(id, held.port, &cluster_id, Quorum::Initial(controllers.clone()));
                 configure(id, builder)
