@@ -1,14 +1,14 @@
 //! A Kafka client for Ottla and Apache Kafka.
 //!
-//! - [`Producer`] sends [`Record`]s.
+//! - [`Producer`] sends [`Record`]s, optionally in transactions.
 //! - [`Consumer`] reads records, alone or as a member of a consumer group.
 //! - [`Admin`] manages topics, configs, groups and the cluster.
 //! - [`ClientConfig`] configures all three, using Kafka's config names.
 //! - [`Client`] holds the connections and metadata, and can be shared between them.
 //!
 //! Each [`Client`] runs its sockets and timers on its own I/O thread, so the async methods work on any executor. The
-//! [`blocking`] module offers the same API for programs without an executor. Transactions, TLS and SASL are not
-//! implemented. `docs/rust-client.md` in the repository is a guide with examples.
+//! [`blocking`] module offers the same API for programs without an executor. TLS and SASL are not implemented.
+//! `docs/rust-client.md` in the repository is a guide with examples.
 //!
 //! The crate has the version of the Ottla workspace and follows semantic versioning. `cargo semver-checks -p
 //! ottla-client --baseline-rev <commit>` compares its public API with that of an earlier commit.
@@ -28,7 +28,7 @@ mod state;
 pub use admin::Admin;
 pub use client::{CallOptions, Client, CoordinatorKey, Lane, Peers, Target};
 pub use config::{ClientConfig, ConfigError};
-pub use consumer::{Consumer, ConsumerRecord, RecordRef, RecordStream, Records};
+pub use consumer::{Consumer, ConsumerRecord, GroupMetadata, RecordRef, RecordStream, Records};
 pub use error::{Error, Result};
 pub use ottla_model as model;
 pub use ottla_protocol as protocol;

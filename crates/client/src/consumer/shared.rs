@@ -161,7 +161,7 @@ impl Drop for Committing<'_> {
 }
 
 /// Returns [`Error::Invalid`] for a negative offset.
-pub(super) fn check_offset(partition: &TopicPartition, offset: Offset) -> Result<()> {
+pub(crate) fn check_offset(partition: &TopicPartition, offset: Offset) -> Result<()> {
     match offset.0 {
         0.. => Ok(()),
         negative => Err(Error::invalid(format!(

@@ -80,6 +80,8 @@ struct Partition {
     run: u64,
     state: State,
     position: Option<Position>,
+    /// The first position that the application consumed from since the partition was assigned.
+    origin: Option<Position>,
     /// The next offset to fetch.
     fetch: Offset,
     leader: Option<Leader>,
@@ -167,7 +169,18 @@ impl Positions {
     /// The application gets the records up to `next`. False where `run` ended meanwhile: they are read again, and are
     /// not to be given.
     pub fn consumed_to(&mut self, partition: &TopicPartition, run: u64, next: Position) -> bool {
-        self.current(partition, run).map(|state| state.position = Some(next)).is_some()
+        let Some(state) = self.current(partition, run) else { return false };
+        state.origin = state.origin.or(state.position);
+        state.position = Some(next);
+        true
+    }
+
+    /// Restarts all partitions at their committed offsets, or else where the application began to consume them.
+    pub fn rewind(&mut self) {
+        let partitions: Vec<TopicPartition> = self.partitions().cloned().collect();
+        for partition in &partitions {
+            self.begin(partition, State::New);
+        }
     }
 
     /// Goes to an offset. A known epoch is validated against the leader first. Whether it is assigned.
@@ -185,6 +198,7 @@ impl Positions {
         let run = self.runs;
         let partition = self.partitions.get_mut(partition)?;
         *partition = Partition {
+            origin: partition.origin,
             leader: partition.leader,
             paused: partition.paused,
             preferred: partition.preferred,
@@ -237,7 +251,7 @@ impl Positions {
         let mut due = Vec::new();
         for (partition, state) in &mut self.partitions {
             if state.state == State::New && !group {
-                state.reset(policy, wall_clock, PositionError::NoOffset);
+                state.start(None, policy, wall_clock);
             }
             if state.requested || state.retry_at > now {
                 continue;
@@ -304,13 +318,7 @@ impl Positions {
         let Some(state) = self.current(partition, run).filter(|state| state.state == State::New) else {
             return;
         };
-        match offset {
-            Some(position) => {
-                state.state = State::Fetching;
-                state.go_to(position);
-            }
-            None => state.reset(policy, wall_clock, PositionError::NoOffset),
-        }
+        state.start(offset, policy, wall_clock);
     }
 
     /// Applies the result of a reset's offset lookup. `None` means that no record is that recent; the log end is used.
@@ -440,6 +448,7 @@ impl Partition {
             run,
             state: State::New,
             position: None,
+            origin: None,
             fetch: Offset::NONE,
             leader: None,
             paused: false,
@@ -454,6 +463,18 @@ impl Partition {
 
     fn fetch_epoch_known(&self) -> bool {
         self.position.is_some_and(|position| position.epoch.is_some())
+    }
+
+    /// Starts at the committed offset. Without one, a rewound partition must not apply the reset policy again: `latest`
+    /// would skip the records that are to be read again.
+    fn start(&mut self, committed: Option<Position>, policy: ResetPolicy, wall_clock: Millis) {
+        match committed.or(self.origin) {
+            Some(position) => {
+                self.state = State::Fetching;
+                self.go_to(position);
+            }
+            None => self.reset(policy, wall_clock, PositionError::NoOffset),
+        }
     }
 
     fn go_to(&mut self, position: Position) {

@@ -225,3 +225,17 @@ fn lag_depends_on_the_isolation_level() {
     positions.see_ends(&t(0), 50, 40, 0);
     assert_eq!((positions.lag(&t(0), false), positions.lag(&t(0), true)), (Some(40), Some(30)));
 }
+
+#[test]
+fn rewind_returns_to_the_committed_offset_or_else_to_the_first_consumed_position() {
+    for (committed, expected) in [(Some(at(15, -1)), 15), (None, 10)] {
+        let (mut positions, before) = reading(ResetPolicy::Latest);
+        assert!(positions.consumed_to(&t(0), before, at(20, 3)));
+        positions.rewind();
+        assert!(!positions.is_current(&t(0), before));
+        assert_eq!(positions.consumed().count(), 0);
+        let [(_, run, Due::Committed)] = positions.due(NOW, WALL, true)[..] else { panic!("{positions:?}") };
+        positions.committed(&t(0), run, committed, WALL);
+        assert_eq!(positions.fetch_from(&t(0), NOW).unwrap().offset, Offset(expected));
+    }
+}
