@@ -104,6 +104,13 @@ pub enum Error {
     /// The client, producer or consumer was closed, possibly through a clone. Undelivered records fail with this error.
     #[error("the client is closed")]
     Closed,
+    /// The current transaction has failed and was not committed. Contains the cause. Call
+    /// [`Producer::abort_transaction`](crate::Producer::abort_transaction) before the next one.
+    #[error("the transaction cannot be committed: {0}")]
+    Abortable(Arc<Error>),
+    /// The transactional producer cannot be used any more, for example because it was fenced. Contains the cause.
+    #[error("the transactional producer cannot continue: {0}")]
+    Fatal(Arc<Error>),
 }
 
 impl Error {
@@ -131,10 +138,12 @@ impl Error {
         Self::Invalid(Arc::from(reason.as_ref()))
     }
 
-    /// Returns the error code of an [`Error::Broker`], and `None` for all other variants.
+    /// Returns the error code of an [`Error::Broker`], also if that is the cause of an [`Error::Abortable`] or an
+    /// [`Error::Fatal`], and `None` for all other errors.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Broker { code, .. } => Some(*code),
+            Self::Abortable(cause) | Self::Fatal(cause) => cause.code(),
             _ => None,
         }
     }
@@ -142,7 +151,11 @@ impl Error {
     /// Returns whether the broker lacks the API ([`Error::Unsupported`]) or the feature (UNSUPPORTED_VERSION) that the
     /// call needs, usually because it is too old.
     pub fn is_unsupported(&self) -> bool {
-        matches!(self, Self::Unsupported { .. }) || self.code() == Some(ErrorCode::UnsupportedVersion)
+        match self {
+            Self::Unsupported { .. } => true,
+            Self::Abortable(cause) | Self::Fatal(cause) => cause.is_unsupported(),
+            _ => self.code() == Some(ErrorCode::UnsupportedVersion),
+        }
     }
 
     /// Returns whether the same call may succeed later: a lost connection, a timeout, a full buffer, or an error code
@@ -159,28 +172,27 @@ impl Error {
     /// would fail again; restart the work from the last commit instead.
     ///
     /// Examples are a commit after the group has rebalanced without this member, records whose sequence numbers the
-    /// broker no longer accepts, and a transaction that its coordinator has aborted. An error is at most one of
+    /// broker no longer accepts, and a failed transaction ([`Error::Abortable`]). An error is at most one of
     /// retriable, abortable and fatal.
     pub fn is_abortable(&self) -> bool {
         use ErrorCode::*;
+        let Self::Broker { code, .. } = self else { return matches!(self, Self::Abortable(_)) };
         matches!(
-            self.code(),
-            Some(
-                UnknownMemberId
-                    | IllegalGeneration
-                    | RebalanceInProgress
-                    | OutOfOrderSequenceNumber
-                    | UnknownProducerId
-                    | InvalidProducerEpoch
-                    | TransactionAbortable
-            )
+            code,
+            UnknownMemberId
+                | IllegalGeneration
+                | RebalanceInProgress
+                | OutOfOrderSequenceNumber
+                | UnknownProducerId
+                | InvalidProducerEpoch
+                | TransactionAbortable
         )
     }
 
-    /// Returns whether the producer, consumer or admin client is no longer usable: it was closed, or it was fenced by
-    /// another consumer with the same `group.instance.id`.
+    /// Returns whether the producer, consumer or admin client is no longer usable: it was closed, it was fenced by
+    /// another consumer with the same `group.instance.id`, or its transactions cannot continue ([`Error::Fatal`]).
     pub fn is_fatal(&self) -> bool {
-        *self == Self::Closed || self.code() == Some(ErrorCode::FencedInstanceId)
+        matches!(self, Self::Closed | Self::Fatal(_) | Self::Broker { code: ErrorCode::FencedInstanceId, .. })
     }
 }
 
@@ -210,6 +222,18 @@ mod tests {
         ] {
             assert_eq!((error.is_retriable(), error.is_fatal()), (retriable, fatal), "{error}");
             assert!(!error.is_abortable(), "{error}");
+        }
+    }
+
+    #[test]
+    fn transaction_error_keeps_the_code_of_its_cause_but_not_its_kind() {
+        for cause in (-1..200).map(Error::from_code).map(Arc::new) {
+            let kinds = |error: Error| {
+                assert_eq!((error.code(), error.is_unsupported()), (cause.code(), cause.is_unsupported()));
+                [error.is_retriable(), error.is_abortable(), error.is_fatal()]
+            };
+            assert_eq!(kinds(Error::Abortable(Arc::clone(&cause))), [false, true, false], "{cause}");
+            assert_eq!(kinds(Error::Fatal(Arc::clone(&cause))), [false, false, true], "{cause}");
         }
     }
 

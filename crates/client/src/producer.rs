@@ -3,18 +3,22 @@
 //! [`Producer::send`] encodes a record directly into its partition's batch under a short-lived lock. Appending to an
 //! open batch allocates nothing and wakes no task. A sender task on the client's I/O thread takes the batches that are
 //! full or have waited for `linger.ms`, assigns their sequence numbers and sends them. With `linger.ms=0`, an isolated
-//! record is written to the socket by the calling thread instead.
+//! record is written to the socket by the calling thread instead. A producer with a `transactional.id` has a second
+//! task, which talks to the coordinators.
 
 mod batch;
+mod coordinator;
+mod gate;
 mod memory;
 mod receipt;
 mod request;
 mod sender;
 mod settings;
 mod topics;
+mod transactional;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use ottla_model::{ErrorCode, Millis};
@@ -22,6 +26,8 @@ use ottla_record::{Codec, HEADER_BYTES};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use self::coordinator::Transactional;
+use self::gate::Gate;
 pub use self::receipt::Receipt;
 use self::sender::Sender;
 use self::settings::ProducerSettings;
@@ -34,6 +40,7 @@ use crate::state::availability::Availability;
 use crate::state::delivery::{Callback, Decider, Delivery};
 use crate::state::outstanding::Outstanding;
 use crate::state::partitioner::NamedPartitioner;
+use crate::state::transaction::Transactions;
 
 pub use crate::state::partitioner::{Choice, Partitioner};
 use memory::Memory;
@@ -49,7 +56,8 @@ const GATHER_MS: u64 = 5;
 
 /// A client that sends records to topics. Clones share the same buffer and connections.
 ///
-/// Dropping the last clone discards undelivered records. Call [`Self::flush`] or [`Self::close`] first.
+/// Dropping the last clone discards undelivered records. Call [`Self::flush`] or [`Self::close`] first. An open
+/// transaction is then left to time out; see [Transactions](#transactions).
 ///
 /// ```no_run
 /// use ottla_client::{ClientConfig, Producer, Record};
@@ -111,7 +119,9 @@ pub(crate) struct Shared {
     wakes_at_ms: AtomicU64,
     /// How many more batches may fill up before the sender is woken.
     gather_left: AtomicUsize,
-    closed: AtomicBool,
+    gate: Gate,
+    /// `Some` if the producer has a `transactional.id`.
+    transactional: Option<Transactional>,
     epoch: Instant,
 }
 
@@ -174,10 +184,16 @@ impl Producer {
             wake: Notify::new(),
             wakes_at_ms: AtomicU64::new(u64::MAX),
             gather_left: AtomicUsize::new(0),
-            closed: AtomicBool::new(false),
+            gate: Gate::default(),
+            transactional: (settings.transactional_id.as_ref())
+                .map(|id| Transactional::new(id.into(), settings.transaction_timeout_ms)),
             epoch: Instant::now(),
             settings,
         });
+        if shared.transactional.is_some() {
+            shared.gate.set_transaction_open(false);
+            client.spawn(coordinator::run(Arc::clone(&shared), client.clone()));
+        }
         sender::spawn(Arc::clone(&shared), &client);
         let owner = Owner { client, owns_client, shared: Arc::clone(&shared) };
         Ok(Self { shared, owner: Arc::new(owner) })
@@ -191,9 +207,10 @@ impl Producer {
     ///
     /// - [`Error::RecordTooLarge`] if the record exceeds `max.request.size` or `buffer.memory`.
     /// - [`Error::TimedOut`] after `max.block.ms`, with the reason for the wait.
-    /// - [`Error::Invalid`] if the chosen partition does not exist.
+    /// - [`Error::Invalid`] if the chosen partition does not exist, or a transactional producer has no transaction.
     /// - [`Error::Broker`] for a non-retriable topic error, such as INVALID_TOPIC_EXCEPTION.
     /// - [`Error::Closed`] if the producer is closed.
+    /// - [`Error::Abortable`] or [`Error::Fatal`] if the transaction has failed. The other errors do not affect it.
     ///
     /// # Cancel safety
     /// If the future is dropped before it completes, the record is not sent.
@@ -337,14 +354,20 @@ impl Producer {
         shared.failure.lock().take().or(lost.then_some(Error::Closed)).map_or(Ok(()), Err)
     }
 
-    /// Stops accepting records, flushes for up to `timeout` and stops the producer, including all its clones.
+    /// Stops accepting records, flushes for up to `timeout` and stops the producer, including all its clones. An
+    /// open transaction is aborted within the same timeout.
     ///
     /// # Errors
     /// Those of [`Self::flush`], or [`Error::TimedOut`] if `timeout` expires. The receipts of records that were still
     /// undelivered then fail with [`Error::Closed`].
     pub async fn close(&self, timeout: Duration) -> Result<()> {
-        self.shared.closed.store(true, Ordering::Release);
-        let flushed = self.owner.client.timeout(timeout, self.flush()).await;
+        self.shared.gate.close_producer();
+        let flush = async {
+            let flushed = self.flush().await;
+            self.wind_down_transaction().await;
+            flushed
+        };
+        let flushed = self.owner.client.timeout(timeout, flush).await;
         self.shared.stop();
         if self.owner.owns_client {
             self.owner.client.close();
@@ -363,12 +386,29 @@ impl Producer {
 
 impl Shared {
     fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+        self.gate.is_producer_closed()
     }
 
-    /// Stops the sender.
+    /// Returns why the gate was shut. Call it without a partition's lock.
+    #[cold]
+    fn rejection(&self) -> TrySendError {
+        let Some(transactional) = self.transactional.as_ref().filter(|_| !self.is_closed()) else {
+            return Error::Closed.into();
+        };
+        let checked = transactional.update(self, |state| state.check_open("send a record"));
+        checked
+            .err()
+            .unwrap_or_else(|| Error::invalid("cannot send a record: its transaction has ended"))
+            .into()
+    }
+
+    /// Stops the sender and the transactions.
     fn stop(&self) {
-        self.closed.store(true, Ordering::Release);
+        self.gate.close_producer();
+        if let Some(transactional) = &self.transactional {
+            transactional.update(self, Transactions::close);
+            transactional.wake.notify_one();
+        }
         self.outstanding.lock().stop();
         self.drained.notify_waiters();
         self.wake_now();
@@ -398,8 +438,8 @@ impl Shared {
         record: &Record<'_>,
         taken: impl FnOnce(&Delivery, u32),
     ) -> Result<Receipt, TrySendError> {
-        if self.is_closed() {
-            return Err(Error::Closed.into());
+        if !self.gate.is_open() {
+            return Err(self.rejection());
         }
         let topics = self.topics.load();
         let Some(topic) = topics.get(record.topic).filter(|topic| topic.is_known.load(Ordering::Relaxed))
@@ -420,8 +460,9 @@ impl Shared {
         let timestamp = record.timestamp.unwrap_or_else(wall_clock);
         let mut queue = partition.queue.lock();
         // Check again under the lock: closing the producer fails only the batches that are already queued.
-        if self.is_closed() {
-            return Err(Error::Closed.into());
+        if !self.gate.is_open() {
+            drop(queue);
+            return Err(self.rejection());
         }
         if let Some((delivery, index)) = queue.append(record, timestamp, bytes) {
             queue.sticky_bytes += if sticky { bytes } else { 0 };
@@ -456,6 +497,9 @@ impl Shared {
             }
             if is_full {
                 self.list(partition);
+            }
+            if !self.gate.is_open() {
+                return Err(self.rejection());
             }
             return Err(TrySendError::WouldWait(Error::BufferFull { bytes_max: self.memory.bytes_max() }));
         };
@@ -572,6 +616,7 @@ impl Shared {
         topic.sticky.turn(topic, self.settings.adaptive, is_available)
     }
 
+    /// Returns `None` if the buffer is full or the gate is shut.
     fn new_batch(
         &self,
         partition: &Partition,
@@ -581,7 +626,11 @@ impl Shared {
         // `batch.size` applies after compression, so compressible data may fill a larger buffer.
         let limit = partition.shrinkage.plain_bytes(self.settings.batch_bytes);
         let buffer = self.memory.take(bytes.max(limit)).or_else(|| self.memory.take(bytes))?;
-        let flush_epoch = self.outstanding.lock().begin();
+        let flush_epoch = {
+            // Checked under this lock, so that the end of a transaction waits for every batch that passed the gate.
+            let mut outstanding = self.outstanding.lock();
+            self.gate.is_open().then(|| outstanding.begin())
+        }?;
         let decider = Decider::new(Arc::clone(&partition.topic), partition.index);
         // If memory is short, the batch has its normal size and never outgrows the memory charged for it.
         let limit = limit.min(buffer.charge()).saturating_sub(HEADER_BYTES);

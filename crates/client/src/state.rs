@@ -15,4 +15,5 @@ pub mod outstanding;
 pub mod partitioner;
 pub mod positions;
 pub mod reset_policy;
+pub mod transaction;
 pub mod window;

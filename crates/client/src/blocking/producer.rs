@@ -1,10 +1,14 @@
 //! The blocking producer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use ottla_model::TopicPartition;
 
 use super::block_on;
 use crate::client::Client;
 use crate::config::ClientConfig;
+use crate::consumer::{Committed, GroupMetadata};
 use crate::error::Result;
 use crate::producer::{Partitioner, Receipt, TrySendError};
 use crate::record::{Record, RecordMetadata};
@@ -63,6 +67,35 @@ impl Producer {
     /// Blocks until all records sent so far are acknowledged or have failed. See [`crate::Producer::flush`].
     pub fn flush(&self) -> Result<()> {
         block_on(self.inner.flush())
+    }
+
+    /// Gets a producer id and fences earlier producers. See [`crate::Producer::init_transactions`].
+    pub fn init_transactions(&self) -> Result<()> {
+        block_on(self.inner.init_transactions())
+    }
+
+    /// Begins a transaction. See [`crate::Producer::begin_transaction`].
+    pub fn begin_transaction(&self) -> Result<()> {
+        self.inner.begin_transaction()
+    }
+
+    /// Adds a group's offsets to the transaction. See [`crate::Producer::send_offsets_to_transaction`].
+    pub fn send_offsets_to_transaction(
+        &self,
+        offsets: &BTreeMap<TopicPartition, Committed>,
+        group: &GroupMetadata,
+    ) -> Result<()> {
+        block_on(self.inner.send_offsets_to_transaction(offsets, group))
+    }
+
+    /// Flushes and commits the transaction. See [`crate::Producer::commit_transaction`].
+    pub fn commit_transaction(&self) -> Result<()> {
+        block_on(self.inner.commit_transaction())
+    }
+
+    /// Aborts the transaction. See [`crate::Producer::abort_transaction`].
+    pub fn abort_transaction(&self) -> Result<()> {
+        block_on(self.inner.abort_transaction())
     }
 
     /// Flushes for up to `timeout` and closes the producer. See [`crate::Producer::close`].

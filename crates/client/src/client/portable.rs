@@ -5,6 +5,7 @@
 //! schema marks as ignorable needs no code: the encoder drops it.
 
 use ottla_model::ErrorCode;
+use ottla_protocol::api::add_partitions_to_txn::AddPartitionsToTxnRequest;
 use ottla_protocol::api::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
@@ -14,6 +15,7 @@ use ottla_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLog
 use ottla_protocol::api::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::api::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
+use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::join_group::JoinGroupRequest;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use ottla_protocol::api::list_config_resources::ListConfigResourcesRequest;
@@ -27,6 +29,7 @@ use ottla_protocol::api::offset_fetch::{
 };
 use ottla_protocol::api::offset_for_leader_epoch::OffsetForLeaderEpochRequest;
 use ottla_protocol::api::sync_group::SyncGroupRequest;
+use ottla_protocol::api::txn_offset_commit::TxnOffsetCommitRequest;
 use ottla_protocol::api::update_features::UpdateFeaturesRequest;
 use ottla_protocol::{Request, api};
 
@@ -77,6 +80,7 @@ fn reject_static_member_if(is_missing: bool) -> Result<(), Feature> {
 const OFFSETS_BY_NAME_MAX: i16 = 9;
 
 // These requests are the same in all versions, as far as the client fills them in.
+impl Portable for api::add_offsets_to_txn::AddOffsetsToTxnRequest {}
 impl Portable for api::add_raft_voter::AddRaftVoterRequest {}
 impl Portable for api::alter_client_quotas::AlterClientQuotasRequest {}
 impl Portable for api::alter_replica_log_dirs::AlterReplicaLogDirsRequest {}
@@ -90,14 +94,15 @@ impl Portable for api::describe_configs::DescribeConfigsRequest {}
 impl Portable for api::describe_producers::DescribeProducersRequest {}
 impl Portable for api::describe_quorum::DescribeQuorumRequest {}
 impl Portable for api::describe_transactions::DescribeTransactionsRequest {}
+impl Portable for api::end_txn::EndTxnRequest {}
 impl Portable for api::fetch::FetchRequest {}
 impl Portable for api::incremental_alter_configs::IncrementalAlterConfigsRequest {}
-impl Portable for api::init_producer_id::InitProducerIdRequest {}
 impl Portable for api::list_groups::ListGroupsRequest {}
 impl Portable for api::list_partition_reassignments::ListPartitionReassignmentsRequest {}
 impl Portable for api::offset_delete::OffsetDeleteRequest {}
 impl Portable for api::remove_raft_voter::RemoveRaftVoterRequest {}
 impl Portable for api::unregister_broker::UnregisterBrokerRequest {}
+impl Portable for api::write_txn_markers::WriteTxnMarkersRequest {}
 
 impl Portable for MetadataRequest {
     fn upgrade(response: &mut MetadataResponse, version: i16) {
@@ -224,6 +229,31 @@ impl Portable for OffsetFetchRequest {
         });
         let (topics, error_code) = (topics.collect(), response.error_code);
         response.groups = vec![OffsetFetchResponseGroup { topics, error_code, ..Default::default() }];
+    }
+}
+
+impl Portable for InitProducerIdRequest {
+    /// Rejects an epoch bump. Without the current id and epoch, the request would fence a newer producer.
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        reject_if(version < 3 && self.producer_id >= 0, "bumping the epoch of a producer", "2.5")
+    }
+}
+
+impl Portable for AddPartitionsToTxnRequest {
+    /// Only brokers are authorized to send later versions.
+    const VERSION_MAX: i16 = 3;
+}
+
+impl Portable for TxnOffsetCommitRequest {
+    /// The last version that identifies topics by name.
+    const VERSION_MAX: i16 = 5;
+
+    /// Rejects a member's identity. Dropping it would silently disable the fencing that the caller relies on.
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        let is_member = self.generation_id_or_member_epoch != -1
+            || !self.member_id.is_empty()
+            || self.group_instance_id.is_some();
+        reject_if(version < 3 && is_member, "sending offsets to a transaction as a group member", "2.5")
     }
 }
 
@@ -368,6 +398,14 @@ mod tests {
         assert_eq!(first_version(&SyncGroupRequest { group_instance_id: id(), ..Default::default() }), 3);
         assert_eq!(first_version(&HeartbeatRequest { group_instance_id: id(), ..Default::default() }), 3);
         assert_eq!(first_version(&OffsetCommitRequest { group_instance_id: id(), ..Default::default() }), 7);
+    }
+
+    #[test]
+    fn epoch_bump_and_group_member_need_the_transaction_versions_that_have_them() {
+        let init = |producer_id| InitProducerIdRequest { producer_id, ..Default::default() };
+        assert_eq!([init(-1), init(7)].each_ref().map(first_version), [0, 3]);
+        let commit = |id: &str| TxnOffsetCommitRequest { member_id: id.into(), ..Default::default() };
+        assert_eq!([commit(""), commit("m")].each_ref().map(first_version), [0, 3]);
     }
 
     #[test]

@@ -165,6 +165,10 @@ impl ConfigBuilder {
         /// Sets whether the producer is idempotent, so that retries neither duplicate nor reorder records. Default:
         /// true, unless `acks`, `retries` or `max.in.flight.requests.per.connection` conflicts with it.
         idempotence: bool => "enable.idempotence", |on| on;
+        /// Sets the id under which the producer runs transactions. Default: none.
+        transactional_id: &str => "transactional.id", |id| id;
+        /// Sets the time after which the coordinator aborts an open transaction. Default: 60 seconds.
+        transaction_timeout: Duration => "transaction.timeout.ms", |time| time.as_millis();
         /// Sets the consumer group. Default: none.
         group: &str => "group.id", |id| id;
         /// Sets the instance id that makes the consumer a static group member. Default: none.
@@ -198,6 +202,8 @@ mod tests {
             .delivery_timeout(5 * second)
             .max_block(6 * second)
             .idempotence(false)
+            .transactional_id("t")
+            .transaction_timeout(9 * second)
             .group("g")
             .group_instance("i")
             .auto_commit(false)
@@ -225,6 +231,8 @@ mod tests {
             ("compression.type", "gzip"),
             ("compression.gzip.level", "8"),
             ("auto.offset.reset", "by_duration:PT90.005S"),
+            ("transactional.id", "t"),
+            ("transaction.timeout.ms", "9000"),
         ];
         assert_eq!(typed.build(), ClientConfig::from_pairs(named));
         assert_eq!(ResetPolicy::parse(named[18].1), Some(ResetPolicy::ByDuration { ms: 90_005 }));

@@ -8,8 +8,8 @@ use ottla_providers::{Providers, is_provider_config};
 
 use super::{COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, setting};
 
-/// Unsupported configs that determine where and how a producer writes, so that they cannot be ignored.
-const REQUIRED_BY_PRODUCERS: [&str; 2] = ["partitioner.class", "transactional.id"];
+/// An unsupported config that determines where a producer writes, so that it cannot be ignored.
+const REQUIRED_BY_PRODUCERS: &str = "partitioner.class";
 
 impl ClientConfig {
     /// Parses the text of a Java properties file with [`Self::load`], and logs its warnings.
@@ -48,7 +48,7 @@ impl ClientConfig {
     ///
     /// # Errors
     /// - [`ConfigError::Invalid`] for an invalid value, including any `security.protocol` except `PLAINTEXT`.
-    /// - [`ConfigError::Refused`] for a producer's `transactional.id` or `partitioner.class`.
+    /// - [`ConfigError::Refused`] for a producer's `partitioner.class`.
     /// - [`ConfigError::Provider`] for a reference that cannot be resolved.
     pub fn load(
         pairs: impl IntoIterator<Item = (String, String)>,
@@ -61,14 +61,18 @@ impl ClientConfig {
         let is_producer = is_used("partitioner");
         let (mut config, mut warnings, mut ignored) = (Self::default(), Vec::new(), Vec::new());
         for (name, written) in pairs.iter().filter(|(name, _)| !is_provider_config(name)) {
-            let is_required =
-                is_producer && REQUIRED_BY_PRODUCERS.contains(&name.as_str()) && !written.trim().is_empty();
+            let is_empty = written.trim().is_empty();
+            let is_required = is_producer && name == REQUIRED_BY_PRODUCERS && !is_empty;
             if setting(name).is_none() && !is_required {
                 // Escaping shows invisible characters that keep a name from being recognised.
                 ignored.push(name.escape_default().to_string());
             }
             // This client pushes no metrics, whatever the file says.
             if (!is_used(name) && !is_required) || name == "enable.metrics.push" {
+                continue;
+            }
+            // Templates leave the id empty for a producer without transactions.
+            if name == "transactional.id" && is_empty {
                 continue;
             }
             let unresolved = |reason| ConfigError::Provider { name: name.clone(), reason };
@@ -123,17 +127,24 @@ mod tests {
                     transactional.id=t\nenable.metrics.push=true\nretries=x\nretries=1";
         let (config, warnings) = load(text, &[]).unwrap();
         assert_eq!(Ok(config), ClientConfig::from_pairs([("retries", "1")]));
-        let names = "sasl.jaas.config, schema.registry.url, transactional.id";
+        let names = "sasl.jaas.config, schema.registry.url";
         assert_eq!(warnings, [format!("ignoring unknown or unsupported configs: {names}")]);
         let (config, warnings) = load("group.protocol=CONSUMER", &[CONSUMER]).unwrap();
         assert_eq!((config.text("group.protocol"), warnings.len()), ("classic", 1));
     }
 
     #[test]
+    fn producer_takes_the_transactional_id_unless_it_is_empty() {
+        for id in ["t", ""] {
+            let (config, _) = load(&format!("transactional.id={id}"), &[PRODUCER]).unwrap();
+            assert_eq!(config.text("transactional.id"), id);
+        }
+    }
+
+    #[test]
     fn configs_that_cannot_be_honoured_fail_without_showing_provided_values() {
         let error = |text, clients| load(text, clients).unwrap_err().to_string();
         assert!(error("security.protocol=SASL_SSL", &[]).contains("TLS and SASL are not implemented"));
-        assert!(error("transactional.id=t", &[PRODUCER]).contains("transactions are not implemented"));
         assert!(error("partitioner.class=x.Y", &[PRODUCER]).contains("Java classes cannot be loaded"));
         assert_eq!(
             error("group.id=${env:NOT_SET}", &[CONSUMER]),

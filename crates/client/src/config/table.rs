@@ -89,7 +89,7 @@ pub const PRODUCER: &[Setting] = &[
     row("delivery.timeout.ms", Int(0, INT), "120000", "how long the producer tries to deliver a record, including retries"),
     row("enable.idempotence", Bool, "true", "whether to prevent retries from duplicating or reordering records"),
     row("linger.ms", Int(0, LONG), "5", "how long a batch that is not full waits for more records"),
-    row("max.block.ms", Int(0, LONG), "60000", "how long send waits for buffer space or metadata"),
+    row("max.block.ms", Int(0, LONG), "60000", "how long send waits for buffer space or metadata, and a transaction call for its result"),
     row("max.in.flight.requests.per.connection", Int(1, INT), "5", "maximum number of in-flight produce requests per broker; at most 5 with idempotence"),
     row("max.request.size", Int(0, INT), "1048576", "maximum size of a request, and therefore of a record, in bytes"),
     row("metadata.max.idle.ms", Int(5000, LONG), "300000", "time without a send after which a topic's metadata is dropped"),
@@ -97,6 +97,8 @@ pub const PRODUCER: &[Setting] = &[
     row("partitioner.adaptive.partitioning.enable", Bool, "true", "whether slow partitions receive fewer records without a key"),
     row("partitioner.availability.timeout.ms", Int(0, LONG), "0", "time without a response after which a broker receives no more records without a key; 0: disabled"),
     row("partitioner.ignore.keys", Bool, "false", "whether the default partitioner ignores record keys"),
+    row("transaction.timeout.ms", Int(1, INT), "60000", "time after which the coordinator aborts an open transaction; at most the broker's transaction.max.timeout.ms"),
+    row("transactional.id", Name, "", "the id under which the producer runs transactions; a new producer fences earlier ones with the same id"),
 ];
 
 /// The configs of a consumer, in addition to [`COMMON`].
@@ -150,8 +152,7 @@ pub const REFUSED: &[(&str, &str)] = &[
     ("security.providers", "TLS and SASL are not implemented"),
     ("share.", "share groups are not implemented"),
     ("ssl.", "TLS is not implemented"),
-    ("transaction.", "transactions are not implemented"),
-    ("transactional.id", "transactions are not implemented"),
+    ("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
     ("value.deserializer", "keys and values are bytes; deserialize them in the application"),
     ("value.serializer", "keys and values are bytes; serialize them in the application"),
 ];

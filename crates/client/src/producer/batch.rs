@@ -69,12 +69,17 @@ impl Batch {
         HEADER_BYTES + self.body.len()
     }
 
-    /// The batch as it is sent under this producer and sequence number.
-    pub fn to_wire(&self, producer: Option<(ProducerId, ProducerEpoch)>, base_sequence: i32) -> Records {
+    /// Returns the batch as it is sent with this producer and sequence number. Adds the codec to `attributes`.
+    pub fn to_wire(
+        &self,
+        producer: Option<(ProducerId, ProducerEpoch)>,
+        base_sequence: i32,
+        attributes: Attributes,
+    ) -> Records {
         let (producer_id, producer_epoch) = producer.unwrap_or((ProducerId::NONE, ProducerEpoch::NONE));
         let header = BatchHeader {
             batch_length: (self.size_bytes() - LOG_OVERHEAD_BYTES) as i32,
-            attributes: Attributes::default().with_codec(self.codec),
+            attributes: attributes.with_codec(self.codec),
             last_offset_delta: self.records as i32 - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,

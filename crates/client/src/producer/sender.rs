@@ -4,6 +4,7 @@
 //! the partition queues with it, and may borrow it while it waits in order to send an isolated record.
 
 mod responses;
+mod transaction;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,8 @@ use hashbrown::{HashMap, HashSet};
 use ottla_model::{ErrorCode, NodeId, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_protocol::{Records, Str};
+use ottla_protocol::{ApiKey, Records, Str};
+use ottla_record::Attributes;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -26,6 +28,7 @@ use crate::client::{Client, Target, Writer};
 use crate::error::{Error, Result};
 use crate::state::accumulator::PartitionQueue;
 use crate::state::metadata::Metadata;
+use crate::state::transaction::Protocol;
 use crate::state::window::{WINDOW_MAX, Window};
 
 /// The first Produce version that identifies topics only by id.
@@ -82,6 +85,8 @@ enum ProducerIdState {
     Requested,
     Known((ProducerId, ProducerEpoch)),
     Rejected(Error),
+    /// The transaction has the id. Each pass sets this before it sends anything.
+    Transactional(Protocol),
 }
 
 struct Active {
@@ -94,6 +99,8 @@ struct Active {
     failure: Option<Arc<Error>>,
     /// The node that returned that error.
     failed_at: Option<NodeId>,
+    /// The number of the last transaction that the partition has joined.
+    transaction: Option<u64>,
 }
 
 /// A request being built for one node.
@@ -245,7 +252,8 @@ impl Sender {
     ///
     /// Returns whether the partition's queue is now empty, so that the sender need not be woken.
     pub(super) fn send_at_once(&mut self, partition: &Partition) -> bool {
-        if !self.is_sparse || !self.is_quiet() {
+        // On another thread, the transaction could end while the request is being built.
+        if !self.is_sparse || !self.is_quiet() || self.shared.transactional.is_some() {
             return false;
         }
         self.take_listed();
@@ -283,6 +291,7 @@ impl Sender {
                 used: false,
                 failure: None,
                 failed_at: None,
+                transaction: None,
             };
             let active = active.or_insert_with(new);
             active.listed = true;
@@ -296,6 +305,7 @@ impl Sender {
     /// Sends the due batches of all active partitions. Returns when to run again.
     async fn pass(&mut self) -> u64 {
         self.take_listed();
+        self.follow_transaction();
         let producer = self.producer();
         let metadata = self.client.metadata();
         let now_ms = self.shared.now_ms();
@@ -308,7 +318,7 @@ impl Sender {
             self.producer = ProducerIdState::Unknown;
         }
         let (ready, mut next_ms) = self.by_leader(producer, &metadata, now_ms);
-        if self.shared.settings.idempotence && producer.is_none() {
+        if self.shared.settings.idempotence && producer.is_none() && self.shared.transactional.is_none() {
             return next_ms;
         }
         for (node, mut numbers) in ready {
@@ -470,6 +480,7 @@ impl Sender {
     /// Builds a request with at most one batch per partition, up to `max.request.size`.
     fn draft(&mut self, numbers: &[usize], metadata: &Metadata, now_ms: u64, lingering: bool) -> Draft {
         let settings = &self.shared.settings;
+        let attributes = Attributes::default().with_transactional(self.shared.transactional.is_some());
         let mut draft = Draft::default();
         for number in numbers {
             let Some(active) = self.partitions.get_mut(number) else { continue };
@@ -503,7 +514,7 @@ impl Sender {
                 None
             };
             let Some(slot) = sent else { continue };
-            let records = slot.batch.to_wire(producer, slot.base_sequence);
+            let records = slot.batch.to_wire(producer, slot.base_sequence, attributes);
             draft.records += slot.batch.records() as usize;
             draft.add(*number, slot.id, partition, id, records);
         }
@@ -513,9 +524,12 @@ impl Sender {
     fn send(&mut self, node: NodeId, draft: Draft, writer: Writer) {
         self.is_sparse = draft.records == 1 && self.is_quiet();
         let settings = &self.shared.settings;
-        let version_max = if draft.lacks_ids { TOPIC_IDS_VERSION - 1 } else { i16::MAX };
+        let mut version_max = if draft.lacks_ids { TOPIC_IDS_VERSION - 1 } else { i16::MAX };
+        if let ProducerIdState::Transactional(protocol) = self.producer {
+            version_max = version_max.min(protocol.version_max(ApiKey::Produce));
+        }
         let request = ProduceRequest {
-            transactional_id: None,
+            transactional_id: self.shared.transactional.as_ref().map(|it| it.id.clone()),
             acks: settings.acks,
             timeout_ms: settings.request_timeout.as_millis() as i32,
             topic_data: draft.topics,
@@ -536,7 +550,7 @@ impl Sender {
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        self.shared.closed.store(true, Ordering::Release);
+        self.shared.gate.close_producer();
         self.shared.outstanding.lock().stop();
         self.shared.drained.notify_waiters();
         // Fail the remaining batches in order: first those in flight, which are older, then the queued ones.

@@ -18,6 +18,7 @@ pub struct ProducerSettings {
     pub idempotence: bool,
     pub linger: Duration,
     pub max_block: Duration,
+    pub metadata_max_age: Duration,
     pub metadata_max_idle: Duration,
     pub in_flight_max: usize,
     pub request_bytes_max: usize,
@@ -28,6 +29,8 @@ pub struct ProducerSettings {
     /// 0 disables the availability check.
     pub availability_timeout_ms: u64,
     pub ignore_keys: bool,
+    pub transactional_id: Option<String>,
+    pub transaction_timeout_ms: i32,
 }
 
 impl ProducerSettings {
@@ -43,20 +46,23 @@ impl ProducerSettings {
             "1" => 1,
             _ => -1,
         };
+        let transactional_id = Some(config.text("transactional.id").to_owned()).filter(|id| !id.is_empty());
         let settings = Self {
             acks,
             batch_bytes: (config.int("batch.size") as usize).max(1),
             buffer_bytes: config.int("buffer.memory") as usize,
             compression: Compression { codec, level },
             delivery_timeout: config.millis("delivery.timeout.ms"),
-            // As in Kafka, conflicting configs disable idempotence unless it was enabled explicitly.
+            // As in Kafka, conflicting configs disable idempotence unless it was enabled explicitly or is needed.
             idempotence: config.bool("enable.idempotence")
                 && (config.is_set("enable.idempotence")
+                    || transactional_id.is_some()
                     || acks == -1
                         && config.int("retries") > 0
                         && config.int("max.in.flight.requests.per.connection") <= 5),
             linger: config.millis("linger.ms"),
             max_block: config.millis("max.block.ms"),
+            metadata_max_age: config.millis("metadata.max.age.ms"),
             metadata_max_idle: config.millis("metadata.max.idle.ms"),
             in_flight_max: config.int("max.in.flight.requests.per.connection") as usize,
             request_bytes_max: config.int("max.request.size") as usize,
@@ -66,6 +72,8 @@ impl ProducerSettings {
             adaptive: config.bool("partitioner.adaptive.partitioning.enable"),
             availability_timeout_ms: config.int("partitioner.availability.timeout.ms") as u64,
             ignore_keys: config.bool("partitioner.ignore.keys"),
+            transactional_id,
+            transaction_timeout_ms: config.int("transaction.timeout.ms") as i32,
         };
         settings.check(config)?;
         let least = settings.linger + settings.request_timeout;
@@ -78,16 +86,21 @@ impl ProducerSettings {
             value: config.text(name).into(),
             allowed: allowed.into(),
         };
+        if self.transactional_id.is_some() && !self.idempotence {
+            return Err(invalid("enable.idempotence", "true when transactional.id is set"));
+        }
         if self.idempotence {
+            let is_transactional = self.transactional_id.is_some();
+            let when = if is_transactional { "transactional.id is set" } else { "enable.idempotence=true" };
             if self.acks != -1 {
-                return Err(invalid("acks", "all when enable.idempotence=true"));
+                return Err(invalid("acks", &format!("all when {when}")));
             }
             if self.in_flight_max > 5 {
                 let name = "max.in.flight.requests.per.connection";
-                return Err(invalid(name, "at most 5 when enable.idempotence=true"));
+                return Err(invalid(name, &format!("at most 5 when {when}")));
             }
             if self.retries == 0 {
-                return Err(invalid("retries", "greater than 0 when enable.idempotence=true"));
+                return Err(invalid("retries", &format!("greater than 0 when {when}")));
             }
         }
         let least = self.linger + self.request_timeout;
@@ -115,5 +128,19 @@ mod tests {
         assert_eq!(settings(&[("linger.ms", "150000")]).unwrap().delivery_timeout.as_secs(), 180);
         let error = settings(&[("delivery.timeout.ms", "10")]).unwrap_err();
         assert!(error.to_string().contains("which is 30005"), "{error}");
+    }
+
+    #[test]
+    fn transactional_id_rejects_configs_that_conflict_with_idempotence() {
+        for (name, value, allowed) in [
+            ("enable.idempotence", "false", "true"),
+            ("acks", "1", "all"),
+            ("retries", "0", "greater than 0"),
+            ("max.in.flight.requests.per.connection", "6", "at most 5"),
+        ] {
+            let config = ClientConfig::from_pairs([("transactional.id", "t"), (name, value)]).unwrap();
+            let error = ProducerSettings::new(&config).unwrap_err().to_string();
+            assert_eq!(error, format!("{name}={value}: must be {allowed} when transactional.id is set"));
+        }
     }
 }

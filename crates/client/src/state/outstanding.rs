@@ -48,6 +48,11 @@ impl Outstanding {
         self.stopped || self.counts.first_key_value().is_none_or(|(epoch, _)| *epoch > flushed)
     }
 
+    /// Returns whether every batch has completed. Unlike [`Self::is_drained`], stopping does not make it so.
+    pub fn is_empty(&self) -> bool {
+        self.counts.is_empty()
+    }
+
     /// Whether some of what a flush waited for will never be decided, as all was stopped.
     pub fn is_lost(&self, flushed: u64) -> bool {
         self.counts.first_key_value().is_some_and(|(epoch, _)| *epoch <= flushed)

@@ -11,6 +11,8 @@
 //!   batch is then out of order.
 //! - A log that does not know the producer accepts any first sequence number. The first batch is therefore sent alone,
 //!   so that no later batch can be appended before it.
+//! - A transactional producer gets its epochs from the coordinator, between transactions. A batch that would need a new
+//!   epoch fails instead. If the next transaction has the same epoch, it reuses numbers that were certainly rejected.
 
 use std::collections::VecDeque;
 
@@ -60,6 +62,15 @@ pub enum Verdict<B> {
     Unknown,
 }
 
+/// The relation of a partition to its producer's current transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Participation {
+    NotTransactional,
+    /// The partition is not in the transaction yet, so no new batch is sent.
+    Held,
+    Joined,
+}
+
 /// The in-flight batches of a partition.
 #[derive(Debug)]
 pub struct Window<B> {
@@ -69,6 +80,9 @@ pub struct Window<B> {
     topic: Uuid,
     /// Whether the log has taken a batch of this producer.
     known: bool,
+    participation: Participation,
+    /// The lowest sequence number that the broker has certainly rejected in the current transaction.
+    rejected_sequence: Option<i32>,
     next_sequence: i32,
     next_ordinal: u64,
     next_id: u64,
@@ -81,6 +95,8 @@ impl<B> Default for Window<B> {
             producer: None,
             topic: Uuid::ZERO,
             known: false,
+            participation: Participation::NotTransactional,
+            rejected_sequence: None,
             next_sequence: 0,
             next_ordinal: 0,
             next_id: 0,
@@ -103,6 +119,21 @@ impl<B> Window<B> {
         self.producer.get_or_insert(producer);
     }
 
+    /// Holds back new batches until the partition [joins](Self::join) the current transaction.
+    pub fn hold(&mut self) {
+        self.participation = Participation::Held;
+    }
+
+    /// Lets the batches of a new transaction be sent. Those of the previous one must have completed.
+    pub fn join(&mut self, producer: (ProducerId, ProducerEpoch)) {
+        assert!(self.slots.is_empty(), "a transaction has ended with batches in flight");
+        let rejected = self.rejected_sequence.take();
+        let continues = self.producer == Some(producer);
+        self.next_sequence = if continues { rejected.unwrap_or(self.next_sequence) } else { 0 };
+        self.known &= self.producer.is_some_and(|(id, _)| id == producer.0);
+        (self.producer, self.participation) = (Some(producer), Participation::Joined);
+    }
+
     /// The topic that the next batches go to.
     pub fn set_topic(&mut self, topic: Uuid) {
         self.known &= self.topic == topic;
@@ -119,7 +150,7 @@ impl<B> Window<B> {
         let since_oldest = self.slots.front().map_or(0, |oldest| self.next_ordinal - oldest.ordinal);
         let alone = self.producer.is_some() && !self.known;
         let limit = if alone { 1 } else { in_flight_max.min(WINDOW_MAX) };
-        since_oldest < limit as u64 && !self.is_retrying()
+        since_oldest < limit as u64 && !self.is_retrying() && self.participation != Participation::Held
     }
 
     /// When the oldest batch is to be sent again.
@@ -216,11 +247,17 @@ impl<B> Window<B> {
         let Some(index) = self.index_of(id) else { return Verdict::Unknown };
         let slot = &mut self.slots[index];
         let again = Status::Waiting { at_ms: retry_at_ms };
+        let is_transactional = self.participation != Participation::NotTransactional;
         match code {
             Some(DuplicateSequenceNumber) if !slot.renumbered => {
                 self.acknowledged(id).map_or(Verdict::Unknown, Verdict::Duplicate)
             }
             Some(MessageTooLarge) if slot.records > 1 => Verdict::Split,
+            Some(OutOfOrderSequenceNumber | UnknownProducerId) if is_transactional && index > 0 => {
+                slot.status = again;
+                Verdict::Retry
+            }
+            Some(code) if is_transactional && !code.is_retriable() => self.reject(index, code),
             Some(
                 OutOfOrderSequenceNumber | UnknownProducerId | InvalidProducerEpoch | DuplicateSequenceNumber,
             ) if slot.base_sequence >= 0 => {
@@ -237,6 +274,20 @@ impl<B> Window<B> {
             }
             _ => self.slots.remove(index).map_or(Verdict::Unknown, |slot| Verdict::Failed(slot.batch)),
         }
+    }
+
+    /// Fails a transactional batch, and records where the partition continues if the epoch stays the same.
+    fn reject(&mut self, index: usize, code: ErrorCode) -> Verdict<B> {
+        let Some(slot) = self.slots.remove(index) else { return Verdict::Unknown };
+        let expected = match code {
+            // Brokers before 2.5 forget a producer when its last record is deleted.
+            ErrorCode::UnknownProducerId => Some(0),
+            ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownServerError => None,
+            // An earlier attempt may have been appended. A new batch with its numbers would pass for a duplicate.
+            _ => (slot.attempts == 1).then_some(slot.base_sequence),
+        };
+        self.rejected_sequence = self.rejected_sequence.into_iter().chain(expected).min();
+        Verdict::Failed(slot.batch)
     }
 
     /// Puts the parts of a batch in its place, to be sent one after the other.
@@ -405,6 +456,44 @@ mod tests {
         assert_eq!(again(&mut window), Some((11, 3)));
         assert_eq!(window.expire(|batch| *batch == 11), [11]);
         assert_eq!(window.oldest().unwrap().base_sequence, 4);
+    }
+
+    #[test]
+    fn transactional_batch_fails_instead_of_beginning_a_new_epoch() {
+        let mut window = window();
+        window.hold();
+        assert!(!window.takes_new(5));
+        window.join((ProducerId(7), ProducerEpoch(0)));
+        let ids: Vec<u64> = (0..3).map(|batch| window.send_new(batch, 2).id).collect();
+        let code = Some(ErrorCode::OutOfOrderSequenceNumber);
+        assert_eq!(window.on_error(ids[1], code, 0, 9), Verdict::Retry);
+        assert_eq!(window.on_error(ids[2], Some(ErrorCode::InvalidProducerEpoch), 0, 9), Verdict::Failed(2));
+        assert_eq!(window.on_error(ids[0], code, 0, 9), Verdict::Failed(0));
+        assert_eq!(window.producer(), Some((ProducerId(7), ProducerEpoch(0))));
+        assert_eq!(again(&mut window), Some((1, 2)));
+    }
+
+    #[test]
+    fn next_transaction_reuses_only_sequence_numbers_that_were_certainly_rejected() {
+        // The second of two batches fails, after `lost` attempts without a response.
+        let next_sequence = |lost, code, epoch| {
+            let mut window = window();
+            window.join((ProducerId(7), ProducerEpoch(0)));
+            let ids = [0, 1].map(|batch| window.send_new(batch, 2).id);
+            window.acknowledged(ids[0]);
+            for _ in 0..lost {
+                window.on_error(ids[1], None, 0, 9);
+                again(&mut window);
+            }
+            assert_eq!(window.on_error(ids[1], Some(code), 0, 9), Verdict::Failed(1));
+            window.join((ProducerId(7), ProducerEpoch(epoch)));
+            window.send_new(2, 1).base_sequence
+        };
+        assert_eq!(next_sequence(0, ErrorCode::InvalidRecord, 0), 2);
+        assert_eq!(next_sequence(1, ErrorCode::InvalidRecord, 0), 4);
+        assert_eq!(next_sequence(0, ErrorCode::UnknownServerError, 0), 4);
+        assert_eq!(next_sequence(1, ErrorCode::UnknownProducerId, 0), 0);
+        assert_eq!(next_sequence(0, ErrorCode::InvalidRecord, 1), 0);
     }
 
     /// A broker as its clients see it: takes any number for a producer's first, then appends what comes next, and knows

@@ -145,7 +145,7 @@ impl Sender {
         let backoff = self.client.retry_backoff().delay(failures, random());
         let retry_at = now_ms + backoff.as_millis() as u64;
         let verdict = window.on_error(sent.slot, code, retry_at, settings.retries);
-        if settings.idempotence && window.producer().is_none() {
+        if settings.idempotence && window.producer().is_none() && self.shared.transactional.is_none() {
             self.producer = ProducerIdState::Unknown;
         }
         match verdict {
@@ -171,8 +171,18 @@ impl Sender {
         }
     }
 
-    /// Completes a batch and wakes its receipts and any flush.
-    pub(super) fn finish(&self, batch: Batch, result: Result<Appended>) {
+    /// Completes a batch. A failure also fails its transaction, before the commit can see that no batch is left.
+    pub(super) fn finish(&self, batch: Batch, mut result: Result<Appended>) {
+        if let (Err(error), Some(transactional)) = (&mut result, &self.shared.transactional) {
+            *error = transactional.update(&self.shared, |state| state.batch_failed(error.clone()));
+            // The next pass fails the unsent batches.
+            self.shared.wake_now();
+        }
+        self.complete(batch, result);
+    }
+
+    /// Sets a batch's result and wakes its receipts and any flush.
+    pub(super) fn complete(&self, batch: Batch, result: Result<Appended>) {
         if let Err(error) = &result {
             self.shared.failure.lock().get_or_insert_with(|| error.clone());
         }
