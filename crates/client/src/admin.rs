@@ -35,7 +35,9 @@ pub use ottla_model::ConfigResourceType;
 pub use quotas::{QuotaEntity, QuotaMatch};
 pub use reassignments::{ElectionType, OngoingReassignment, ReplicationFactorChange};
 pub use topics::NewTopic;
-pub use transactions::{ActiveProducer, TransactionDescription, TransactionFilter, TransactionListing};
+pub use transactions::{
+    ActiveProducer, OpenTransaction, TransactionDescription, TransactionFilter, TransactionListing,
+};
 
 /// The result of an operation for each partition in the request.
 pub type PartitionResults = BTreeMap<TopicPartition, Result<()>>;

@@ -311,6 +311,11 @@ impl Client {
         if let Some(id) = self.inner.coordinators.lock().get(key) {
             return Ok(*id);
         }
+        self.find_coordinator(key).await
+    }
+
+    /// Looks up the coordinator for `key` like [`Self::coordinator`], even if it is cached.
+    pub(crate) async fn find_coordinator(&self, key: &CoordinatorKey) -> Result<NodeId> {
         let (key_type, name) = match key {
             CoordinatorKey::Group(name) => (0, name.clone()),
             CoordinatorKey::Transaction(name) => (1, name.clone()),
@@ -395,6 +400,11 @@ impl Client {
     /// Returns the value of `default.api.timeout.ms`.
     pub fn api_timeout(&self) -> Duration {
         self.inner.api_timeout
+    }
+
+    /// Returns the value of `request.timeout.ms`.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.inner.shared.request_timeout
     }
 
     /// Returns the backoff between retries.

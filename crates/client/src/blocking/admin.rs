@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_model::{NodeId, Offset, TopicPartition, Uuid};
+use ottla_model::{NodeId, Offset, ProducerId, TopicPartition, Uuid};
 
 use super::block_on;
 use crate::admin::*;
@@ -72,6 +72,11 @@ calls! {
     describe_producers(partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Vec<ActiveProducer>>>;
     list_transactions(filter: &TransactionFilter) -> Result<Vec<TransactionListing>>;
     describe_transaction(id: &str) -> Result<TransactionDescription>;
+    describe_producers_on(broker: NodeId, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Vec<ActiveProducer>>>;
+    list_transactions_by_broker(filter: &TransactionFilter) -> Result<BTreeMap<NodeId, Vec<TransactionListing>>>;
+    transaction_coordinator(id: &str) -> Result<NodeId>;
+    abort_transaction(transaction: &OpenTransaction) -> Result<()>;
+    fence_producer(id: &str) -> Result<(ProducerId, i16)>;
     describe_client_quotas(filter: &[(String, QuotaMatch)], strict: bool) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>;
     alter_client_quotas(entity: &QuotaEntity, changes: &[(String, Option<f64>)]) -> Result<()>;
     describe_features() -> Result<Features>;
