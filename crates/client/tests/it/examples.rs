@@ -2,9 +2,10 @@
 
 use ottla_client::admin::{NewTopic, OffsetSpec};
 use ottla_client::blocking::Admin;
-use ottla_client::model::TopicPartition;
-use ottla_testing::TestBroker;
+use ottla_client::model::{ErrorCode, TopicPartition};
+use ottla_testing::{ApiKey, Fault, TestBroker};
 
+use crate::transactions::committed_values;
 use crate::{Bootstrap, start};
 
 #[path = "../../examples/admin.rs"]
@@ -22,6 +23,9 @@ mod partitioner;
 #[path = "../../examples/produce.rs"]
 #[allow(dead_code)]
 mod produce;
+#[path = "../../examples/transform.rs"]
+#[allow(dead_code)]
+mod transform;
 
 const GROUPS: &str = "group.initial.rebalance.delay.ms=0";
 
@@ -52,6 +56,28 @@ fn what_is_produced_is_consumed() {
     run(&node, consume::run, &["orders", "reports", "100"]);
     let committed = admin.committed_offsets("reports").unwrap();
     assert_eq!(committed.values().map(|committed| committed.offset.0).sum::<i64>(), 100);
+}
+
+#[test]
+fn transform_writes_each_record_once_despite_aborts_and_stops_when_fenced() {
+    let node = start(GROUPS);
+    run(&node, produce::run, &["orders", "100"]);
+    let faults = [
+        node.inject(Fault::on(ApiKey::TxnOffsetCommit).times(1).error(ErrorCode::IllegalGeneration)),
+        node.inject(Fault::on(ApiKey::EndTxn).after(1).times(1).error(ErrorCode::TransactionAbortable)),
+    ];
+    run(&node, transform::run, &["orders", "shouted", "worker-1", "100"]);
+    assert_eq!(faults.map(|fault| fault.hits()), [1, 1]);
+    let input = committed_values(&node.config(), "orders");
+    assert_eq!(input.len(), 100);
+    let expected: Vec<_> = input.iter().map(|value| value.to_uppercase()).collect();
+    assert_eq!(committed_values(&node.config(), "shouted"), expected);
+
+    run(&node, produce::run, &["orders", "1"]);
+    node.inject(Fault::on(ApiKey::EndTxn).error(ErrorCode::ProducerFenced));
+    let arguments = [node.bootstrap_servers().as_str(), "orders", "shouted", "worker-1"].map(String::from);
+    let error = transform::run(&arguments).unwrap_err().to_string();
+    assert!(error.contains("a newer producer has transactional.id worker-1"), "{error}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod old_brokers;
 mod producer;
 mod proxy;
 mod throttling;
+mod transactions;
 
 use ottla_client::ClientConfig;
 use ottla_client::blocking::block_on;

@@ -37,6 +37,11 @@ const KAFKA_2_1: &[(ApiKey, i16)] = &[
     (DeleteRecords, 1),
     (InitProducerId, 1),
     (OffsetForLeaderEpoch, 2),
+    (AddPartitionsToTxn, 1),
+    (AddOffsetsToTxn, 1),
+    (EndTxn, 1),
+    (WriteTxnMarkers, 0),
+    (TxnOffsetCommit, 2),
     (DescribeConfigs, 2),
     (AlterReplicaLogDirs, 1),
     (DescribeLogDirs, 1),
@@ -58,6 +63,8 @@ const LATER: &[ApiKey] = &[
     DescribeCluster,
     DescribeProducers,
     UnregisterBroker,
+    DescribeTransactions,
+    ListTransactions,
     ListConfigResources,
     AddRaftVoter,
     RemoveRaftVoter,
@@ -115,8 +122,41 @@ fn client_uses_every_version_of_every_api_from_kafka_2_1_on() {
     let versions =
         |key: ApiKey| (version_at(0, key).max(0)..=key.stable_versions().max).map(move |v| (key, v));
     let unused: Vec<_> = keys().flat_map(versions).filter(|version| !used.contains(version)).collect();
-    // The client commits by topic name, and only brokers may send version 2 of OffsetForLeaderEpoch.
-    assert_eq!(unused, [(OffsetCommit, 10), (OffsetFetch, 10), (OffsetForLeaderEpoch, 2)]);
+    // The client commits by topic name. Only brokers may send those versions of OffsetForLeaderEpoch and
+    // AddPartitionsToTxn, and Apache Kafka 4.0 has removed the first version of WriteTxnMarkers.
+    assert_eq!(
+        unused,
+        [
+            (OffsetCommit, 10),
+            (OffsetFetch, 10),
+            (OffsetForLeaderEpoch, 2),
+            (AddPartitionsToTxn, 4),
+            (AddPartitionsToTxn, 5),
+            (WriteTxnMarkers, 0),
+            (TxnOffsetCommit, 6)
+        ]
+    );
+}
+
+#[test]
+fn transaction_without_epoch_bumps_survives_a_rejected_record_but_not_an_unknown_result() {
+    let (broker, config) = start_behind_proxy(|response| cap_versions(response, |key| version_at(0, key)));
+    let config = config.with("transactional.id", "old").unwrap().with("retries", 1).unwrap();
+    let producer = Producer::new(&config).unwrap();
+    producer.init_transactions().unwrap();
+    let commit = |value| {
+        producer.begin_transaction().unwrap();
+        producer.send(Record::to("t").value(value)).unwrap();
+        producer.commit_transaction()
+    };
+    commit("first").unwrap();
+    broker.inject(Fault::on(Produce).times(1).error(ErrorCode::InvalidRecord));
+    assert!(commit("rejected").unwrap_err().is_abortable());
+    producer.abort_transaction().unwrap();
+    commit("second").unwrap();
+    assert_eq!(crate::transactions::committed_values(&config, "t"), ["first", "second"]);
+    broker.inject(Fault::on(Produce).error(ErrorCode::RequestTimedOut));
+    assert!(commit("unknown").unwrap_err().is_fatal());
 }
 
 #[test]

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use ottla_client::admin::{
     Committed, ConfigChange, ConfigResourceType, ElectionType, FeatureUpdate, NewTopic, OffsetSpec,
-    QuotaEntity, QuotaMatch, ReplicationFactorChange, Resource, TransactionFilter, UpgradeType,
-    VoterEndpoint,
+    OpenTransaction, QuotaEntity, QuotaMatch, ReplicationFactorChange, Resource, TransactionFilter,
+    UpgradeType, VoterEndpoint,
 };
 use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_client::protocol::ApiKey::{self, *};
-use ottla_client::{ClientConfig, Record, Result};
+use ottla_client::{ClientConfig, GroupMetadata, Record, Result};
 
 /// The longest wait for a result.
 pub const LIMIT: Duration = Duration::from_secs(60);
@@ -44,6 +44,8 @@ pub fn run(config: &ClientConfig) {
     scenario.produce_after_deleting_records();
     scenario.manage_replicas();
     scenario.manage_cluster();
+    scenario.run_transactions();
+    scenario.end_transactions_from_outside();
     scenario.delete_topic();
 }
 
@@ -71,6 +73,12 @@ fn read(consumer: &mut Consumer, count: usize) -> Vec<(i32, i64, String)> {
     }
     read.sort();
     read
+}
+
+/// Begins a transaction and writes one record to the topic `assigned`.
+fn begin_with(producer: &Producer, value: &str) {
+    producer.begin_transaction().unwrap();
+    producer.send(Record::to("assigned").value(value)).unwrap().wait().unwrap();
 }
 
 impl Scenario {
@@ -368,6 +376,67 @@ impl Scenario {
             if let Some(result) = self.gated(key, version, "validating a feature update", result) {
                 assert!(matches!(result, Err(ottla_client::Error::Broker { .. })), "{key}: {result:?}");
             }
+        }
+    }
+
+    /// Returns a producer with an open transaction that has one record in the topic `assigned`.
+    fn open_transaction(&self, value: &str) -> Producer {
+        let producer = Producer::new(&self.config.clone().with("transactional.id", "txn").unwrap()).unwrap();
+        producer.init_transactions().unwrap();
+        begin_with(&producer, value);
+        producer
+    }
+
+    fn run_transactions(&self) {
+        let producer = self.open_transaction("aborted");
+        producer.abort_transaction().unwrap();
+        begin_with(&producer, "committed");
+        let offsets = BTreeMap::from([(partitions()[0].clone(), Committed::from(Offset(2)))]);
+        producer.send_offsets_to_transaction(&offsets, &GroupMetadata::standalone("txn")).unwrap();
+        producer.commit_transaction().unwrap();
+        self.await_state("the offsets are committed", |_| {
+            self.admin.committed_offsets("txn").unwrap() == offsets
+        });
+
+        // The broker rejects this record, which leaves a gap in the sequence numbers.
+        let config = self.config.clone().with("transactional.id", "txn").unwrap();
+        let producer = Producer::new(&config.with("max.request.size", 4 << 20).unwrap()).unwrap();
+        producer.init_transactions().unwrap();
+        begin_with(&producer, "failed");
+        producer.send(Record::to("assigned").value(&vec![0; 2 << 20])).unwrap();
+        let error = producer.commit_transaction().unwrap_err();
+        assert!(error.is_abortable() && error.code() == Some(ErrorCode::MessageTooLarge), "{error}");
+        producer.abort_transaction().unwrap();
+        begin_with(&producer, "recovered");
+        producer.commit_transaction().unwrap();
+
+        let mut consumer = self.consumer(&[("group.id", "txn"), ("isolation.level", "read_committed")]);
+        consumer.subscribe(["assigned"]).unwrap();
+        assert_eq!(read(&mut consumer, 2), [(0, 2, "committed".into()), (0, 6, "recovered".into())]);
+        producer.begin_transaction().unwrap();
+        let sent =
+            producer.send_offsets_to_transaction(&consumer.positions(), &consumer.group_metadata().unwrap());
+        if let Some(sent) = self.gated(TxnOffsetCommit, 3, "as a group member", sent) {
+            sent.and_then(|()| producer.commit_transaction()).unwrap();
+        }
+        consumer.close().unwrap();
+    }
+
+    fn end_transactions_from_outside(&self) {
+        let producer = self.open_transaction("fenced");
+        let described = self.if_supported(DescribeTransactions, self.admin.describe_transaction("txn"));
+        assert!(described.is_none_or(|described| described.transaction_state == "Ongoing"));
+        let (producer_id, producer_epoch) = self.admin.fence_producer("txn").unwrap();
+        let error = producer.commit_transaction().unwrap_err();
+        assert!(error.is_fatal() && error.code() == Some(ErrorCode::ProducerFenced), "{error}");
+
+        let partition = TopicPartition::new("assigned", 0);
+        let stale = OpenTransaction { partition, producer_id, producer_epoch: 0, coordinator_epoch: 0 };
+        assert!(producer_epoch > 0);
+        let aborted = self.admin.abort_transaction(&stale);
+        match self.supports(WriteTxnMarkers, 1) {
+            true => assert_eq!(code(aborted), Some(ErrorCode::InvalidProducerEpoch)),
+            false => assert!(aborted.unwrap_err().is_unsupported()),
         }
     }
 
