@@ -17,8 +17,13 @@ use std::path::{Path, PathBuf};
 /// Runs every `*.txt` in the folder `testdata` of `manifest_dir`. Each file gets a fresh command handler from `begin`.
 /// Panics with the first differing line of each file.
 pub fn play_all<World: FnMut(&str) -> String>(manifest_dir: &str, begin: impl Fn() -> World) {
-    let files = files(&Path::new(manifest_dir).join("testdata"));
-    assert!(!files.is_empty(), "no scenario in {manifest_dir}/testdata");
+    play_folder(&Path::new(manifest_dir).join("testdata"), begin);
+}
+
+/// Like [`play_all`], for the scenarios in any `folder`.
+pub fn play_folder<World: FnMut(&str) -> String>(folder: &Path, begin: impl Fn() -> World) {
+    let files = files(folder);
+    assert!(!files.is_empty(), "no scenario in {}", folder.display());
     let rewrites = std::env::var_os("UPDATE_EXPECT").is_some();
     let mut differences = Vec::new();
     for path in files {
