@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::{MetadataChanges, MetadataImage};
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::{AnyMessage, DecodeError, Str};
 
 /// The state of one partition of an internal topic, and the rules that change it.
@@ -15,6 +15,8 @@ use ottla_protocol::{AnyMessage, DecodeError, Str};
 pub trait StateMachine: Send + Sized + 'static {
     /// The name in log messages, such as "group coordinator".
     const NAME: &'static str;
+    /// The base sequence of the machine's batches, which differs between Apache Kafka's coordinators.
+    const BASE_SEQUENCE: i32 = 0;
 
     /// The broker configs that the machine follows.
     type Config: Send + Sync + 'static;
@@ -51,6 +53,10 @@ pub trait StateMachine: Send + Sized + 'static {
 
     /// Applies the marker that ends a producer's transaction, during loading or when the marker is committed.
     fn replay_marker(&mut self, producer: ProducerId, result: TransactionResult);
+
+    /// Receives the partition's leader epoch: before [`on_loaded`](Self::on_loaded), and whenever the broker stays the
+    /// leader in the next epoch.
+    fn on_leader_epoch(&mut self, _epoch: LeaderEpoch) {}
 
     /// Starts the machine after the whole log was replayed and committed. `image` is the current cluster metadata.
     fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions<Self::Response>;
@@ -138,7 +144,7 @@ pub struct AppendId(pub u64);
 #[derive(Debug)]
 pub struct Append {
     pub id: AppendId,
-    /// Makes the batch transactional. Without it the producer id is -1. The base sequence is always 0.
+    /// Makes the batch transactional. Without it the producer id is -1.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
     pub records: Vec<Record>,
 }
@@ -169,6 +175,8 @@ pub enum Replayed {
     Applied,
     /// The record has a type from a later version of Kafka, and was skipped.
     UnknownType(i16),
+    /// The record's value has a version from a later version of Kafka, and the record was skipped.
+    UnknownVersion(i16),
 }
 
 /// The outcome of a transaction.
@@ -185,4 +193,6 @@ pub enum DecodeRecordError {
     ShortKey(usize),
     #[error("cannot decode a record of type {record_type}: {source}")]
     Body { record_type: i16, source: DecodeError },
+    #[error("the record has the unknown transaction state {0}")]
+    TransactionState(i8),
 }

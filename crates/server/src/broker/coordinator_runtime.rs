@@ -18,5 +18,5 @@ mod tests;
 
 pub use config::RuntimeConfig;
 pub use host::MarkerTarget;
-pub use outbound::InterBrokerClient;
+pub use outbound::{InterBrokerClient, OutboundResponse, OutboundSender, REQUEST_TIMEOUT};
 pub use runtime::{CoordinatorRuntime, Coordinators};

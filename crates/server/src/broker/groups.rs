@@ -8,14 +8,11 @@ use ottla_record::{Codec, Compression};
 use ottla_rpc::RpcNetwork;
 
 use super::context::BrokerContext;
-use super::coordinator_runtime::{CoordinatorRuntime, InterBrokerClient, RuntimeConfig};
+use super::coordinator_runtime::{CoordinatorRuntime, InterBrokerClient, REQUEST_TIMEOUT, RuntimeConfig};
 use super::internal_topics::CONSUMER_OFFSETS;
 
 /// The group coordinators of this broker.
 pub type GroupCoordinators = CoordinatorRuntime<GroupCoordinator>;
-
-/// The timeout of a coordinator's requests to brokers: Apache Kafka's default of `request.timeout.ms`.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the runtime for `__consumer_offsets`, configured by the broker's `group.*` and `offsets.*` configs.
 pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoordinators> {

@@ -23,21 +23,22 @@ use tracing::{debug, error};
 
 use super::config::RuntimeConfig;
 use super::load::{LoadError, replay_log, result_of};
-use super::outbound::InterBrokerClient;
+use super::outbound::OutboundSender;
 use crate::broker::context::SharedImage;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle, StagedAppend, Work};
 
 /// Partitions that load at the same time. Each occupies a thread.
 const LOADS_MAX: usize = 2;
-/// Timers check the clock at least this often, because wall-clock time can be set.
-const SLEEP_MAX: Duration = Duration::from_secs(60);
+/// Timers check the clock before they are due, because wall-clock time can be set: after this time, or after an eighth
+/// of the remaining time if that is longer.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state that all hosts of one runtime share.
 pub struct Shared<M: StateMachine> {
     pub config: RuntimeConfig,
     pub machine_config: M::Config,
     pub image: SharedImage,
-    brokers: InterBrokerClient,
+    brokers: Box<dyn OutboundSender>,
     loads: Semaphore,
     /// Metadata is published by threads outside the tokio runtime.
     tokio: Handle,
@@ -48,7 +49,7 @@ impl<M: StateMachine> Shared<M> {
         config: RuntimeConfig,
         machine_config: M::Config,
         image: SharedImage,
-        brokers: InterBrokerClient,
+        brokers: Box<dyn OutboundSender>,
     ) -> Arc<Self> {
         let (loads, tokio) = (Semaphore::new(LOADS_MAX), Handle::current());
         Arc::new(Self { config, machine_config, image, brokers, loads, tokio })
@@ -86,7 +87,9 @@ struct Active<M: StateMachine> {
     next_ticket: u64,
     /// The time of the last step. It never goes back, even if the wall clock does.
     now: Millis,
-    /// The deadline that the timer task is waiting for.
+    /// The monotonic time of the last step.
+    stepped_at: Millis,
+    /// The deadline that the timer task is waiting for, or [`Millis::NONE`] if the task is about to run.
     armed: Millis,
 }
 
@@ -134,11 +137,15 @@ impl<M: StateMachine> Host<M> {
     /// Moves to `epoch` and returns true if the state is still valid there: no other broker can have led between two
     /// consecutive epochs.
     pub fn continues_in(&self, partition: &Arc<PartitionHandle>, epoch: LeaderEpoch) -> bool {
+        let mut state = self.state.lock();
         let current = self.epoch();
-        let is_next = epoch.0 == current.0 + 1 && !matches!(*self.state.lock(), State::Failed);
+        let is_next = epoch.0 == current.0 + 1 && !matches!(*state, State::Failed);
         let continues = Arc::ptr_eq(&self.partition, partition) && (is_next || epoch == current);
         if continues {
             self.epoch.store(epoch.0, Ordering::Release);
+            if let State::Active(active) = &mut *state {
+                active.machine.on_leader_epoch(epoch);
+            }
         }
         continues
     }
@@ -215,6 +222,7 @@ impl<M: StateMachine> Host<M> {
         let deleted_topics = std::mem::take(deleted_topics);
         debug!(partition = %self.partition.name, epoch = %self.epoch(), "loaded the {}", M::NAME);
         let mut active = Active::new(machine);
+        active.machine.on_leader_epoch(self.epoch());
         let image = self.shared.image.load_full();
         let update = ImageUpdate {
             image: &image,
@@ -351,10 +359,10 @@ impl<M: StateMachine> Host<M> {
     }
 
     fn rearm_timer(&self, active: &mut Active<M>) {
-        if let Some(due) = active.machine.next_deadline()
-            && due < active.armed
-        {
-            active.armed = due;
+        // If the wall clock was set forward, the task would sleep past its deadline and all later ones.
+        let is_overdue = active.armed != Millis::NONE && active.armed < active.now;
+        if is_overdue || active.machine.next_deadline().is_some_and(|due| due < active.armed) {
+            active.armed = Millis::NONE;
             self.wake_up.notify_one();
         }
     }
@@ -363,7 +371,7 @@ impl<M: StateMachine> Host<M> {
     fn send(self: &Arc<Self>, Outbound { id, broker, request }: Outbound) {
         let (shared, host) = (Arc::clone(&self.shared), Arc::downgrade(self));
         self.shared.tokio.spawn(async move {
-            let result = shared.brokers.call(broker, &request).await;
+            let result = shared.brokers.send(broker, request).await;
             if let Some(host) = host.upgrade() {
                 host.step(Event::Response { request: id, result });
             }
@@ -377,9 +385,11 @@ impl<M: StateMachine> Host<M> {
         let id = append.id;
         let (producer_id, producer_epoch) =
             append.producer.unwrap_or((ProducerId::NONE, ProducerEpoch::NONE));
-        // A coordinator's batches have sequence 0, with or without a producer.
-        let mut builder =
-            BatchBuilder::new(self.shared.config.compression).producer(producer_id, producer_epoch, 0);
+        let mut builder = BatchBuilder::new(self.shared.config.compression).producer(
+            producer_id,
+            producer_epoch,
+            M::BASE_SEQUENCE,
+        );
         if append.producer.is_some() {
             builder = builder.transactional();
         }
@@ -414,12 +424,16 @@ impl<M: StateMachine> Host<M> {
 
 impl<M: StateMachine> Active<M> {
     fn new(machine: M) -> Self {
-        Self { machine, waiting: BTreeMap::new(), next_ticket: 0, now: clock::now(), armed: Millis::MAX }
+        let (now, stepped_at) = (clock::now(), clock::steady());
+        Self { machine, waiting: BTreeMap::new(), next_ticket: 0, now, stepped_at, armed: Millis::MAX }
     }
 
-    /// Returns the time for the next step.
+    /// Returns the time for the next step. While the wall clock is behind the last step, the monotonic clock keeps
+    /// retries and timeouts running.
     fn advance_clock(&mut self) -> Millis {
-        self.now = self.now.max(clock::now());
+        let (wall, steady) = (clock::now(), clock::steady());
+        self.now = if wall >= self.now { wall } else { self.now + (steady - self.stepped_at).max(0) };
+        self.stepped_at = steady;
         self.now
     }
 }
@@ -427,14 +441,15 @@ impl<M: StateMachine> Active<M> {
 /// Delivers [`Event::Tick`] at each of the machine's deadlines until the host is closed.
 async fn run_timers<M: StateMachine>(host: Weak<Host<M>>) {
     while let Some(host) = host.upgrade() {
-        let due = match &mut *host.state.lock() {
+        let (due, left) = match &mut *host.state.lock() {
             State::Active(active) => {
-                active.armed = active.machine.next_deadline().unwrap_or(Millis::MAX);
-                active.armed
+                let due = active.machine.next_deadline().unwrap_or(Millis::MAX);
+                let left_ms = (due - active.advance_clock()).max(0);
+                active.armed = if left_ms > 0 { due } else { Millis::NONE };
+                (due, Duration::from_millis(left_ms as u64))
             }
             _ => return,
         };
-        let left = Duration::from_millis((due - clock::now()).max(0) as u64);
         tokio::select! {
             biased;
             () = host.wake_up.notified() => {}
@@ -447,5 +462,5 @@ async fn sleep_or_never(due: Millis, left: Duration) {
     if due == Millis::MAX {
         return pending().await;
     }
-    tokio::time::sleep(left.min(SLEEP_MAX)).await;
+    tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL.max(left / 8))).await;
 }

@@ -78,6 +78,9 @@ fn replay_batches<M: StateMachine>(
             Ok(Replayed::UnknownType(record_type)) => {
                 warn!(partition = %view.partition(), %offset, "skipping a record of unknown type {record_type}");
             }
+            Ok(Replayed::UnknownVersion(version)) => {
+                warn!(partition = %view.partition(), %offset, "skipping a record of unknown version {version}");
+            }
             Err(source) => return Err(LoadError::Record { offset, source }),
         }
         Ok(())

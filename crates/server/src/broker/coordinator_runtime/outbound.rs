@@ -1,5 +1,6 @@
 //! Sends the requests of coordinators to the inter-broker listeners of brokers.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +13,22 @@ use tracing::debug;
 
 use crate::broker::context::SharedImage;
 
+/// The timeout of a coordinator's requests to brokers: Apache Kafka's default of `request.timeout.ms`.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Requests in flight, each on its own connection so that none waits for another. Further requests wait for a turn.
 const IN_FLIGHT_MAX: usize = 64;
-/// Idle connections that are kept for reuse.
-const IDLE_CONNECTIONS_MAX: usize = 16;
+/// Idle connections that are kept for reuse. A steady load must not open new ones, also in a cluster of many brokers.
+const IDLE_CONNECTIONS_MAX: usize = IN_FLIGHT_MAX;
+
+/// Delivers the [`Outbound`](ottla_coordinator::Outbound) requests of a runtime's coordinators.
+pub trait OutboundSender: Send + Sync + 'static {
+    /// Sends `request` once. No lock of the runtime or of a shard is held while the result is polled.
+    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_>;
+}
+
+/// The pending response to an outbound request.
+pub type OutboundResponse<'a> = Pin<Box<dyn Future<Output = Result<AnyMessage, ErrorCode>> + Send + 'a>>;
 
 /// A pool of connections to the brokers of the cluster. It opens none until the first request.
 pub struct InterBrokerClient {
@@ -90,5 +103,11 @@ impl InterBrokerClient {
         let mut idle = self.idle.lock();
         let at = idle.iter().rposition(|(known, _)| known == address)?;
         Some(idle.remove(at).1)
+    }
+}
+
+impl OutboundSender for InterBrokerClient {
+    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_> {
+        Box::pin(async move { self.call(broker, &request).await })
     }
 }

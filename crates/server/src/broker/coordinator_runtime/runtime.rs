@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 
 use super::config::RuntimeConfig;
 use super::host::{Host, MarkerTarget, Shared};
-use super::outbound::InterBrokerClient;
+use super::outbound::OutboundSender;
 use crate::broker::context::SharedImage;
 use crate::broker::partition::PartitionHandle;
 
@@ -48,9 +48,9 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         config: RuntimeConfig,
         machine: M::Config,
         image: SharedImage,
-        brokers: InterBrokerClient,
+        brokers: impl OutboundSender,
     ) -> Self {
-        let shared = Shared::new(config, machine, image, brokers);
+        let shared = Shared::new(config, machine, image, Box::new(brokers));
         Self { shared, hosts: RwLock::default(), stopped: AtomicBool::new(false) }
     }
 
@@ -64,7 +64,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         request: M::Request,
     ) -> Result<M::Response, ErrorCode> {
         M::validate(&self.shared.machine_config, &request)?;
-        let host = self.host(partition_for(key, self.partition_count())).ok_or(ErrorCode::NotCoordinator)?;
+        let host = self.host(self.partition_of(key)).ok_or(ErrorCode::NotCoordinator)?;
         host.request(context, request).await
     }
 
@@ -93,9 +93,11 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.host(index)?.marker_target()
     }
 
-    fn partition_count(&self) -> i32 {
+    /// Returns the partition of the internal topic that coordinates `key`, on whichever broker it is.
+    pub fn partition_of(&self, key: &str) -> i32 {
         let (config, image) = (&self.shared.config, self.shared.image.load());
-        image.topics.by_name(config.topic).map_or(config.partitions, |topic| topic.partitions.len() as i32)
+        let topic = image.topics.by_name(config.topic);
+        partition_for(key, topic.map_or(config.partitions, |topic| topic.partitions.len() as i32))
     }
 
     fn host(&self, index: i32) -> Option<Arc<Host<M>>> {
