@@ -3,4 +3,5 @@
 mod golden;
 mod limits;
 mod scenario;
+mod transaction;
 mod world;

@@ -1,0 +1,99 @@
+//! Aborts transactions that have timed out, and removes idle transactional ids.
+//!
+//! Both count from times in the log, so a failover does not extend them. As in Apache Kafka they take effect at the
+//! next periodic check. The coordinator skips the checks at which nothing can be due.
+
+use ottla_model::Millis;
+use tracing::info;
+
+use super::TransactionCoordinator;
+use crate::transaction::metadata::{Protocol, TransactionMetadata, TransactionState};
+use crate::transaction::rules::Rules;
+
+/// The most ids that one scan changes. It bounds the time for which a scan delays requests.
+const CHANGES_PER_SCAN_MAX: usize = 10_000;
+/// The delay before a scan continues with the remaining ids.
+const SCAN_PAUSE_MS: i64 = 100;
+/// The size from which a batch of tombstones takes no further record.
+const TOMBSTONE_BATCH_BYTES: usize = 16 * 1024;
+/// The size of a tombstone in a batch, without the id.
+const TOMBSTONE_BYTES: usize = 16;
+/// The timeout of a transaction that Apache Kafka began for a two-phase commit (KIP-939).
+const NO_TIMEOUT: i32 = i32::MAX;
+
+impl TransactionCoordinator {
+    /// Returns when the transaction times out or the id expires, and the interval of the check for that.
+    fn deadline(&self, metadata: &TransactionMetadata) -> Option<(i64, i64)> {
+        let config = &self.config;
+        match metadata.state {
+            TransactionState::Ongoing if metadata.timeout_ms == NO_TIMEOUT => None,
+            TransactionState::Ongoing => {
+                let deadline = metadata.started.0.saturating_add(i64::from(metadata.timeout_ms) + 1);
+                Some((deadline, config.timeout_check_interval_ms))
+            }
+            TransactionState::PrepareCommit | TransactionState::PrepareAbort => None,
+            TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
+                let deadline = metadata.updated.0.saturating_add(config.id_expiration_ms);
+                Some((deadline, config.expiration_check_interval_ms))
+            }
+        }
+    }
+
+    /// Returns the first check after `now` that finds an id in this state due, or [`Millis::MAX`] if none does.
+    pub(super) fn scan_time(&self, now: Millis, metadata: &TransactionMetadata) -> Millis {
+        let Some((deadline, interval)) = self.deadline(metadata) else { return Millis::MAX };
+        let earliest = deadline.max(now.0 + 1);
+        Millis(earliest.saturating_add((-earliest).rem_euclid(interval.max(1))))
+    }
+
+    /// Appends an abort for each transaction that has timed out, and a tombstone for each id that has expired.
+    pub(super) fn scan(&mut self, now: Millis) {
+        let (mut aborts, mut expired, mut lacks_producer_id) = (Vec::new(), Vec::new(), false);
+        let mut next_scan = Millis::MAX;
+        // A pending id is scheduled again when the outcome of its append is known.
+        for (id, metadata) in self.ids.iter().filter(|(id, _)| !self.pending.contains(*id)) {
+            if self.deadline(metadata).is_none_or(|(deadline, _)| deadline > now.0) {
+                next_scan = next_scan.min(self.scan_time(now, metadata));
+            } else if aborts.len() + expired.len() == CHANGES_PER_SCAN_MAX {
+                next_scan = next_scan.min(now + SCAN_PAUSE_MS);
+                break;
+            } else if metadata.state != TransactionState::Ongoing {
+                expired.push(id.clone());
+            } else {
+                let mut rules = Rules {
+                    now,
+                    current: Some(metadata),
+                    is_pending: false,
+                    cluster_protocol: Protocol::of_version(self.feature_level),
+                    spare_producer_id: &mut self.spare_producer_id,
+                };
+                if let Ok(aborted) = rules.fence(metadata) {
+                    aborts.push((id.clone(), aborted));
+                } else {
+                    lacks_producer_id = true;
+                    next_scan = next_scan.min(self.scan_time(now, metadata));
+                }
+            }
+        }
+        self.next_scan = next_scan;
+        if lacks_producer_id {
+            self.allocate_producer_id(None);
+        }
+        for (id, aborted) in aborts {
+            info!(transactional_id = ?id, timeout_ms = aborted.timeout_ms, "aborting a transaction that has timed out");
+            self.append(vec![(id, Some(aborted))]);
+        }
+        let (mut tombstones, mut bytes) = (Vec::new(), 0);
+        for id in expired {
+            bytes += TOMBSTONE_BYTES + id.len();
+            tombstones.push((id, None));
+            if bytes >= TOMBSTONE_BATCH_BYTES {
+                self.append(std::mem::take(&mut tombstones));
+                bytes = 0;
+            }
+        }
+        if !tombstones.is_empty() {
+            self.append(tombstones);
+        }
+    }
+}
