@@ -52,6 +52,7 @@ pub fn run(args: &Args) -> Result<()> {
         "controller.quorum.bootstrap.servers=127.0.0.1:9093".to_owned(),
         format!("log.dirs={}", data.display()),
         "offsets.topic.num.partitions=1".to_owned(),
+        "transaction.state.log.num.partitions=1".to_owned(),
     ];
     overrides.extend(args.options.overrides.iter().cloned());
     if let Some(file) = &args.ready_file {

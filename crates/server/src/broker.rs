@@ -11,11 +11,13 @@ pub mod groups;
 pub mod internal_topics;
 pub mod lifecycle;
 pub mod log_dirs;
+pub mod markers;
 pub mod partition;
 mod parts;
 pub mod producer_ids;
 pub mod reconcile;
 pub mod replication;
 pub mod session;
+pub mod transactions;
 
 pub use parts::Broker;

@@ -12,9 +12,8 @@ const DEFAULT_BUFFER_IS_AUTOMATIC: Support =
     Support::Partial("The default value, 102400, leaves the size to the operating system, like -1.");
 pub(super) const PREALLOCATES_AHEAD: Support =
     Support::Partial("Allocates 4 MiB ahead of the end of the log, not the whole segment.");
-const TOPIC_CREATION_ONLY: Support = Support::Partial(
-    "Only used to create the internal topic; transactions and share groups are not implemented.",
-);
+const TOPIC_CREATION_ONLY: Support =
+    Support::Partial("Only used to create the internal topic; share groups are not implemented.");
 const NO_POLICY_CLASSES: Support = Support::Rejected(
     "Java policy classes cannot be loaded, and running without the policy would allow requests that it \
      rejects",
@@ -33,8 +32,8 @@ config_table! {
     /// Kafka's configs, by name. The three replication rates exist only as dynamic ones.
     pub static BROKER: broker;
 
-    Int "add.partitions.to.txn.retry.backoff.max.ms" = "100", AtLeast(0), ReadOnly, Ignored, "Upper bound of the wait between retries of AddPartitionsToTxn while an older transaction completes.";
-    Int "add.partitions.to.txn.retry.backoff.ms" = "20", AtLeast(1), ReadOnly, Ignored, "First wait before AddPartitionsToTxn is tried again inside the broker.";
+    Int "add.partitions.to.txn.retry.backoff.max.ms" = "100", AtLeast(0), ReadOnly, Honoured, "Upper bound of the wait between retries of AddPartitionsToTxn while an older transaction completes.";
+    Int "add.partitions.to.txn.retry.backoff.ms" = "20", AtLeast(1), ReadOnly, Honoured, "First wait before AddPartitionsToTxn is tried again inside the broker.";
     List "advertised.listeners" = none, NonEmptyList, ReadOnly, Honoured, "Endpoints advertised to clients and other nodes; those of `listeners` when unset.";
     Class "alter.config.policy.class.name" = none, Any, ReadOnly, NO_POLICY_CLASSES, "Java class that vetoes config changes; Ottla cannot load it.";
     Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1), ReadOnly, Honoured, "Samples kept for the quota on moves between log directories.";
@@ -400,17 +399,17 @@ config_table! {
     Password "ssl.truststore.password" = none, Any, PerBroker, Ignored, "Password of the truststore.";
     String "ssl.truststore.type" = "JKS", Any, PerBroker, Ignored, "Format of the truststore: PEM, PKCS12 or JKS.";
     Int "telemetry.max.bytes" = "1048576", AtLeast(1), ReadOnly, Ignored, "Largest push of client metrics after decompression.";
-    Int "transaction.abort.timed.out.transaction.cleanup.interval.ms" = "10000", AtLeast(1), ReadOnly, Ignored, "Time between checks for transactions that have timed out.";
-    Int "transaction.max.timeout.ms" = "900000", AtLeast(1), ReadOnly, Ignored, "Longest transaction timeout a producer may request.";
-    Boolean "transaction.partition.verification.enable" = "true", Any, ClusterWide, Ignored, "Whether a leader verifies with the coordinator that a partition is part of the transaction.";
-    Int "transaction.remove.expired.transaction.cleanup.interval.ms" = "3600000", AtLeast(1), ReadOnly, Ignored, "Time between checks for expired transactional ids.";
-    Int "transaction.state.log.load.buffer.size" = "5242880", AtLeast(1), ReadOnly, Ignored, "Bytes read at a time when transaction state is loaded.";
-    Int "transaction.state.log.min.isr" = "2", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "min.insync.replicas of `__transaction_state`.";
-    Int "transaction.state.log.num.partitions" = "50", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Partitions of `__transaction_state`; not to be changed once it exists.";
-    Short "transaction.state.log.replication.factor" = "3", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Replication factor of `__transaction_state`.";
-    Int "transaction.state.log.segment.bytes" = "104857600", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Segment size of `__transaction_state`.";
+    Int "transaction.abort.timed.out.transaction.cleanup.interval.ms" = "10000", AtLeast(1), ReadOnly, Honoured, "Time between checks for transactions that have timed out.";
+    Int "transaction.max.timeout.ms" = "900000", AtLeast(1), ReadOnly, Honoured, "Longest transaction timeout a producer may request.";
+    Boolean "transaction.partition.verification.enable" = "true", Any, ClusterWide, Honoured, "Whether a leader verifies with the coordinator that a partition is part of the transaction.";
+    Int "transaction.remove.expired.transaction.cleanup.interval.ms" = "3600000", AtLeast(1), ReadOnly, Honoured, "Time between checks for expired transactional ids.";
+    Int "transaction.state.log.load.buffer.size" = "5242880", AtLeast(1), ReadOnly, Honoured, "Bytes read at a time when transaction state is loaded.";
+    Int "transaction.state.log.min.isr" = "2", AtLeast(1), ReadOnly, Honoured, "min.insync.replicas of `__transaction_state`.";
+    Int "transaction.state.log.num.partitions" = "50", AtLeast(1), ReadOnly, Honoured, "Partitions of `__transaction_state`; not to be changed once it exists.";
+    Short "transaction.state.log.replication.factor" = "3", AtLeast(1), ReadOnly, Honoured, "Replication factor of `__transaction_state`.";
+    Int "transaction.state.log.segment.bytes" = "104857600", AtLeast(1), ReadOnly, Honoured, "Segment size of `__transaction_state`.";
     Boolean "transaction.two.phase.commit.enable" = "false", Any, ReadOnly, Ignored, "Whether producers may leave the commit to an outside coordinator.";
-    Int "transactional.id.expiration.ms" = "604800000", AtLeast(1), ReadOnly, Ignored, "Idle time after which a transactional id is forgotten.";
+    Int "transactional.id.expiration.ms" = "604800000", AtLeast(1), ReadOnly, Honoured, "Idle time after which a transactional id is forgotten.";
     Boolean "unclean.leader.election.enable" = "false", Any, ClusterWide, Honoured, "Whether a replica that may lack data can become leader when no other can.";
     Long "unclean.leader.election.interval.ms" = "300000", AtLeast(1), ReadOnly internal, Honoured, "Time between the controller's checks for leaderless partitions that allow unclean election.";
     Boolean "unstable.api.versions.enable" = "false", Any, ReadOnly internal, Ignored, "Whether API versions still under development are offered.";

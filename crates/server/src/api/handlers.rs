@@ -3,6 +3,7 @@
 //! Its first parameter is the part of the node that it needs; see [`Role`](super::listener::Role). Requests that go to
 //! the controller unchanged share the module [`decisions`].
 
+pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
 pub mod alter_configs;
@@ -24,6 +25,8 @@ pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_quorum;
 pub mod describe_topic_partitions;
+pub mod describe_transactions;
+pub mod end_txn;
 pub mod fetch;
 mod fetch_reads;
 pub mod find_coordinator;
@@ -37,6 +40,7 @@ pub mod leave_group;
 pub mod list_config_resources;
 pub mod list_groups;
 pub mod list_offsets;
+pub mod list_transactions;
 pub mod metadata;
 pub mod offset_commit;
 pub mod offset_delete;
@@ -49,4 +53,5 @@ mod replica_fetch;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;
+mod transactions;
 pub mod write_txn_markers;

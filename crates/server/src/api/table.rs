@@ -181,6 +181,9 @@ api_table! {
     AddPartitionsToTxn: [Write TransactionalId, Write Topic, ClusterAction Cluster],
         inline(250_000, 32 * MIB),
         local(add_partitions_to_txn::handle), none;
+    AddOffsetsToTxn: [Write TransactionalId, Read Group], inline(1_000, MIB),
+        local(add_offsets_to_txn::handle), none;
+    EndTxn: [Write TransactionalId], inline(1_000, MIB), local(end_txn::handle), none;
     WriteTxnMarkers: [ClusterAction Cluster], offloaded(50_000, 16 * MIB),
         local(write_txn_markers::handle), none;
     DescribeConfigs: [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster],
@@ -230,6 +233,10 @@ api_table! {
     BrokerHeartbeat: [ClusterAction Cluster], inline(1_000, MIB), none, local(broker_heartbeat::handle);
     UnregisterBroker: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(decisions::unregister_broker::handle);
+    DescribeTransactions: [Describe TransactionalId, Describe Topic], offloaded(250_000, 32 * MIB),
+        local(describe_transactions::handle), none;
+    ListTransactions: [Describe TransactionalId], offloaded(250_000, 32 * MIB),
+        local(list_transactions::handle), none;
     AllocateProducerIds: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::allocate_producer_ids::handle);
     ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),

@@ -22,6 +22,7 @@ use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::replication::Replication;
 use super::session::Session;
+use super::transactions::Transactions;
 
 const CONSUMER_READS_MAX: usize = 128;
 
@@ -32,12 +33,14 @@ pub struct Broker {
     pub replication: Replication,
     pub log_dirs: Arc<LogDirs>,
     pub log_dir_moves: Arc<LogDirMoves>,
+    /// The coordinators of the partitions of `__transaction_state` that this broker leads.
+    pub transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
     pub groups: Arc<GroupCoordinators>,
     pub reconciler: Arc<Mutex<Reconciler>>,
     /// The fetch sessions of consumers.
     pub fetch_sessions: FetchSessions,
-    pub producer_ids: ProducerIds,
+    pub producer_ids: Arc<ProducerIds>,
     pub auto_topics: AutoTopics,
     /// The session with the controller.
     pub session: Arc<Session>,
@@ -63,14 +66,17 @@ impl Broker {
         let log_dirs =
             LogDirs::new(context.clone(), partitions.clone(), fetchers.clone(), dirs, unopened_dirs);
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
-        let groups = groups::runtime(&context, network);
+        let groups = groups::runtime(&context, network.clone());
+        let producer_ids = ProducerIds::new(context.clone());
+        let transactions =
+            Transactions::new(&context, network, partitions.clone(), groups.clone(), producer_ids.clone());
         let reconciler = Reconciler::new(
             context.clone(),
             partitions.clone(),
             log_dirs.clone(),
             log_dir_moves.clone(),
             fetchers.clone(),
-            vec![groups.clone()],
+            vec![groups.clone(), transactions.coordinators.clone()],
         );
         let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
         Arc::new(Self {
@@ -78,6 +84,7 @@ impl Broker {
             replication,
             log_dirs,
             log_dir_moves,
+            transactions,
             groups,
             reconciler: Arc::new(Mutex::new(reconciler)),
             fetch_sessions: FetchSessions::new(
@@ -85,7 +92,7 @@ impl Broker {
                 context.config.resources.budgets().fetch_sessions,
                 seed,
             ),
-            producer_ids: ProducerIds::default(),
+            producer_ids,
             auto_topics: AutoTopics::new(context.clone()),
             session: Session::new(&context.config),
             reads: Stalls::default(),

@@ -1,31 +1,34 @@
 //! Allocates producer ids from blocks that the controller assigns.
 
-use ottla_model::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
+use std::sync::Arc;
+
+use ottla_model::{ErrorCode, ProducerId};
 use ottla_protocol::api::allocate_producer_ids::AllocateProducerIdsRequest;
 use tokio::sync::Mutex;
 
-use crate::controller::ControllerClient;
+use super::context::BrokerContext;
 
 /// The current block of producer ids. Each id is allocated once, under the lock. A caller that needs a new block holds
 /// the lock while it waits for the controller, so other callers wait too.
-#[derive(Debug, Default)]
 pub struct ProducerIds {
+    broker: Arc<BrokerContext>,
     block: Mutex<std::ops::Range<i64>>,
 }
 
 impl ProducerIds {
+    pub fn new(broker: Arc<BrokerContext>) -> Arc<Self> {
+        Arc::new(Self { broker, block: Mutex::default() })
+    }
+
     /// Returns a producer id that is unique in the cluster. Errors: COORDINATOR_LOAD_IN_PROGRESS if no block is
     /// available.
-    pub async fn next(
-        &self,
-        controller: &ControllerClient,
-        broker: NodeId,
-        epoch: BrokerEpoch,
-    ) -> Result<ProducerId, ErrorCode> {
+    pub async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let mut block = self.block.lock().await;
         if block.is_empty() {
-            let request = AllocateProducerIdsRequest { broker_id: broker.0, broker_epoch: epoch.0 };
-            let result = controller.allocate_producer_ids(request).await;
+            let broker = &self.broker;
+            let request =
+                AllocateProducerIdsRequest { broker_id: broker.node_id.0, broker_epoch: broker.epoch().0 };
+            let result = broker.controller.allocate_producer_ids(request).await;
             let response = result.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
             if response.error_code != 0 {
                 let code = ErrorCode::from_code(response.error_code);

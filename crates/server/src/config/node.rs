@@ -181,6 +181,13 @@ pub struct TransactionConfig {
     pub topic_replication_factor: i16,
     pub topic_min_insync_replicas: i32,
     pub topic_segment_bytes: i32,
+    pub load_buffer_bytes: i32,
+    pub timeout_ms_max: i32,
+    pub timeout_check_interval_ms: i32,
+    pub id_expiration_ms: i32,
+    pub expiration_check_interval_ms: i32,
+    pub add_partitions_retry_backoff_ms: i32,
+    pub add_partitions_retry_backoff_max_ms: i32,
 }
 
 #[derive(Clone, Debug)]
@@ -402,6 +409,15 @@ impl ServerConfig {
                 topic_replication_factor: values.short("transaction.state.log.replication.factor"),
                 topic_min_insync_replicas: values.int("transaction.state.log.min.isr"),
                 topic_segment_bytes: values.int("transaction.state.log.segment.bytes"),
+                load_buffer_bytes: values.int("transaction.state.log.load.buffer.size"),
+                timeout_ms_max: values.int("transaction.max.timeout.ms"),
+                timeout_check_interval_ms: values
+                    .int("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+                id_expiration_ms: values.int("transactional.id.expiration.ms"),
+                expiration_check_interval_ms: values
+                    .int("transaction.remove.expired.transaction.cleanup.interval.ms"),
+                add_partitions_retry_backoff_ms: values.int("add.partitions.to.txn.retry.backoff.ms"),
+                add_partitions_retry_backoff_max_ms: values.int("add.partitions.to.txn.retry.backoff.max.ms"),
             },
             shares: ShareCoordinatorConfig {
                 topic_num_partitions: values.int("share.coordinator.state.topic.num.partitions"),

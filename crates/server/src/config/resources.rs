@@ -68,6 +68,11 @@ impl ResourceConfig {
             .map_or(self.budgets().cleaner, |bytes| bytes.max(0) as u64)
     }
 
+    /// Returns the limit for the transactional ids of the cluster. It is taken from the memory that the budgets leave.
+    pub fn transactional_ids_bytes(&self) -> usize {
+        usize::try_from(self.memory_bytes() / 8).unwrap_or(usize::MAX)
+    }
+
     pub fn budgets(&self) -> MemoryBudgets {
         let part = |divisor: u64, mib_max: u64| (self.memory_bytes() / divisor).min(mib_max * MIB);
         MemoryBudgets {

@@ -216,7 +216,7 @@ async fn controller_aborts_an_open_metadata_transaction_on_restart() {
 
 /// A wall clock that the test can shift by an offset.
 #[derive(Default)]
-struct AdjustableClock(AtomicI64);
+pub struct AdjustableClock(pub AtomicI64);
 
 impl Clock for AdjustableClock {
     fn now(&self) -> Millis {
@@ -259,17 +259,21 @@ fn values(batch: Batch) -> Vec<Bytes> {
     batch.records().unwrap().map(|record| record.unwrap().value.unwrap()).collect()
 }
 
-/// Clients retry FindCoordinator for a minute. Naming this node as coordinator lets them receive the actual error.
+/// The default replication factor of `__transaction_state` is 3. As with Apache Kafka, clients retry until it is met.
 #[tokio::test(flavor = "multi_thread")]
-async fn single_node_names_itself_coordinator_and_rejects_transactions() {
+async fn single_node_has_no_transaction_coordinator_with_the_default_replication_factor() {
     let node = TestNode::start("").await;
     let mut client = node.client().await;
     let request =
         FindCoordinatorRequest { key_type: 1, coordinator_keys: vec!["t".into()], ..Default::default() };
     let found = client.send(&request, 4).await.coordinators.remove(0);
-    assert_eq!((found.error_code, found.node_id), (0, 1));
-    let request = InitProducerIdRequest { transactional_id: Some("t".into()), ..Default::default() };
-    assert_eq!(client.send(&request, 4).await.error_code, ErrorCode::UnsupportedVersion.code());
+    assert_eq!((found.error_code, found.node_id), (ErrorCode::CoordinatorNotAvailable.code(), -1));
+    let request = InitProducerIdRequest {
+        transactional_id: Some("t".into()),
+        transaction_timeout_ms: 1,
+        ..Default::default()
+    };
+    assert_eq!(client.send(&request, 4).await.error_code, ErrorCode::NotCoordinator.code());
 }
 
 /// A transaction began while another broker was the leader. Its coordinator ends it by writing markers to this node.

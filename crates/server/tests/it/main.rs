@@ -23,4 +23,5 @@ mod request_limits;
 mod rpc;
 mod storage;
 mod tiered_topics;
+mod transaction_coordinator;
 mod unusual_requests;

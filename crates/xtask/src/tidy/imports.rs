@@ -41,6 +41,8 @@ pub const SERVER_ORDER: &[Order] = &[
             "log_dirs",
             "coordinator_runtime",
             "groups",
+            "markers",
+            "transactions",
             "reconcile",
             "parts",
             "lifecycle",

@@ -1,81 +1,48 @@
-//! AddPartitionsToTxn (24): versions 0 to 5. Always fails, because there is no transaction coordinator yet.
+//! AddPartitionsToTxn (24): versions 0 to 5.
 //!
-//! A partition leader sends this request to verify that records belong to a transaction. If the API were not served, an
-//! Apache Kafka leader would accept the records unverified. The error makes them wait for another coordinator.
+//! Versions 0 to 3 come from producers of the original protocol. Later versions come from partition leaders and contain
+//! several transactions. A leader either verifies that a partition belongs to a transaction, or adds it on behalf of a
+//! producer that uses version 2 of the protocol (KIP-890).
 
 use std::sync::Arc;
 
-use ottla_metadata::MetadataImage;
-use ottla_model::ErrorCode;
+use ottla_coordinator::transaction::Protocol;
 use ottla_protocol::api::add_partitions_to_txn::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
-    AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTransaction,
 };
 
-use super::repeats;
+use super::{groups, transactions};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
+/// The first version with PRODUCER_FENCED.
+const FENCED_VERSION: i16 = 2;
+/// The first version for brokers.
+const BROKER_VERSION: i16 = 4;
+
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let image = broker.image();
-    let results = request.transactions.into_iter().map(|transaction| {
-        // Kafka returns each partition of a verification once, and repeats the entries of other requests.
-        let topics = if transaction.verify_only { merge(transaction.topics) } else { transaction.topics };
-        let topic_results = reject(&image, &transaction.transactional_id, topics);
-        AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results }
-    });
-    let single = reject(&image, &request.v3_and_below_transactional_id, request.v3_and_below_topics);
-    AddPartitionsToTxnResponse {
-        results_by_transaction: results.collect(),
-        results_by_topic_v3_and_below: single,
-        ..Default::default()
+    if context.api_version >= BROKER_VERSION {
+        let additions: Vec<_> =
+            request.transactions.into_iter().map(|it| broker.transactions.add_partitions(it)).collect();
+        let results_by_transaction = groups::all(additions.into_iter()).await;
+        return AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() };
     }
-}
-
-fn merge(topics: Vec<AddPartitionsToTxnTopic>) -> Vec<AddPartitionsToTxnTopic> {
-    let named =
-        topics.into_iter().map(|topic| (topic.name, topic.partitions.into_iter().map(|index| (index, ()))));
-    let merged = repeats::merge(named, repeats::keep_last).into_iter().map(|(name, partitions)| {
-        AddPartitionsToTxnTopic {
-            name,
-            partitions: partitions.into_iter().map(|(index, ())| index).collect(),
-        }
-    });
-    merged.collect()
-}
-
-/// Returns an error for each partition of one transaction. One unknown partition fails the others too.
-fn reject(
-    image: &MetadataImage,
-    transactional_id: &str,
-    topics: Vec<AddPartitionsToTxnTopic>,
-) -> Vec<AddPartitionsToTxnTopicResult> {
-    let exists = |topic: &AddPartitionsToTxnTopic, index: &i32| {
-        image.topics.by_name(&topic.name).is_some_and(|known| known.partitions.contains_key(index))
+    let transaction = AddPartitionsToTxnTransaction {
+        transactional_id: request.v3_and_below_transactional_id,
+        producer_id: request.v3_and_below_producer_id,
+        producer_epoch: request.v3_and_below_producer_epoch,
+        verify_only: false,
+        topics: request.v3_and_below_topics,
     };
-    let error = if topics.iter().any(|topic| topic.partitions.iter().any(|index| !exists(topic, index))) {
-        ErrorCode::OperationNotAttempted
-    } else if transactional_id.is_empty() {
-        ErrorCode::InvalidRequest
-    } else {
-        ErrorCode::NotCoordinator
-    };
-    let results = topics.iter().map(|topic| {
-        let result = |index: &i32| AddPartitionsToTxnPartitionResult {
-            partition_index: *index,
-            partition_error_code: if exists(topic, index) {
-                error
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            }
-            .code(),
-        };
-        let results_by_partition = topic.partitions.iter().map(result).collect();
-        AddPartitionsToTxnTopicResult { name: topic.name.clone(), results_by_partition }
-    });
-    results.collect()
+    let mut topics =
+        broker.transactions.add_partitions_in(Protocol::Original, transaction).await.topic_results;
+    for partition in topics.iter_mut().flat_map(|topic| &mut topic.results_by_partition) {
+        let code = &mut partition.partition_error_code;
+        *code = transactions::code_for(context, FENCED_VERSION, *code);
+    }
+    AddPartitionsToTxnResponse { results_by_topic_v3_and_below: topics, ..Default::default() }
 }

@@ -56,9 +56,8 @@ fn find(broker: &Arc<Broker>, context: &RequestContext, key_type: i8, key: Str) 
 
 /// Returns the id, host and port of the broker that leads the partition for `key`.
 ///
-/// If the offsets topic is missing, this starts creating it and returns COORDINATOR_NOT_AVAILABLE, so the client
-/// retries. Transactions and share groups have a coordinator only on partitions that Apache Kafka leads. The only
-/// broker of a cluster returns itself for transactions, so that it can then report clearly that they are unsupported.
+/// If the topic of groups or transactions is missing, this starts creating it and returns COORDINATOR_NOT_AVAILABLE, so
+/// the client retries. Share groups have a coordinator only on partitions that Apache Kafka leads.
 fn endpoint(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -72,26 +71,20 @@ fn endpoint(
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let image = broker.image();
-    let at = |node| {
-        let at =
-            leaders::endpoint(&image, node, &context.listener).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        Ok((node.0, Str::from(at.host.as_ref()), i32::from(at.port)))
-    };
-    if key_type == TRANSACTION && image.cluster.brokers().all(|known| known.id == broker.context.node_id) {
-        return at(broker.context.node_id);
-    }
     let Some(topic) = image.topics.by_name(topic) else {
-        if key_type == GROUP {
+        if key_type != SHARE {
             broker.auto_topics.create_in_background(vec![Str::from_static(topic)]);
         }
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let index = partition_for(key, topic.partitions.len() as i32);
     let partition = topic.partitions.get(&index).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    if key_type != GROUP && partition.leader == broker.context.node_id {
+    if key_type == SHARE && partition.leader == broker.context.node_id {
         return Err(ErrorCode::CoordinatorNotAvailable);
     }
-    at(partition.leader)
+    let at = leaders::endpoint(&image, partition.leader, &context.listener)
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    Ok((partition.leader.0, Str::from(at.host.as_ref()), i32::from(at.port)))
 }
 
 /// Returns Kafka's message for `error`, which responses before version 4 contain.

@@ -1,39 +1,41 @@
-//! InitProducerId (22): versions 0 to 5. Assigns ids to idempotent producers.
+//! InitProducerId (22): versions 0 to 5.
+//!
+//! Any broker assigns an id to an idempotent producer. A transactional producer gets its id and next epoch from its
+//! coordinator, which first aborts an ongoing transaction and returns CONCURRENT_TRANSACTIONS for the client to retry.
 
 use std::sync::Arc;
 
+use ottla_coordinator::transaction::{Operation, Producer, Reply};
 use ottla_model::ErrorCode;
 use ottla_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::transactions;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
+/// The first version with PRODUCER_FENCED.
+const FENCED_VERSION: i16 = 4;
+
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let failed = |code: ErrorCode| InitProducerIdResponse {
-        error_code: code.code(),
-        producer_id: -1,
-        producer_epoch: -1,
-        ..Default::default()
+    let InitProducerIdRequest { producer_id, producer_epoch, transaction_timeout_ms: timeout_ms, .. } =
+        request;
+    let response = if (producer_id == -1) != (producer_epoch == -1) {
+        Err(ErrorCode::InvalidRequest)
+    } else if let Some(id) = &request.transactional_id {
+        let expected = (producer_id != -1).then(|| Producer::new(producer_id, producer_epoch));
+        broker.transactions.request(id, Operation::InitProducerId { timeout_ms, expected }).await
+    } else {
+        broker.producer_ids.next().await.map(|id| Reply::Producer(Producer::new(id.0, 0)))
     };
-    if (request.producer_id == -1) != (request.producer_epoch == -1) {
-        return failed(ErrorCode::InvalidRequest);
-    }
-    match &request.transactional_id {
-        Some(id) if id.is_empty() => return failed(ErrorCode::InvalidRequest),
-        // There is no transaction coordinator yet, so return an error that clients do not retry.
-        Some(_) => return failed(ErrorCode::UnsupportedVersion),
-        None => {}
-    }
-    match broker
-        .producer_ids
-        .next(&broker.context.controller, broker.context.node_id, broker.context.epoch())
-        .await
-    {
-        Ok(id) => InitProducerIdResponse { producer_id: id.0, producer_epoch: 0, ..Default::default() },
-        Err(code) => failed(code),
+    let (code, producer) = transactions::producer_of(response);
+    InitProducerIdResponse {
+        error_code: transactions::code_for(context, FENCED_VERSION, code),
+        producer_id: producer.id.0,
+        producer_epoch: producer.epoch.0,
+        ..Default::default()
     }
 }

@@ -87,15 +87,10 @@ impl BrokerRole {
         );
         // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
-        for (topic, what) in [
-            (internal_topics::TRANSACTION_STATE, "transactions"),
-            (internal_topics::SHARE_GROUP_STATE, "share groups"),
-        ] {
-            if broker.image().topics.by_name(topic).is_some() {
-                warn!(
-                    "this cluster has used {what}, which are not implemented and fail wherever this node is leader"
-                );
-            }
+        if broker.image().topics.by_name(internal_topics::SHARE_GROUP_STATE).is_some() {
+            warn!(
+                "this cluster has used share groups, which are not implemented and fail wherever this node is leader"
+            );
         }
         let loaded = loops::run_long_here(|| broker.reconciler.lock().load(&broker.image()))?;
         publishing.add_publisher(Box::new(BrokerPublisher(Arc::clone(broker)))).await?;
@@ -144,6 +139,7 @@ impl BrokerRole {
     pub async fn leave(&self) {
         // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();
+        self.broker.transactions.coordinators.stop();
         let moved =
             tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, self.lifecycle.controlled_shutdown()).await;
         if !matches!(moved, Ok(Ok(()))) {
