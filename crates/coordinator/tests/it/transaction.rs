@@ -2,6 +2,7 @@
 
 mod fixture;
 mod golden;
+mod limits;
 mod random_walk;
 mod world;
 
