@@ -275,10 +275,7 @@ impl TransactionCoordinator {
             Operation::VerifyPartitions { producer, partitions } => {
                 rules.verify_partitions(*producer, partitions)
             }
-            Operation::EndTxn { producer, result, protocol } => match protocol {
-                Protocol::Original => rules.end_original(*producer, *result),
-                Protocol::V2 => rules.end_v2(*producer, *result),
-            },
+            Operation::EndTxn { producer, result, protocol } => rules.end(*producer, *result, *protocol),
             Operation::Describe => Ok(Decision::Respond(self.describe(id)?)),
             Operation::List(filter) => Ok(Decision::Respond(self.list(now, filter))),
         }

@@ -162,10 +162,32 @@ impl<'a> Rules<'a> {
         Ok(Decision::Respond(Reply::Missing(partitions.difference(&current.partitions).cloned().collect())))
     }
 
-    /// Decides EndTxn in the original protocol, in which a retry looks like the first attempt.
+    /// Decides EndTxn. Errors: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, INVALID_TXN_STATE.
     ///
-    /// Errors: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, INVALID_TXN_STATE.
-    pub fn end_original(&self, producer: Producer, result: TransactionResult) -> Result<Decision, Obstacle> {
+    /// A coordinator that was replaced without knowing it would report the result of an earlier transaction. So a
+    /// response that changes nothing waits for a copy of the current record, which only the true leader can commit.
+    pub fn end(
+        &mut self,
+        producer: Producer,
+        result: TransactionResult,
+        protocol: Protocol,
+    ) -> Result<Decision, Obstacle> {
+        let decision = match protocol {
+            Protocol::Original => self.end_original(producer, result),
+            Protocol::V2 => self.end_v2(producer, result),
+        };
+        let Some(current) = self.current.filter(|_| self.check_idle().is_ok()) else { return decision };
+        // No later coordinator can know more about an epoch that is over.
+        let is_over = producer.id == current.producer.id && producer.epoch < current.producer.epoch;
+        match decision {
+            Ok(Decision::Respond(reply)) if !is_over => Ok(Decision::Write(current.clone(), Ok(reply))),
+            Err(Obstacle::Rejected(error)) if !is_over => Ok(Decision::Write(current.clone(), Err(error))),
+            decision => decision,
+        }
+    }
+
+    /// Decides EndTxn in the original protocol, in which a retry looks like the first attempt.
+    fn end_original(&self, producer: Producer, result: TransactionResult) -> Result<Decision, Obstacle> {
         let current = self.owned_by(producer)?;
         self.check_idle()?;
         let reply = Reply::Producer(producer);
@@ -179,9 +201,7 @@ impl<'a> Rules<'a> {
     }
 
     /// Decides EndTxn in version 2 of the protocol, in which a retry has the epoch before the current one.
-    ///
-    /// Errors: INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, INVALID_TXN_STATE.
-    pub fn end_v2(&mut self, producer: Producer, result: TransactionResult) -> Result<Decision, Obstacle> {
+    fn end_v2(&mut self, producer: Producer, result: TransactionResult) -> Result<Decision, Obstacle> {
         // This check comes first, because the producer may already use an id that only the pending state has.
         self.check_idle()?;
         let current = self.current.ok_or(ErrorCode::InvalidProducerIdMapping)?;

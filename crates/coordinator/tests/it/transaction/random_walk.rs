@@ -170,6 +170,16 @@ impl Walk {
             return;
         };
         let (state, partitions) = (state_of(&value), Partitions::from_iter(fixture::partitions_in(&value)));
+        // An EndTxn that changes nothing repeats the record, in the value version that is current by then.
+        let untagged = |it: &TransactionLogValue| TransactionLogValue {
+            previous_producer_id: -1,
+            client_transaction_version: 0,
+            ..it.clone()
+        };
+        if was_idle && before.as_ref().map(untagged) == Some(untagged(&value)) {
+            self.committed.insert(id, value);
+            return;
+        }
         let is_valid = match state {
             Empty => was_idle || was.is_none(),
             Ongoing | PrepareAbort => was_idle || was == Some(Ongoing),
