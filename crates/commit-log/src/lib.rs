@@ -42,7 +42,7 @@ pub use log::{
     SyncJob, SyncKind, SyncOutcome,
 };
 pub use log_dir::{Disposition, LoadedDir, LogDir, METADATA_TOPIC, OpenDirError, read_meta_properties};
-pub use producer_state::{AppendOrigin, ProducerState, VerificationGuard};
+pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use segment::Segment;
 pub use tail::TailBudget;
 pub use view::{FirstBatch, LogView, ReadLimit, ReadPart, ReadPlan};

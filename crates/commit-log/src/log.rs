@@ -38,12 +38,14 @@ use crate::checkpoint::{self, EpochEntry};
 use crate::config::LogConfig;
 use crate::disk::replace_file;
 use crate::epoch_cache::EpochCache;
-use crate::error::{IoContext, StorageError};
+use crate::error::{AppendError, IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::log_dir::DirShared;
 use crate::names::{self, offset_file};
-use crate::producer_state::{ProducerState, ProducerStates, VerificationGuard, encode_snapshot};
+use crate::producer_state::{
+    ProducerState, ProducerStates, TransactionProtocol, VerificationGuard, encode_snapshot,
+};
 use crate::segment::Segment;
 use crate::tail::{Tail, TailBudget};
 use crate::view::{LogShared, LogView};
@@ -246,17 +248,24 @@ impl Log {
         self.producers.iter()
     }
 
-    /// Starts verifying a producer's transaction (KIP-890). The caller queries the transaction coordinator and passes
-    /// the guard with its append. Returns `None` if a transaction is already open and needs no verification.
+    /// Starts or joins the verification of a producer's transaction (KIP-890), for a batch that begins with `sequence`.
+    /// The caller queries the transaction coordinator and passes the guard with its append.
+    ///
+    /// Returns `None` if the transaction is already open in this log, or if verification is disabled. Version 2 of the
+    /// protocol cannot disable it, because the same query adds the partition to the transaction.
+    ///
+    /// Errors: [`AppendError::InvalidProducerEpoch`].
     pub fn start_verification(
         &mut self,
-        producer_id: ProducerId,
-        epoch: ProducerEpoch,
+        producer: (ProducerId, ProducerEpoch),
         sequence: i32,
-        supports_epoch_bump: bool,
+        protocol: TransactionProtocol,
         now: Millis,
-    ) -> Option<VerificationGuard> {
-        self.producers.start_verification(producer_id, epoch, sequence, supports_epoch_bump, now)
+    ) -> Result<Option<VerificationGuard>, AppendError> {
+        if protocol == TransactionProtocol::V1 && !self.config.transaction_verification {
+            return Ok(None);
+        }
+        self.producers.start_verification(producer, sequence, protocol, now)
     }
 
     /// Forgets what is not needed any more: idle producers, buffers of an idle log. Called every few seconds.

@@ -5,6 +5,7 @@
 //! in log order; the same batches give the same state on every replica.
 
 mod snapshot;
+mod verification;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,8 @@ use crate::error::AppendError;
 use crate::index::AbortedTxn;
 
 pub use snapshot::{SnapshotEntry, SnapshotError, decode_snapshot, encode_snapshot};
+use verification::Verifications;
+pub use verification::{TransactionProtocol, VerificationGuard};
 
 /// How many batches of a producer are remembered to recognize duplicates.
 pub(crate) const BATCHES_REMEMBERED: usize = 5;
@@ -36,10 +39,6 @@ pub enum AppendOrigin {
     #[default]
     Replication,
 }
-
-/// Proof that the caller queried the transaction coordinator. Each guard is unique within a log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct VerificationGuard(u64);
 
 /// One remembered batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -111,6 +110,11 @@ impl ProducerState {
     /// -1 without one.
     pub fn last_sequence(&self) -> i32 {
         self.last_batch().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
+    }
+
+    /// Returns whether the producer has an open transaction in `epoch`.
+    fn is_in_transaction(&self, epoch: ProducerEpoch) -> bool {
+        self.epoch == epoch && self.current_txn_first_offset.is_some()
     }
 
     fn set_epoch(&mut self, epoch: ProducerEpoch) {
@@ -196,17 +200,7 @@ pub struct ProducerStates {
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Ended, but the marker is not below the high watermark yet: first offset to marker offset.
     unreplicated: BTreeMap<Offset, Offset>,
-    verifications: HashMap<ProducerId, Verification, RandomState>,
-    guards_given: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Verification {
-    guard: VerificationGuard,
-    epoch: ProducerEpoch,
-    lowest_sequence: i32,
-    supports_epoch_bump: bool,
-    since: Millis,
+    verifications: Verifications,
 }
 
 impl ProducerStates {
@@ -289,41 +283,32 @@ impl ProducerStates {
         };
         let producer_id = header.producer_id;
         let state = self.producers.get(&producer_id);
-        let ongoing = state.is_some_and(|state| {
-            state.current_txn_first_offset.is_some() && state.epoch == header.producer_epoch
-        });
-        let entry = self.verifications.get(&producer_id);
-        let verified = verification.is_some() && entry.map(|entry| entry.guard) == verification;
-        if header.is_transactional() && !ongoing && !verified && (must_verify || verification.is_some()) {
-            return Err(AppendError::NotVerified { producer_id });
-        }
         let (epoch, last_sequence) =
             state.map_or((ProducerEpoch::NONE, NO_SEQUENCE), |state| (state.epoch, state.last_sequence()));
-        if header.producer_epoch < epoch {
-            return Err(AppendError::InvalidProducerEpoch {
-                producer_id,
-                epoch: header.producer_epoch,
-                current: epoch,
-            });
+        check_epoch(producer_id, header.producer_epoch, epoch)?;
+        let entry = || self.verifications.get(producer_id, header.producer_epoch);
+        if header.is_transactional()
+            && (must_verify || verification.is_some())
+            && !state.is_some_and(|state| state.is_in_transaction(header.producer_epoch))
+            && entry().is_none_or(|entry| Some(entry.guard) != verification)
+        {
+            return Err(AppendError::NotVerified { producer_id });
         }
         if is_client {
             let first = header.base_sequence;
-            let out_of_order =
-                Err(AppendError::OutOfOrderSequence { producer_id, sequence: first, last: last_sequence });
-            if let Some(entry) = entry {
-                let bumped_and_new = entry.supports_epoch_bump && !epoch.is_some();
-                if first > entry.lowest_sequence
-                    || (bumped_and_new && header.is_transactional() && first != 0)
-                {
-                    return out_of_order;
-                }
-            }
-            if header.producer_epoch != epoch {
-                if first != 0 && epoch.is_some() {
-                    return out_of_order;
-                }
-            } else if epoch.is_some() && !follows(last_sequence, first) {
-                return out_of_order;
+            let is_in_order = if !epoch.is_some() {
+                entry().is_none_or(|entry| entry.may_begin_with(first))
+            } else if header.producer_epoch == epoch {
+                follows(last_sequence, first)
+            } else {
+                first == 0
+            };
+            if !is_in_order {
+                return Err(AppendError::OutOfOrderSequence {
+                    producer_id,
+                    sequence: first,
+                    last: last_sequence,
+                });
             }
         }
         if !header.is_transactional() && state.is_some_and(|state| state.current_txn_first_offset.is_some()) {
@@ -373,13 +358,13 @@ impl ProducerStates {
                 state.current_txn_first_offset = Some(header.base_offset);
                 self.ongoing.insert(header.base_offset, header.producer_id);
             }
-            self.verifications.remove(&header.producer_id);
+            self.verifications.on_data(header.producer_id, header.producer_epoch);
         }
     }
 
     /// Records an appended marker. Returns the aborted transaction that it ends, if that transaction had data.
     pub fn append_marker(&mut self, header: &BatchHeader, marker: TxnMarker) -> Option<AbortedTxn> {
-        self.verifications.remove(&header.producer_id);
+        self.verifications.on_marker(header.producer_id, header.producer_epoch);
         let state = self.state_mut(header.producer_id);
         state.set_epoch(header.producer_epoch);
         state.coordinator_epoch = marker.coordinator_epoch;
@@ -418,49 +403,41 @@ impl ProducerStates {
         }
     }
 
-    /// Whether this producer has a transaction open in this epoch.
-    pub fn has_ongoing_transaction(&self, producer_id: ProducerId, epoch: ProducerEpoch) -> bool {
-        self.producers
-            .get(&producer_id)
-            .is_some_and(|state| state.epoch == epoch && state.current_txn_first_offset.is_some())
-    }
-
-    /// Starts (or joins) the verification of a producer's first transactional batch; `None` if a transaction is open
-    /// already.
+    /// Implements [`Log::start_verification`](crate::Log::start_verification).
     pub fn start_verification(
         &mut self,
-        producer_id: ProducerId,
-        epoch: ProducerEpoch,
+        (producer_id, epoch): (ProducerId, ProducerEpoch),
         sequence: i32,
-        supports_epoch_bump: bool,
+        protocol: TransactionProtocol,
         now: Millis,
-    ) -> Option<VerificationGuard> {
-        if self.has_ongoing_transaction(producer_id, epoch) {
-            return None;
-        }
-        match self.verifications.get_mut(&producer_id) {
-            Some(entry) if entry.epoch >= epoch => {
-                if entry.epoch == epoch {
-                    entry.lowest_sequence = entry.lowest_sequence.min(sequence);
-                }
-                Some(entry.guard)
-            }
-            _ => {
-                self.guards_given += 1;
-                let guard = VerificationGuard(self.guards_given);
-                let entry =
-                    Verification { guard, epoch, lowest_sequence: sequence, supports_epoch_bump, since: now };
-                self.verifications.insert(producer_id, entry);
-                Some(guard)
+    ) -> Result<Option<VerificationGuard>, AppendError> {
+        if let Some(state) = self.producers.get(&producer_id) {
+            check_epoch(producer_id, epoch, state.epoch)?;
+            if state.is_in_transaction(epoch) {
+                return Ok(None);
             }
         }
+        Ok(Some(self.verifications.start((producer_id, epoch), sequence, protocol, now)))
     }
 
     /// Removes producers that have no open transaction and have been idle for longer than `expiration_ms`, and
     /// verifications that were never used.
     pub fn remove_expired(&mut self, now: Millis, expiration_ms: i64) {
         self.producers.retain(|_, state| !is_expired(state, now, expiration_ms));
-        self.verifications.retain(|_, entry| now - entry.since < expiration_ms);
+        self.verifications.remove_expired(now, expiration_ms);
+    }
+}
+
+/// Rejects a batch of `epoch` from a producer that has moved on to `current`.
+fn check_epoch(
+    producer_id: ProducerId,
+    epoch: ProducerEpoch,
+    current: ProducerEpoch,
+) -> Result<(), AppendError> {
+    if epoch < current {
+        Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current })
+    } else {
+        Ok(())
     }
 }
 
@@ -589,9 +566,13 @@ mod tests {
     fn verification_guards_are_unique_and_spent() {
         let mut states = ProducerStates::default();
         let pid = ProducerId(9);
-        let guard = states.start_verification(pid, ProducerEpoch(0), 4, true, Millis(0)).unwrap();
-        assert_eq!(states.start_verification(pid, ProducerEpoch(0), 2, true, Millis(0)), Some(guard));
-        let newer = states.start_verification(pid, ProducerEpoch(1), 0, true, Millis(0)).unwrap();
+        let start = |states: &mut ProducerStates, epoch, sequence| {
+            let producer = (pid, ProducerEpoch(epoch));
+            states.start_verification(producer, sequence, TransactionProtocol::V2, Millis(0)).unwrap()
+        };
+        let guard = start(&mut states, 0, 4).unwrap();
+        assert_eq!(start(&mut states, 0, 2), Some(guard));
+        let newer = start(&mut states, 1, 0).unwrap();
         let header = in_txn(data(9, 1, 0, 0, 1));
         let check = |states: &ProducerStates, guard| {
             states.check_data(&header, AppendOrigin::Client { verification: Some(guard) }, true)
@@ -599,7 +580,7 @@ mod tests {
         assert_eq!(check(&states, guard).unwrap_err().error_code().code(), 48);
         check(&states, newer).unwrap();
         states.append_data(&header);
-        assert_eq!(states.start_verification(pid, ProducerEpoch(1), 1, true, Millis(0)), None);
+        assert_eq!(start(&mut states, 1, 1), None);
         states.check_data(&in_txn(data(9, 1, 1, 1, 1)), CLIENT, false).unwrap();
     }
 

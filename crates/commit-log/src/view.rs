@@ -253,6 +253,29 @@ impl LogView {
         Ok(nothing)
     }
 
+    /// As [`Self::read`] for a read-committed consumer. Also returns the aborted transactions that overlap the plan.
+    /// `last_stable` is a result of [`LogView::last_stable_offset`].
+    pub fn read_committed(
+        &self,
+        fetch_offset: Offset,
+        last_stable: Offset,
+        max_bytes: usize,
+        first_batch: FirstBatch,
+    ) -> Result<(ReadPlan, Vec<AbortedTxn>), ReadError> {
+        // Taken before the read, because retention may remove the segments together with their transaction indexes.
+        let segments = self.shared.segments.load();
+        let plan = self.read(fetch_offset, last_stable, max_bytes, first_batch)?;
+        if plan.base_offset.is_none() {
+            return Ok((plan, Vec::new()));
+        }
+        let aborted = self.or_offline(aborted_between(&segments, fetch_offset, plan.upper_bound))?;
+        if self.last_stable_offset() < plan.upper_bound {
+            // A truncation has reopened a transaction, and may have removed its index entry.
+            return Ok((ReadPlan { upper_bound: fetch_offset, ..ReadPlan::default() }, Vec::new()));
+        }
+        Ok((plan, aborted))
+    }
+
     /// As [`Self::read`], with the bytes themselves.
     pub fn read_bytes(
         &self,

@@ -58,6 +58,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         self.leader_epoch = None;
         self.lower_recovery_point(offset)?;
+        // Removing a marker reopens its transaction, so nothing is stable until the producers are rebuilt.
+        self.shared.last_stable.store(self.log_start_offset().0, Ordering::Release);
         // Highest first: a crash in between leaves a log without holes.
         let keep = self.segments.partition_point(|segment| segment.base_offset <= offset);
         let removed: Vec<_> = self.segments.drain(keep..).rev().collect();

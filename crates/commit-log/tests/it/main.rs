@@ -13,3 +13,5 @@ mod life;
 mod model;
 mod retries;
 mod support;
+mod transaction_model;
+mod transactions;
