@@ -13,6 +13,6 @@ pub mod transaction;
 
 pub use machine::{
     Actions, Append, AppendId, ClientContext, DecodeRecordError, Event, ImageUpdate, Outbound, OutboundId,
-    Record, Replayed, StateMachine, Ticket, TransactionResult,
+    Record, Replayed, StateMachine, Ticket, TransactionResult, TransactionalProducer,
 };
 pub use partitioning::partition_for;

@@ -145,8 +145,17 @@ pub struct AppendId(pub u64);
 pub struct Append {
     pub id: AppendId,
     /// Makes the batch transactional. Without it the producer id is -1.
-    pub producer: Option<(ProducerId, ProducerEpoch)>,
+    pub producer: Option<TransactionalProducer>,
     pub records: Vec<Record>,
+}
+
+/// The producer in whose transaction a batch is appended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TransactionalProducer {
+    pub id: ProducerId,
+    pub epoch: ProducerEpoch,
+    /// The log's verification guard, if the transaction had to be verified. A machine passes it on unchanged.
+    pub verification: Option<u64>,
 }
 
 /// A record of an internal topic. A record without a value is a tombstone.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_commit_log::AppendOrigin;
+use ottla_commit_log::{AppendOrigin, VerificationGuard};
 use ottla_coordinator::{Actions, Append, ClientContext, Event, ImageUpdate, Outbound, StateMachine, Ticket};
 use ottla_metadata::MetadataChanges;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Uuid};
@@ -384,7 +384,7 @@ impl<M: StateMachine> Host<M> {
     fn push(self: &Arc<Self>, append: Append, now: Millis) -> Result<(), ErrorCode> {
         let id = append.id;
         let (producer_id, producer_epoch) =
-            append.producer.unwrap_or((ProducerId::NONE, ProducerEpoch::NONE));
+            append.producer.map_or((ProducerId::NONE, ProducerEpoch::NONE), |it| (it.id, it.epoch));
         let mut builder = BatchBuilder::new(self.shared.config.compression).producer(
             producer_id,
             producer_epoch,
@@ -407,7 +407,8 @@ impl<M: StateMachine> Host<M> {
                 error => Event::AppendFailed { append: id, error },
             });
         });
-        let origin = AppendOrigin::Coordinator { verification: None };
+        let verification = append.producer.and_then(|it| it.verification).map(VerificationGuard);
+        let origin = AppendOrigin::Coordinator { verification };
         let completion = Completion::Coordinator { epoch: Some(self.epoch()), origin, on_complete };
         let batch = Batch::parse(&bytes).expect("invariant: a batch that was just built can be parsed");
         // No deadline: the machine times its responses out itself, and must still learn whether the append commits.
