@@ -4,7 +4,8 @@
 //!
 //! Invariants:
 //! * A response that depends on records is released only when those records are committed.
-//! * OffsetFetch returns committed offsets only.
+//! * OffsetFetch returns committed offsets only. A transaction's offsets are pending until its marker is committed, and
+//!   then replace only offsets that precede them in the log.
 //! * The state holds no slice of a request's frame, so no receive buffer outlives its request.
 //! * Records of group types that are not implemented are kept and listed, never dropped.
 
@@ -22,4 +23,5 @@ mod timers;
 
 pub use config::CoordinatorConfig;
 pub use coordinator::{GroupCoordinator, GroupCounts};
+pub use outbox::append_error;
 pub use request::{Actions, Event, Request, Response};

@@ -176,7 +176,12 @@ impl GroupCoordinator {
                 self.outbox.reply(ticket, Response::ListGroups(listed));
             }
             Request::DeleteGroups(groups) => self.delete(now, ticket, groups),
-            Request::OffsetCommit(request) => self.commit_offsets(now, ticket, context.version, request),
+            Request::OffsetCommit(request) => {
+                self.commit_offsets(now, ticket, context.version, request, None)
+            }
+            Request::TxnOffsetCommit { request, producer } => {
+                self.commit_offsets(now, ticket, context.version, request, Some(producer))
+            }
             Request::OffsetFetch { group, require_stable } => {
                 self.fetch_offsets(now, ticket, group, require_stable)
             }
@@ -324,7 +329,9 @@ impl GroupCoordinator {
         let Some(Pending { effect, reply, .. }) = self.outbox.committed(append, base_offset) else { return };
         match effect {
             Effect::None | Effect::GroupCreated { .. } => {}
-            Effect::Commit { group, offsets } => self.offsets_committed(now, group, offsets, base_offset),
+            Effect::Commit { group, offsets, producer } => {
+                self.offsets_committed(now, group, offsets, producer.map(|it| it.id), base_offset)
+            }
             Effect::Remove(removals) => self.removed(now, removals),
             Effect::Assignment { group, generation, assignments } => {
                 self.with_classic(now, &group, |group, step| {

@@ -11,7 +11,7 @@ use crate::group::classic::MemberState;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::other::OtherGroup;
 use crate::group::request::{Actions, Response};
-use crate::machine::{Append, AppendId, Record, Ticket};
+use crate::machine::{Append, AppendId, Record, Ticket, TransactionalProducer};
 
 /// The state change to apply when an append is committed. Offsets and deletions become visible only then.
 #[derive(Debug)]
@@ -21,6 +21,8 @@ pub(crate) enum Effect {
     Commit {
         group: Str,
         offsets: Vec<(Str, i32, OffsetAndMetadata)>,
+        /// The producer whose transaction the offsets belong to.
+        producer: Option<TransactionalProducer>,
     },
     Remove(Vec<Removal>),
     /// The first record of a new group, written for the JoinGroup request `ticket`.
@@ -121,7 +123,11 @@ impl Outbox {
         assert!(!records.is_empty(), "an append must have records");
         let id = AppendId(self.next_append);
         self.next_append += 1;
-        self.actions.appends.push(Append { id, producer: None, records });
+        let producer = match &effect {
+            Effect::Commit { producer, .. } => *producer,
+            _ => None,
+        };
+        self.actions.appends.push(Append { id, producer, records });
         self.pending.push_back(Pending { id, deadline, effect, reply });
     }
 
@@ -191,7 +197,7 @@ impl Outbox {
 }
 
 /// Maps the error of a failed append to the error that clients receive.
-pub(crate) fn append_error(error: ErrorCode) -> ErrorCode {
+pub fn append_error(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
         UnknownTopicOrPartition | NotEnoughReplicas | RequestTimedOut => CoordinatorNotAvailable,

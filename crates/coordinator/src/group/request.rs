@@ -13,7 +13,7 @@ use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteRespon
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchResponseGroup};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use crate::machine;
+use crate::machine::{self, TransactionalProducer};
 
 /// An input of the group coordinator.
 pub type Event = machine::Event<Request>;
@@ -37,6 +37,12 @@ pub enum Request {
     DeleteGroups(Vec<Str>),
     /// The caller passes only topics that exist, and fills in both the name and the topic id.
     OffsetCommit(OffsetCommitRequest),
+    /// An offset commit that takes effect with the producer's transaction, which the caller has verified. Its response
+    /// is [`Response::OffsetCommit`].
+    TxnOffsetCommit {
+        request: OffsetCommitRequest,
+        producer: TransactionalProducer,
+    },
     OffsetFetch {
         group: OffsetFetchRequestGroup,
         require_stable: bool,

@@ -8,9 +8,10 @@ use std::fmt::Write as _;
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_coordinator::group::{Actions, CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{
-    AppendId, ClientContext, ImageUpdate, Record, StateMachine, Ticket, TransactionResult,
+    Append, ClientContext, ImageUpdate, Record, StateMachine, Ticket, TransactionResult,
+    TransactionalProducer,
 };
-use ottla_model::{ErrorCode, Millis, Offset, ProducerId, Uuid};
+use ottla_model::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::heartbeat::HeartbeatRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -35,9 +36,11 @@ pub struct World {
     joins: u8,
     /// Whether appends are committed immediately.
     commits: bool,
-    undecided: VecDeque<(AppendId, Vec<Record>)>,
+    undecided: VecDeque<Append>,
     /// The committed records, each with its producer id if it is transactional.
     log: Vec<(Option<ProducerId>, Record)>,
+    /// The markers, each with the number of records that precede it.
+    markers: Vec<(usize, ProducerId, TransactionResult)>,
 }
 
 impl Default for World {
@@ -54,6 +57,7 @@ impl Default for World {
             commits: true,
             undecided: VecDeque::new(),
             log: Vec::new(),
+            markers: Vec::new(),
         }
     }
 }
@@ -143,22 +147,25 @@ impl World {
             "hold" => self.commits = false,
             "commit-appends" => {
                 self.commits = true;
-                while let Some((append, records)) = self.undecided.pop_front() {
-                    self.committed(append, records, &mut output);
+                while let Some(append) = self.undecided.pop_front() {
+                    self.committed(append, &mut output);
                 }
             }
             "fail-append" => {
                 let error = words.plain().next().unwrap();
                 let error = *ErrorCode::ALL.iter().find(|known| known.name() == error).unwrap();
-                let (append, _) = self.undecided.pop_front().unwrap();
+                let append = self.undecided.pop_front().unwrap().id;
                 self.step(Event::AppendFailed { append, error }, &mut output);
             }
             "reload" => {
                 self.coordinator = GroupCoordinator::new(self.config, 8);
                 self.undecided.clear();
-                for (offset, (producer, record)) in self.log.iter().enumerate() {
-                    let offset = Offset(offset as i64);
+                for (index, (producer, record)) in self.log.iter().enumerate() {
+                    let offset = Offset(index as i64);
                     self.coordinator.replay(offset, *producer, &record.key, record.value.as_ref()).unwrap();
+                    for (_, producer, result) in self.markers.iter().filter(|(at, ..)| *at == index + 1) {
+                        self.coordinator.replay_marker(*producer, *result);
+                    }
                 }
                 let actions = self.coordinator.on_loaded(Millis(self.now), &Default::default());
                 self.perform(actions, &mut output);
@@ -179,7 +186,9 @@ impl World {
                 } else {
                     TransactionResult::Abort
                 };
-                self.coordinator.replay_marker(ProducerId(words.number("producer", 0)), result);
+                let producer = ProducerId(words.number("producer", 0));
+                self.markers.push((self.log.len(), producer, result));
+                self.coordinator.replay_marker(producer, result);
             }
             "consumer-group" => self.consumer_group(words),
             verb => self.request(verb, words, &mut output),
@@ -285,14 +294,22 @@ impl World {
                     };
                     OffsetCommitRequestTopic { name, topic_id: topic_id(words), partitions: vec![partition] }
                 });
-                Request::OffsetCommit(OffsetCommitRequest {
+                let request = OffsetCommitRequest {
                     group_id,
                     generation_id_or_member_epoch: words.number("generation", -1) as i32,
                     member_id: text(words, "member"),
                     group_instance_id: option(words, "instance"),
                     retention_time_ms: words.number("retention", -1),
                     topics: topics.collect(),
-                })
+                };
+                match words.get("producer") {
+                    None => Request::OffsetCommit(request),
+                    Some(id) => {
+                        let (id, epoch) = (ProducerId(id.parse().unwrap()), ProducerEpoch(0));
+                        let producer = TransactionalProducer { id, epoch, verification: None };
+                        Request::TxnOffsetCommit { request, producer }
+                    }
+                }
             }
             "fetch" | "fetch-stable" => {
                 let group_id = plain.next().unwrap_or_default().into();
@@ -383,21 +400,23 @@ impl World {
             writeln!(output, "{} {}", ticket.0, describe(&response)).unwrap();
         }
         for append in actions.appends {
+            let producer = append.producer.map(|it| format!(" producer={}", it.id)).unwrap_or_default();
             for record in &append.records {
-                writeln!(output, "append {}", describe_record(record)).unwrap();
+                writeln!(output, "append {}{producer}", describe_record(record)).unwrap();
             }
             if self.commits && self.undecided.is_empty() {
-                self.committed(append.id, append.records, output);
+                self.committed(append, output);
             } else {
-                self.undecided.push_back((append.id, append.records));
+                self.undecided.push_back(append);
             }
         }
     }
 
-    fn committed(&mut self, append: AppendId, records: Vec<Record>, output: &mut String) {
+    fn committed(&mut self, append: Append, output: &mut String) {
         let base_offset = Offset(self.log.len() as i64);
-        self.log.extend(records.into_iter().map(|record| (None, record)));
-        self.step(Event::Committed { append, base_offset }, output);
+        let producer = append.producer.map(|it| it.id);
+        self.log.extend(append.records.into_iter().map(|record| (producer, record)));
+        self.step(Event::Committed { append: append.id, base_offset }, output);
     }
 }
 

@@ -111,7 +111,7 @@ impl GroupCoordinator {
         slots.extend(open);
         // In-flight commits precede the tombstones in the log, so they need tombstones too.
         for pending in &self.outbox.pending {
-            if let Effect::Commit { group, offsets } = &pending.effect
+            if let Effect::Commit { group, offsets, .. } = &pending.effect
                 && group == group_id
             {
                 slots.extend(offsets.iter().map(|(topic, partition, _)| (topic.clone(), *partition)));

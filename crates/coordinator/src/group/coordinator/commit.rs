@@ -1,6 +1,6 @@
-//! OffsetCommit and OffsetDelete.
+//! OffsetCommit, TxnOffsetCommit and OffsetDelete.
 
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitResponse, OffsetCommitResponsePartition,
@@ -17,20 +17,28 @@ use crate::group::offsets::OffsetAndMetadata;
 use crate::group::outbox::Effect;
 use crate::group::records;
 use crate::group::request::Response;
-use crate::machine::Ticket;
+use crate::machine::{Ticket, TransactionalProducer};
 
 /// From this version on, a commit with a generation for an unknown group fails with `GROUP_ID_NOT_FOUND`.
 const GROUP_NOT_FOUND_SINCE: i16 = 9;
+/// The same for TxnOffsetCommit.
+const TXN_GROUP_NOT_FOUND_SINCE: i16 = 6;
 
 impl GroupCoordinator {
+    /// Handles OffsetCommit, or TxnOffsetCommit if there is a `producer`.
     pub(super) fn commit_offsets(
         &mut self,
         now: Millis,
         ticket: Ticket,
         version: i16,
         request: OffsetCommitRequest,
+        producer: Option<TransactionalProducer>,
     ) {
-        if let Err(error) = self.validate_commit(now, version, &request) {
+        let validated = match producer {
+            None => self.validate_commit(now, version, &request),
+            Some(producer) => self.validate_transactional_commit(now, version, &request, producer),
+        };
+        if let Err(error) = validated {
             let response = commit_response(&request, |_| error);
             return self.outbox.reply(ticket, Response::OffsetCommit(response));
         }
@@ -70,7 +78,8 @@ impl GroupCoordinator {
             return self.outbox.reply(ticket, response);
         }
         group.in_flight += 1;
-        self.append(now, records, Effect::Commit { group: group_id, offsets }, Some((ticket, response)));
+        let effect = Effect::Commit { group: group_id, offsets, producer };
+        self.append(now, records, effect, Some((ticket, response)));
     }
 
     /// Validates a commit, which also acts as a heartbeat. A commit without a generation creates a missing group as a
@@ -104,12 +113,51 @@ impl GroupCoordinator {
         outcome.unwrap_or(Err(ErrorCode::UnknownMemberId))
     }
 
-    /// Makes offsets visible to OffsetFetch once their records, which start at `base_offset`, are committed.
+    /// Validates a transactional commit. Unlike a plain one, it is no heartbeat and is accepted during a rebalance. It
+    /// need not name a member, because versions before 3 cannot.
+    ///
+    /// Errors: those of [`Self::validate_commit`] except `REBALANCE_IN_PROGRESS`, and `INVALID_PRODUCER_ID_MAPPING`.
+    fn validate_transactional_commit(
+        &mut self,
+        now: Millis,
+        version: i16,
+        request: &OffsetCommitRequest,
+        producer: TransactionalProducer,
+    ) -> Result<(), ErrorCode> {
+        // Possible only without verification. No marker could end such a transaction.
+        if !producer.id.is_some() || !producer.epoch.is_some() {
+            return Err(ErrorCode::InvalidProducerIdMapping);
+        }
+        let (generation, instance_id) =
+            (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
+        let is_anonymous = generation < 0 && request.member_id.is_empty() && instance_id.is_none();
+        match self.groups.get(&*request.group_id).and_then(|group| group.body.as_ref()) {
+            Some(Body::Classic(group)) => {
+                match group.validate_offset_commit(&request.member_id, instance_id, generation) {
+                    Err(ErrorCode::RebalanceInProgress) => Ok(()),
+                    Err(ErrorCode::UnknownMemberId) if is_anonymous => Ok(()),
+                    outcome => outcome,
+                }
+            }
+            Some(Body::Other(group)) if is_anonymous || generation < 0 && group.is_empty() => Ok(()),
+            Some(Body::Other(_)) => Err(ErrorCode::UnknownMemberId),
+            None if generation < 0 => {
+                self.create_classic(now, &request.group_id);
+                Ok(())
+            }
+            None if version >= TXN_GROUP_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
+            None => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+
+    /// Applies offsets whose records, which start at `base_offset`, are committed. They become visible to OffsetFetch,
+    /// or pending if they belong to the transaction of `producer`.
     pub(super) fn offsets_committed(
         &mut self,
         now: Millis,
         group_id: Str,
         offsets: Vec<(Str, i32, OffsetAndMetadata)>,
+        producer: Option<ProducerId>,
         base_offset: Offset,
     ) {
         if self.groups.get(&group_id).is_none_or(|group| group.body.is_none()) {
@@ -119,7 +167,12 @@ impl GroupCoordinator {
         group.in_flight = group.in_flight.saturating_sub(1);
         for (record_offset, (topic, partition, mut value)) in (base_offset.0..).zip(offsets) {
             value.record_offset = Offset(record_offset);
-            group.offsets.put(topic, partition, value);
+            match producer {
+                None => group.offsets.put(topic, partition, value),
+                Some(producer) => {
+                    self.transactions.put(producer, (group_id.clone(), topic, partition), value)
+                }
+            }
         }
     }
 

@@ -194,7 +194,7 @@ impl GroupCoordinator {
         }
         // In-flight commits precede the tombstones in the log, so they need tombstones too.
         for pending in &self.outbox.pending {
-            if let Effect::Commit { group, offsets } = &pending.effect {
+            if let Effect::Commit { group, offsets, .. } = &pending.effect {
                 offsets.iter().for_each(|(topic, partition, value)| note(group, topic, *partition, value));
             }
         }
