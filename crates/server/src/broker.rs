@@ -19,5 +19,6 @@ pub mod reconcile;
 pub mod replication;
 pub mod session;
 pub mod transactions;
+pub mod verification;
 
 pub use parts::Broker;

@@ -54,4 +54,5 @@ pub mod sasl_authenticate;
 pub mod sasl_handshake;
 pub mod sync_group;
 mod transactions;
+pub mod txn_offset_commit;
 pub mod write_txn_markers;

@@ -184,8 +184,10 @@ api_table! {
     AddOffsetsToTxn: [Write TransactionalId, Read Group], inline(1_000, MIB),
         local(add_offsets_to_txn::handle), none;
     EndTxn: [Write TransactionalId], inline(1_000, MIB), local(end_txn::handle), none;
-    WriteTxnMarkers: [ClusterAction Cluster], offloaded(50_000, 16 * MIB),
+    WriteTxnMarkers: [ClusterAction Cluster], inline(50_000, 16 * MIB),
         local(write_txn_markers::handle), none;
+    TxnOffsetCommit: [Write TransactionalId, Read Group, Read Topic], inline(100_000, 32 * MIB),
+        local(txn_offset_commit::handle), none;
     DescribeConfigs: [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster],
         offloaded(250_000, 32 * MIB),
         encoded(config_descriptions::handle), encoded(config_descriptions::handle);

@@ -11,6 +11,8 @@ mod settings;
 mod shard;
 mod syncer;
 mod table;
+mod unverified;
+mod verification;
 mod waiters;
 
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
@@ -24,4 +26,5 @@ pub use replica::{
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;
 pub use table::{PartitionTable, TopicPartitions};
+pub use verification::{TransactionalRequest, Verification, VerificationMode, VerificationSink};
 pub use waiters::{ReadyList, Subscription};

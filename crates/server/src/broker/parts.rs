@@ -23,6 +23,7 @@ use super::reconcile::Reconciler;
 use super::replication::Replication;
 use super::session::Session;
 use super::transactions::Transactions;
+use super::verification::Verifier;
 
 const CONSUMER_READS_MAX: usize = 128;
 
@@ -37,6 +38,8 @@ pub struct Broker {
     pub transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
     pub groups: Arc<GroupCoordinators>,
+    /// Verifies transactional writes with their coordinators.
+    pub verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
     /// The fetch sessions of consumers.
     pub fetch_sessions: FetchSessions,
@@ -68,8 +71,14 @@ impl Broker {
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
         let groups = groups::runtime(&context, network.clone());
         let producer_ids = ProducerIds::new(context.clone());
-        let transactions =
-            Transactions::new(&context, network, partitions.clone(), groups.clone(), producer_ids.clone());
+        let transactions = Transactions::new(
+            &context,
+            network.clone(),
+            partitions.clone(),
+            groups.clone(),
+            producer_ids.clone(),
+        );
+        let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let reconciler = Reconciler::new(
             context.clone(),
             partitions.clone(),
@@ -86,6 +95,7 @@ impl Broker {
             log_dir_moves,
             transactions,
             groups,
+            verifier,
             reconciler: Arc::new(Mutex::new(reconciler)),
             fetch_sessions: FetchSessions::new(
                 slots_max,

@@ -43,6 +43,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "groups",
             "markers",
             "transactions",
+            "verification",
             "reconcile",
             "parts",
             "lifecycle",

@@ -54,5 +54,8 @@ async fn describe(broker: &Broker, topic: &str, index: i32) -> Result<Vec<Produc
         coordinator_epoch: producer.coordinator_epoch,
         current_txn_start_offset: producer.current_txn_first_offset.map_or(-1, |offset| offset.0),
     };
-    handle.run(move |partition| Ok(partition.log.active_producers().map(state).collect())).await
+    let mut producers: Vec<_> =
+        handle.run(move |partition| Ok(partition.log.active_producers().map(state).collect())).await?;
+    producers.sort_unstable_by_key(|producer| producer.producer_id);
+    Ok(producers)
 }

@@ -165,10 +165,12 @@ impl Found {
         let request = &target.request;
         handle.check_epoch(LeaderEpoch(request.current_leader_epoch), limits.served)?;
         let view = handle.view();
+        // In this order the last stable offset is not past the high watermark, and no record is past either.
+        let (last_stable, high_watermark) = (view.last_stable_offset(), view.high_watermark());
         let mut data = PartitionData {
             partition_index: request.partition,
-            high_watermark: view.high_watermark().0,
-            last_stable_offset: view.last_stable_offset().0,
+            high_watermark: high_watermark.0,
+            last_stable_offset: last_stable.0,
             log_start_offset: view.log_start_offset().0,
             aborted_transactions: (limits.isolation == ReadLimit::LastStableOffset).then(Vec::new),
             records: Some(Records::default()),
@@ -190,22 +192,21 @@ impl Found {
         let room = limits.max_bytes.saturating_sub(self.bytes).min(request.partition_max_bytes.max(0) as u64);
         // Return the first batch even if it exceeds every limit. Otherwise the consumer could never make progress.
         let first_batch = if self.bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit };
-        let upper_bound = view.limit(limits.isolation);
-        let plan = view.read(offset, upper_bound, room as usize, first_batch).map_err(|error| {
+        let to_code = |error: ReadError| {
             read_error_code(&error, || broker.session.is_alive(tokio::time::Instant::now()))
-        })?;
-        if limits.isolation == ReadLimit::LastStableOffset {
-            let aborted = view
-                .aborted_transactions(offset, plan.upper_bound)
-                .map_err(|error| error.error_code())?
-                .into_iter()
-                .map(|aborted| AbortedTransaction {
-                    producer_id: aborted.producer_id.0,
-                    first_offset: aborted.first_offset.0,
-                })
-                .collect();
-            data.aborted_transactions = Some(aborted);
-        }
+        };
+        let (plan, upper_bound) = if limits.isolation == ReadLimit::LastStableOffset {
+            let (plan, aborted) =
+                view.read_committed(offset, last_stable, room as usize, first_batch).map_err(to_code)?;
+            let aborted = aborted.into_iter().map(|aborted| AbortedTransaction {
+                producer_id: aborted.producer_id.0,
+                first_offset: aborted.first_offset.0,
+            });
+            data.aborted_transactions = Some(aborted.collect());
+            (plan, last_stable)
+        } else {
+            (view.read(offset, high_watermark, room as usize, first_batch).map_err(to_code)?, high_watermark)
+        };
         self.bytes += plan.found_bytes as u64;
         if plan.found_bytes > 0 && self.bytes < limits.min_bytes {
             // The remaining data is in another segment, which only the next fetch can read.

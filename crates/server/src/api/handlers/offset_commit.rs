@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_coordinator::group::Request;
+use ottla_coordinator::group::{Request, Response};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_commit::{
@@ -20,18 +20,43 @@ const TOPIC_ID_VERSION: i16 = 10;
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let send = |request: OffsetCommitRequest| async move {
+        let group_id = request.group_id.clone();
+        groups::request(broker, context, &group_id, Request::OffsetCommit(request)).await
+    };
+    commit(broker, TopicsBy::of(context.api_version, TOPIC_ID_VERSION), request, send).await
+}
+
+/// How a request identifies topics.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TopicsBy {
+    Name,
+    Id,
+}
+
+impl TopicsBy {
+    pub fn of(version: i16, topic_id_version: i16) -> Self {
+        if version >= topic_id_version { Self::Id } else { Self::Name }
+    }
+}
+
+/// Rejects the unknown partitions of a request, and passes the others to the group coordinator with `send`.
+pub(super) async fn commit<F: Future<Output = Result<Response, ErrorCode>>>(
+    broker: &Broker,
+    topics_by: TopicsBy,
     mut request: OffsetCommitRequest,
+    send: impl FnOnce(OffsetCommitRequest) -> F,
 ) -> OffsetCommitResponse {
     let requested: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let mut response = reject_unknown_topics(broker, context.api_version, &mut request);
+    let mut response = reject_unknown_topics(broker, topics_by, &mut request);
     if request.topics.is_empty() {
         merge_topics(&mut response);
         return response;
     }
-    let group_id = request.group_id.clone();
     let accepted: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let request = Request::OffsetCommit(request);
-    let (committed, failure) = match groups::request(broker, context, &group_id, request).await {
+    let (committed, failure) = match send(request).await {
         Err(error) => (OffsetCommitResponse::default(), error),
         outcome => {
             (expect_response!(outcome, OffsetCommit, error => unreachable!("{error}")), ErrorCode::None)
@@ -74,20 +99,20 @@ fn merge_topics(response: &mut OffsetCommitResponse) {
 /// a response for the whole original request, in which only the removed partitions have errors.
 fn reject_unknown_topics(
     broker: &Broker,
-    version: i16,
+    topics_by: TopicsBy,
     request: &mut OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let image = broker.image();
     let mut response = OffsetCommitResponse::default();
     for topic in &mut request.topics {
-        let known = if version >= TOPIC_ID_VERSION {
+        let known = if topics_by == TopicsBy::Id {
             image.topics.by_id(topic.topic_id)
         } else {
             image.topics.by_name(&topic.name)
         };
         let missing = match known {
             Some(_) => ErrorCode::UnknownTopicOrPartition,
-            None if version >= TOPIC_ID_VERSION => ErrorCode::UnknownTopicId,
+            None if topics_by == TopicsBy::Id => ErrorCode::UnknownTopicId,
             None => ErrorCode::UnknownTopicOrPartition,
         };
         let exists = |partition: i32| known.is_some_and(|topic| topic.partitions.contains_key(&partition));
@@ -104,7 +129,7 @@ fn reject_unknown_topics(
         }
         topic.partitions.retain(|partition| exists(partition.partition_index));
         if let Some(known) = known {
-            if version >= TOPIC_ID_VERSION {
+            if topics_by == TopicsBy::Id {
                 topic.name = Str::from(known.name.as_ref());
             }
             topic.topic_id = known.id;

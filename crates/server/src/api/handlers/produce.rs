@@ -3,6 +3,9 @@
 //! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
 //! outcome of each partition until all are complete. Batches that would occupy that thread for long, because they are
 //! highly compressed or very many, are deferred to an offloaded thread.
+//!
+//! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
+//! until the transaction coordinator has verified it (KIP-890).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use ottla_protocol::api::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use ottla_protocol::{Records, Str};
-use ottla_record::validate;
+use ottla_record::{BatchHeader, validate};
 use tokio::sync::Notify;
 
 use super::{leaders, repeats};
@@ -22,13 +25,15 @@ use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
 use crate::broker::Broker;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
-use crate::broker::partition::{Shard, Work};
+use crate::broker::partition::{Shard, TransactionalRequest, VerificationMode, Work};
 use ottla_runtime::clock;
 
 /// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 13;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 4;
+/// The first version whose clients know TRANSACTION_ABORTABLE. Later versions add partitions to the transaction.
+const ABORTABLE_VERSION: i16 = 11;
 
 /// The maximum number of record errors in a response. Even a small request can contain millions of records.
 const RECORD_ERRORS_MAX: usize = 10_000;
@@ -83,7 +88,11 @@ pub fn start(
     let broker = Arc::clone(broker);
     let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
-    let ticket = ProduceTicket::new(count, Arc::clone(completed));
+    let (transaction, request_error) = match transaction_of(&broker, &request, context.api_version) {
+        Ok(transaction) => (transaction, None),
+        Err(outcome) => (None, Some(outcome)),
+    };
+    let ticket = ProduceTicket::new(count, transaction, Arc::clone(completed));
     let acks = Acks::from_wire(request.acks);
     let mut pending = PendingProduce {
         broker,
@@ -98,7 +107,6 @@ pub fn start(
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
     };
-    let request_error = request_level_error(&request);
     let mut index = 0;
     for (at, topic) in request.topic_data.into_iter().enumerate() {
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
@@ -151,22 +159,45 @@ fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     }));
 }
 
-/// Returns the error that fails every partition of the request, if any. Kafka checks the first batch of every partition
-/// before it does anything else.
-fn request_level_error(request: &ProduceRequest) -> Option<AppendOutcome> {
-    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let mut transactional = false;
-    for data in partitions {
-        if let Some(Records::Bytes(records)) = &data.records {
-            match validate::is_transactional(records) {
-                Ok(is_transactional) => transactional |= is_transactional,
-                Err(invalid) => return Some(AppendOutcome::from(invalid)),
+/// Returns the transaction of a request that has transactional batches. The flags of the batches decide that, and a
+/// transactional id without such a batch is ignored.
+///
+/// An error fails every partition, because Kafka checks the first batch of each before it does anything else.
+fn transaction_of(
+    broker: &Broker,
+    request: &ProduceRequest,
+    version: i16,
+) -> Result<Option<TransactionalRequest>, AppendOutcome> {
+    let (mut is_transactional, mut producer, mut has_other_producer) = (false, None, false);
+    for data in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
+        if let Some(Records::Bytes(records)) = &data.records
+            && validate::is_transactional(records)?
+        {
+            is_transactional = true;
+            if let Some(header) = BatchHeader::parse(records).ok().filter(|header| header.has_producer_id()) {
+                let of_batch = (header.producer_id, header.producer_epoch);
+                has_other_producer |= *producer.get_or_insert(of_batch) != of_batch;
             }
         }
     }
-    // Transactional batches fail permanently without a transactional id. They also fail with one, because transactions
-    // are not implemented yet.
-    transactional.then(|| AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed))
+    if !is_transactional {
+        return Ok(None);
+    }
+    let Some(transactional_id) = &request.transactional_id else {
+        return Err(AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed));
+    };
+    if has_other_producer {
+        return Err(AppendOutcome {
+            message: Some("Transactional records contained more than one producer ID".into()),
+            ..AppendOutcome::failed(ErrorCode::InvalidProducerIdMapping)
+        });
+    }
+    Ok(Some(TransactionalRequest {
+        // Copy the id: a slice would retain the request buffer until the last replica has the records.
+        transactional_id: transactional_id.detached(),
+        mode: VerificationMode::of(version, ABORTABLE_VERSION),
+        verifier: broker.verifier.clone(),
+    }))
 }
 
 impl PendingProduce {

@@ -11,6 +11,8 @@ use ottla_record::validate::{InvalidBatch, ValidBatch};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::verification::TransactionalRequest;
+
 /// The `acks` config of a produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
@@ -69,6 +71,18 @@ impl Completion {
         !matches!(self, Completion::Coordinator { epoch: Some(held), .. } if *held != epoch)
     }
 
+    pub fn is_produce(&self) -> bool {
+        matches!(self, Completion::Produce { .. })
+    }
+
+    /// Returns the transaction of a produce request that has transactional batches.
+    pub fn transaction(&self) -> Option<&TransactionalRequest> {
+        match self {
+            Completion::Produce { ticket, .. } => ticket.transaction.as_ref(),
+            Completion::Coordinator { .. } => None,
+        }
+    }
+
     pub fn complete(self, outcome: AppendOutcome) {
         match self {
             Completion::Produce { ticket, index } => ticket.complete(index, outcome),
@@ -125,8 +139,9 @@ impl From<InvalidBatch> for AppendOutcome {
 }
 
 /// The outcomes of one request, filled in by the shards.
-#[derive(Debug)]
 pub struct ProduceTicket {
+    /// Set if the request has transactional batches.
+    transaction: Option<TransactionalRequest>,
     remaining: AtomicU32,
     outcomes: Mutex<Vec<Option<AppendOutcome>>>,
     completed: Arc<Notify>,
@@ -134,9 +149,9 @@ pub struct ProduceTicket {
 
 impl ProduceTicket {
     /// Returns a ticket for `count` partitions that notifies `completed`. It stays incomplete until [`Self::seal`].
-    pub fn new(count: usize, completed: Arc<Notify>) -> Arc<Self> {
+    pub fn new(count: usize, transaction: Option<TransactionalRequest>, completed: Arc<Notify>) -> Arc<Self> {
         let outcomes = Mutex::new(vec![None; count]);
-        Arc::new(Self { remaining: AtomicU32::new(count as u32 + 1), outcomes, completed })
+        Arc::new(Self { transaction, remaining: AtomicU32::new(count as u32 + 1), outcomes, completed })
     }
 
     /// Records that every partition of the request has been queued or has failed.

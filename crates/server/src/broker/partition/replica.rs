@@ -3,15 +3,18 @@
 //! Owns the log, the role that the metadata assigns to this replica, and the pending acknowledgements.
 //! `ottla-replication` implements the replication rules; this module carries out the resulting actions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
-use ottla_commit_log::{AppendError, AppendOrigin, Log, LogView, Staged, StorageError, SyncKind};
+use ottla_commit_log::{
+    AppendError, AppendOrigin, Log, LogView, Staged, StorageError, SyncKind, VerificationGuard,
+};
 use ottla_metadata::MetadataImage;
 use ottla_model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, TopicPartition, Uuid,
+    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerId, TopicPartition,
+    Uuid,
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
@@ -258,6 +261,8 @@ pub struct Partition {
     pub durability: Durability,
     role: Role,
     min_insync_replicas: usize,
+    /// The batches of each producer whose transaction is being verified, in order of arrival.
+    pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
     staged: Vec<(Staged, Acks, Millis, Completion)>,
     /// Written appends that are waiting for a sync before they are acknowledged.
     unsynced: VecDeque<Written>,
@@ -308,6 +313,7 @@ impl Partition {
             durability: Durability::PageCache,
             role: Role::Follows,
             min_insync_replicas: 1,
+            unverified: BTreeMap::new(),
             staged: Vec::new(),
             unsynced: VecDeque::new(),
             sync_awaited: None,
@@ -461,20 +467,37 @@ impl Partition {
         for written in unsynced.chain(self.replicating.take_all()) {
             written.reject(error);
         }
+        for (append, _) in std::mem::take(&mut self.unverified).into_values().flatten() {
+            append.reject(error);
+        }
     }
 
-    /// Stages a batch. [`Partition::write_staged`] must follow. Returns whether the batch is the first since the last
-    /// write.
+    /// Stages a batch, unless it has to wait for the verification of a transaction. [`Partition::write_staged`] must
+    /// follow. Returns whether the batch is the first since the last write.
     pub fn stage(&mut self, append: StagedAppend, now: Millis) -> bool {
+        if append.batch.header().is_transactional() || !self.unverified.is_empty() {
+            return self.stage_or_verify(append, now);
+        }
+        self.stage_verified(append, None, now)
+    }
+
+    /// Returns the error for a write that requires this replica to be the leader.
+    pub(super) fn not_leader_error(&self) -> ErrorCode {
+        if self.log.is_offline() { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower }
+    }
+
+    /// As [`Self::stage`], for a batch that waits for nothing. `verification` applies to a producer's batch.
+    pub(super) fn stage_verified(
+        &mut self,
+        append: StagedAppend,
+        verification: Option<VerificationGuard>,
+        now: Millis,
+    ) -> bool {
         let StagedAppend { batch, acks, deadline, completion } = append;
         let leader = match &self.role {
             Role::Leads(leader) if completion.is_for(leader.leader_epoch()) => leader,
             _ => {
-                let error = match self.log.is_offline() {
-                    true => ErrorCode::KafkaStorageError,
-                    false => ErrorCode::NotLeaderOrFollower,
-                };
-                completion.complete(AppendOutcome::failed(error));
+                completion.complete(AppendOutcome::failed(self.not_leader_error()));
                 return false;
             }
         };
@@ -483,7 +506,7 @@ impl Partition {
             return false;
         }
         let origin = match &completion {
-            Completion::Produce { .. } => AppendOrigin::Client { verification: None },
+            Completion::Produce { .. } => AppendOrigin::Client { verification },
             Completion::Coordinator { origin, .. } => *origin,
         };
         match self.log.stage(batch, leader.leader_epoch(), origin, now) {

@@ -386,7 +386,8 @@ mod tests {
             let (offset, broker_epoch) = (Offset::ZERO, BrokerEpoch::NONE);
             partition.fetched(FollowerFetch { replica, broker_epoch, offset, log_start: offset }, opened);
             continues(&sessions, session_id);
-            let completion = Completion::Produce { ticket: ProduceTicket::new(1, Arc::default()), index: 0 };
+            let completion =
+                Completion::Produce { ticket: ProduceTicket::new(1, None, Arc::default()), index: 0 };
             let batch = ValidBatch::trusted(stamped(0, 0));
             partition
                 .stage(StagedAppend { batch, acks: Acks::None, deadline: Millis::MAX, completion }, appended);

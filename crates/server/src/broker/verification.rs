@@ -1,0 +1,196 @@
+//! Verifies transactional writes with their transaction coordinators (KIP-890).
+//!
+//! Each transactional id with pending verifications has one task. The task sends all of them to the coordinator as one
+//! transaction of AddPartitionsToTxn, because the coordinator rejects concurrent changes to a transaction. It calls a
+//! coordinator on this broker directly; [`remote`] batches the transactions for the other brokers.
+//!
+//! Invariants: a verification succeeds only if the coordinator confirms its partition in a request that was sent after
+//! the verification was submitted. Every verification completes in bounded time.
+
+mod remote;
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_commit_log::TransactionProtocol;
+use ottla_model::{ErrorCode, NodeId};
+use ottla_protocol::Str;
+use ottla_protocol::api::add_partitions_to_txn::{
+    AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use ottla_rpc::RpcNetwork;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::context::BrokerContext;
+use super::coordinator_runtime::InterBrokerClient;
+use super::internal_topics::TRANSACTION_STATE;
+use super::partition::{Verification, VerificationSink};
+use super::transactions::Transactions;
+use remote::RemoteCoordinators;
+
+/// The maximum number of pending verifications. Further ones fail with an error that clients retry.
+const PENDING_MAX: usize = 100_000;
+/// The timeout of one query of a coordinator. It is short, because the client's retry finds a new coordinator sooner
+/// than a dead one fails.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pending verifications of this broker.
+pub struct Verifier {
+    broker: Arc<BrokerContext>,
+    local: Arc<Transactions>,
+    remote: Arc<RemoteCoordinators>,
+    pending: Mutex<Pending>,
+    /// Shards also run on threads outside the tokio runtime.
+    tokio: Handle,
+}
+
+#[derive(Default)]
+struct Pending {
+    /// The verifications that are not sent yet. A transactional id has an entry for as long as its task runs.
+    unsent: BTreeMap<Str, Vec<Verification>>,
+    /// The number of verifications that are unsent or in flight.
+    count: usize,
+}
+
+impl Verifier {
+    /// Must be called inside a runtime.
+    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, local: Arc<Transactions>) -> Arc<Self> {
+        let remote = RemoteCoordinators::new(InterBrokerClient::new(
+            network,
+            broker.shared_image(),
+            broker.config.inter_broker_listener.clone(),
+            format!("AddPartitionsManager-client-{}", broker.node_id),
+            QUERY_TIMEOUT,
+        ));
+        Arc::new(Self { broker, local, remote, pending: Mutex::default(), tokio: Handle::current() })
+    }
+
+    /// Completes the verifications of a transactional id until none is left.
+    async fn run(self: Arc<Self>, transactional_id: Str) {
+        let mut completed = 0;
+        while let Some(verifications) = self.take_next(&transactional_id, completed) {
+            let transaction = transaction_of(&transactional_id, &verifications);
+            let result = self.query_with_retries(transaction).await;
+            completed = verifications.len();
+            complete(verifications, result);
+        }
+    }
+
+    /// Returns the oldest unsent verification and those of the same producer, or ends the id's task.
+    fn take_next(&self, transactional_id: &Str, completed: usize) -> Option<Vec<Verification>> {
+        let mut pending = self.pending.lock();
+        pending.count -= completed;
+        let unsent = pending.unsent.get_mut(transactional_id)?;
+        let Some(oldest) = unsent.first().map(|it| (it.producer, it.protocol)) else {
+            pending.unsent.remove(transactional_id);
+            return None;
+        };
+        Some(unsent.extract_if(.., |it| (it.producer, it.protocol) == oldest).collect())
+    }
+
+    /// In version 2 a producer's next transaction often begins before its previous one is complete. Retrying here is
+    /// faster than the producer's backoff, and saves sending the records again.
+    async fn query_with_retries(
+        &self,
+        transaction: AddPartitionsToTxnTransaction,
+    ) -> Result<AddPartitionsToTxnResult, ErrorCode> {
+        let config = &self.broker.config.transactions;
+        let duration = |ms: i32| Duration::from_millis(ms.max(0) as u64);
+        let retry_until = Instant::now() + duration(config.add_partitions_retry_backoff_max_ms);
+        loop {
+            let result = timeout(QUERY_TIMEOUT, self.query(transaction.clone())).await;
+            let result = result.map_err(|_| ErrorCode::NetworkException)??;
+            let is_concurrent =
+                errors_of(&result).any(|(_, error)| error == ErrorCode::ConcurrentTransactions);
+            if transaction.verify_only || !is_concurrent || Instant::now() >= retry_until {
+                return Ok(result);
+            }
+            sleep(duration(config.add_partitions_retry_backoff_ms)).await;
+        }
+    }
+
+    async fn query(
+        &self,
+        transaction: AddPartitionsToTxnTransaction,
+    ) -> Result<AddPartitionsToTxnResult, ErrorCode> {
+        match self.coordinator_of(&transaction.transactional_id).ok_or(ErrorCode::CoordinatorNotAvailable)? {
+            coordinator if coordinator == self.broker.node_id => {
+                Ok(self.local.add_partitions(transaction).await)
+            }
+            coordinator => self.remote.query(coordinator, transaction).await,
+        }
+    }
+
+    fn coordinator_of(&self, transactional_id: &str) -> Option<NodeId> {
+        let (image, index) = (self.broker.image(), self.local.coordinators.partition_of(transactional_id));
+        let partition = image.topics.by_name(TRANSACTION_STATE)?.partitions.get(&index)?;
+        Some(partition.leader).filter(|leader| leader.is_some())
+    }
+}
+
+impl VerificationSink for Verifier {
+    fn submit(self: Arc<Self>, transactional_id: &Str, verification: Verification) {
+        let mut pending = self.pending.lock();
+        if pending.count >= PENDING_MAX {
+            drop(pending);
+            return (verification.on_complete)(Err(ErrorCode::CoordinatorNotAvailable));
+        }
+        pending.count += 1;
+        match pending.unsent.entry(transactional_id.clone()) {
+            Entry::Occupied(entry) => entry.into_mut().push(verification),
+            Entry::Vacant(entry) => {
+                entry.insert(vec![verification]);
+                drop(pending);
+                self.tokio.spawn(Arc::clone(&self).run(transactional_id.clone()));
+            }
+        }
+    }
+}
+
+/// Returns the transaction that covers `verifications`, which are not empty and have the same producer and protocol.
+fn transaction_of(transactional_id: &Str, verifications: &[Verification]) -> AddPartitionsToTxnTransaction {
+    let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for Verification { partition, .. } in verifications {
+        topics.entry(&*partition.topic).or_default().insert(partition.partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| AddPartitionsToTxnTopic {
+        name: Str::from(name),
+        partitions: partitions.into_iter().collect(),
+    });
+    let Verification { producer: (producer_id, producer_epoch), protocol, .. } = &verifications[0];
+    AddPartitionsToTxnTransaction {
+        transactional_id: transactional_id.clone(),
+        producer_id: producer_id.0,
+        producer_epoch: producer_epoch.0,
+        verify_only: *protocol == TransactionProtocol::V1,
+        topics: topics.collect(),
+    }
+}
+
+/// Returns the topic, the partition and the error code of each result.
+fn errors_of(result: &AddPartitionsToTxnResult) -> impl Iterator<Item = ((&str, i32), ErrorCode)> {
+    result.topic_results.iter().flat_map(|topic| {
+        topic.results_by_partition.iter().map(move |partition| {
+            let error = ErrorCode::from_code(partition.partition_error_code);
+            ((topic.name.as_str(), partition.partition_index), error.unwrap_or(ErrorCode::UnknownServerError))
+        })
+    })
+}
+
+fn complete(verifications: Vec<Verification>, result: Result<AddPartitionsToTxnResult, ErrorCode>) {
+    let errors: BTreeMap<_, _> = result.iter().flat_map(errors_of).collect();
+    let otherwise = result.as_ref().err().copied().unwrap_or(ErrorCode::NetworkException);
+    for Verification { partition, on_complete, .. } in verifications {
+        let error = errors.get(&(&*partition.topic, partition.partition)).copied().unwrap_or(otherwise);
+        on_complete(match error {
+            ErrorCode::None => Ok(()),
+            // The coordinator does not know another partition yet. Producers would not retry after this error.
+            ErrorCode::OperationNotAttempted => Err(ErrorCode::CoordinatorNotAvailable),
+            error => Err(error),
+        });
+    }
+}
