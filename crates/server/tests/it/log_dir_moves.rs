@@ -90,7 +90,7 @@ async fn request_move(node: &TestNode, path: &Path) -> i16 {
 }
 
 /// Requests a move to another log directory and waits until the move has ended.
-async fn move_to(node: &TestNode, path: &Path) {
+pub async fn move_to(node: &TestNode, path: &Path) {
     assert_eq!(request_move(node, path).await, 0);
     let mut poll = tokio::time::interval(Duration::from_millis(5));
     let moved = async {
