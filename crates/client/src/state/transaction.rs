@@ -13,7 +13,7 @@
 
 mod requests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -24,6 +24,9 @@ use ottla_record::control::TransactionResult::{self, Abort, Commit};
 
 pub use self::requests::{Capabilities, Protocol, Request};
 use crate::error::{Error, Result};
+
+/// The most calls for offsets that may be pending. There is more than one only after a timeout or a dropped call.
+const PENDING_OFFSETS_MAX: usize = 16;
 
 /// A producer id with its epoch.
 pub type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);
@@ -69,7 +72,7 @@ enum Phase {
 struct Current {
     /// The partitions that have batches in version 1, each with whether the coordinator has added it.
     partitions: BTreeMap<TopicPartition, bool>,
-    offsets: Option<PendingOffsets>,
+    offsets: VecDeque<PendingOffsets>,
     started: Started,
     needs_bump: bool,
     /// Whether a commit request has failed in a way that leaves its outcome unknown.
@@ -155,14 +158,22 @@ impl Transactions {
         if self.is_open() { Ok(()) } else { Err(self.rejection(action)) }
     }
 
-    /// Polls until no offsets are pending. Takes `request` at that point, if there is one, and continues with it.
+    /// Takes `request`, if there is one, and polls until no offsets are pending.
     pub fn send_offsets(&mut self, request: &mut Option<TxnOffsetCommitRequest>) -> Poll<Result<()>> {
         self.check_open("send offsets")?;
-        if self.current.offsets.is_none() {
-            let Some(request) = request.take() else { return Poll::Ready(Ok(())) };
-            self.current.offsets = Some(PendingOffsets { request, is_added: self.protocol == Protocol::V2 });
+        let pending = &mut self.current.offsets;
+        // A call that is repeated after a timeout adds nothing.
+        if let Some(request) =
+            request.take().filter(|new| pending.back().is_none_or(|last| last.request != *new))
+        {
+            if pending.len() == PENDING_OFFSETS_MAX {
+                let reason =
+                    format!("cannot send offsets: {PENDING_OFFSETS_MAX} earlier calls are still pending");
+                return Poll::Ready(Err(Error::invalid(reason)));
+            }
+            pending.push_back(PendingOffsets { request, is_added: self.protocol == Protocol::V2 });
         }
-        Poll::Pending
+        if pending.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// Starts or polls a commit or an abort.
@@ -208,7 +219,7 @@ impl Transactions {
     pub fn is_busy(&self) -> bool {
         let is_busy = match self.phase {
             Phase::Initializing | Phase::Ending(_) | Phase::Bumping(_) => true,
-            _ => self.current.offsets.is_some(),
+            _ => !self.current.offsets.is_empty(),
         };
         is_busy && self.fatal.is_none()
     }
@@ -379,9 +390,9 @@ impl Transactions {
             }
             (Request::AddOffsets(_), _) => {
                 current.started = Started::Yes;
-                current.offsets.iter_mut().for_each(|offsets| offsets.is_added = true);
+                current.offsets.iter_mut().take(1).for_each(|offsets| offsets.is_added = true);
             }
-            (Request::CommitOffsets(_), _) => current.offsets = None,
+            (Request::CommitOffsets(_), _) => drop(current.offsets.pop_front()),
             (Request::End(_), Phase::Ending(result)) => self.ended(*result),
             (Request::End(_), _) => {}
         }
@@ -427,6 +438,10 @@ impl Transactions {
         };
         self.current.needs_bump |= error.code() == Some(UnknownProducerId);
         match error.code() {
+            Some(InvalidTxnState) if is_abortable => {
+                let message = "the coordinator has aborted it, usually after transaction.timeout.ms";
+                self.fail_abortably(Error::broker(InvalidTxnState, Some(message)))
+            }
             _ if is_abortable => self.fail_abortably(error),
             // Coordinators before Apache Kafka 2.7 report fencing with this code.
             Some(InvalidProducerEpoch) => self.fail_fatally(ProducerFenced.into()),
@@ -450,7 +465,7 @@ impl Transactions {
     fn stop_adding(&mut self, phase: Phase) {
         self.phase = phase;
         self.current.partitions.clear();
-        self.current.offsets = None;
+        self.current.offsets.clear();
     }
 
     fn fail_abortably(&mut self, cause: Error) -> Error {

@@ -114,7 +114,7 @@ impl Transactions {
 
     /// Builds the next request for the pending offsets, if there are any.
     pub(super) fn offsets_request(&self) -> Option<Request> {
-        let offsets = self.current.offsets.as_ref()?;
+        let offsets = self.current.offsets.front()?;
         let (transactional_id, (ProducerId(producer_id), ProducerEpoch(producer_epoch))) =
             (self.id.clone(), self.producer);
         Some(if offsets.is_added {

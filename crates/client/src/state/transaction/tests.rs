@@ -112,6 +112,22 @@ fn version_2_adds_nothing_and_takes_the_producer_from_each_end() {
 }
 
 #[test]
+fn commit_waits_for_the_offsets_of_every_call_that_timed_out() {
+    let mut state = begun(capabilities(V1));
+    let of = |group: &str| Some(TxnOffsetCommitRequest { group_id: group.into(), ..Default::default() });
+    for group in ["a", "a", "b"] {
+        assert!(state.send_offsets(&mut of(group)).is_pending());
+    }
+    assert!(state.end(Commit).is_pending());
+    let sent = [(); 5].map(|()| respond(&mut state, Ok(None)));
+    assert_eq!(sent, ["add a", "offsets 0", "add b", "offsets 0", "commit 0"]);
+
+    let mut state = begun(capabilities(V1));
+    let rejected = (0..100).find(|group| state.send_offsets(&mut of(&group.to_string())).is_ready());
+    assert_eq!(rejected, Some(super::PENDING_OFFSETS_MAX));
+}
+
+#[test]
 fn empty_transaction_ends_without_a_request() {
     for (protocol, result) in [(V1, Commit), (V1, Abort), (V2, Commit), (V2, Abort)] {
         let mut state = begun(capabilities(protocol));
