@@ -144,6 +144,7 @@ fn dropped_commit_completes_and_a_dropped_producer_commits_nothing() {
     for setup in Setup::both() {
         let producer = setup.producer(&[]);
         begin_with(&producer, "committed");
+        setup.broker.inject(Fault::on(ApiKey::EndTxn).error(ErrorCode::CoordinatorLoadInProgress));
         {
             let mut commit = pin!(producer.as_async().commit_transaction());
             is_send(&commit);
@@ -152,6 +153,7 @@ fn dropped_commit_completes_and_a_dropped_producer_commits_nothing() {
                 producer.abort_transaction().unwrap_err().to_string().contains("another transaction call")
             );
         }
+        setup.broker.heal();
         until("the commit has completed", || setup.values() == ["committed"]);
         assert!(producer.begin_transaction().unwrap_err().to_string().ends_with("call it again"));
         producer.commit_transaction().unwrap();
