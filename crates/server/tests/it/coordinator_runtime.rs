@@ -9,7 +9,7 @@ use ottla_coordinator::{
     Record, Replayed, StateMachine, Ticket, TransactionResult,
 };
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, ProducerId};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerId};
 use ottla_protocol::AnyMessage;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
@@ -26,6 +26,7 @@ use crate::node::TestNode;
 struct Probe {
     records: usize,
     topics: Vec<String>,
+    epochs: Vec<i32>,
 }
 
 enum Request {
@@ -33,6 +34,8 @@ enum Request {
     Count,
     /// Lists the topics of the last image.
     Topics,
+    /// Lists the leader epochs that the machine has received.
+    Epochs,
     /// Fetches the cluster id from a broker.
     ClusterId(NodeId),
 }
@@ -69,6 +72,10 @@ impl StateMachine for Probe {
 
     fn replay_marker(&mut self, _: ProducerId, _: TransactionResult) {}
 
+    fn on_leader_epoch(&mut self, epoch: LeaderEpoch) {
+        self.epochs.push(epoch.0);
+    }
+
     fn on_loaded(&mut self, _: Millis, image: &Arc<MetadataImage>) -> Actions<String> {
         self.see(image)
     }
@@ -88,6 +95,7 @@ impl StateMachine for Probe {
                 }
                 Request::Count => actions.replies.push((ticket, self.records.to_string())),
                 Request::Topics => actions.replies.push((ticket, self.topics.join(","))),
+                Request::Epochs => actions.replies.push((ticket, format!("{:?}", self.epochs))),
                 Request::ClusterId(broker) => {
                     let request = AnyMessage::new(DescribeClusterRequest::default());
                     actions.requests.push(Outbound { id: OutboundId(ticket.0), broker, request });
@@ -199,4 +207,19 @@ async fn machine_receives_the_outcome_of_its_requests_to_brokers() {
     assert_eq!(call(&runtime, || Request::ClusterId(NodeId(9))).await, "BROKER_NOT_AVAILABLE");
     node.running.stop().await;
     assert_eq!(call(&runtime, || Request::ClusterId(NodeId(1))).await, "NETWORK_EXCEPTION");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn machine_follows_the_next_leader_epoch_and_is_replaced_after_a_gap() {
+    let node = TestNode::start("").await;
+    create_topic(&node, "probe").await;
+    let runtime = runtime(&node);
+    let partition = node.running.node.broker().partitions.by_name("probe", 0).unwrap();
+    runtime.follow(0, Some(&partition), LeaderEpoch(1));
+    assert_eq!(call(&runtime, || Request::Epochs).await, "[0, 1]");
+    // The partition itself is still in epoch 0.
+    assert_eq!(call(&runtime, || Request::Append).await, "NOT_LEADER_OR_FOLLOWER");
+    runtime.follow(0, Some(&partition), LeaderEpoch(3));
+    assert_eq!(call(&runtime, || Request::Epochs).await, "[3]");
+    node.running.stop().await;
 }

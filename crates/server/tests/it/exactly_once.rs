@@ -35,7 +35,7 @@ async fn start(nodes: usize) -> Cluster {
     cluster
 }
 
-async fn connect(cluster: &Cluster, node: usize) -> Client {
+pub async fn connect(cluster: &Cluster, node: usize) -> Client {
     let (_, address) = cluster.node(node).addresses.iter().find(|(name, _)| name == "PLAINTEXT").unwrap();
     Client::connect(*address).await.unwrap()
 }

@@ -22,17 +22,15 @@ use ottla_runtime::clock;
 
 use crate::cluster::{Cluster, Voters, within};
 use crate::cluster_apis::AdjustableClock;
+use crate::exactly_once::connect;
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
+use crate::transaction_requests::error;
 
 const STATE: &str = "__transaction_state";
 const ONE_NODE: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
     transaction.state.log.num.partitions=1\noffsets.topic.replication.factor=1\noffsets.topic.num.partitions=3\n";
 const TIMEOUT_MS: i32 = 600_000;
-
-fn error(code: i16) -> ErrorCode {
-    ErrorCode::from_code(code).unwrap()
-}
 
 /// A transactional id with its producer id and epoch.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -349,11 +347,6 @@ async fn new_ids_are_rejected_at_an_eighth_of_the_memory() {
     assert_eq!(init(&mut client, "new", TIMEOUT_MS).await, Err(ErrorCode::PolicyViolation));
     assert_eq!(init(&mut client, &id(0), TIMEOUT_MS).await.unwrap().2, 1);
     node.running.stop().await;
-}
-
-async fn connect(cluster: &Cluster, node: usize) -> Client {
-    let (_, address) = cluster.node(node).addresses.iter().find(|(name, _)| name == "PLAINTEXT").unwrap();
-    Client::connect(*address).await.unwrap()
 }
 
 /// Each node has the only replica of one partition, so the coordinator's partition has no leader while it is stopped.
