@@ -25,7 +25,7 @@ pub(super) fn encode(id: &Str, metadata: Option<&TransactionMetadata>, feature_l
     const FITS: &str = "invariant: strings come from requests and records, which have the same length limit";
     let key = TransactionRecordKey::TransactionLog(TransactionLogKey { transactional_id: id.clone() });
     let value = metadata.map(|metadata| {
-        // A next producer id must survive a failover, even if the client should not have used version 2 of the protocol.
+        // A next producer id must survive a failover, even if the cluster has not enabled version 2 of the protocol.
         let version = i16::from(feature_level >= 1 || metadata.next_producer_id.is_some());
         TransactionRecordValue::TransactionLog(value_of(metadata, version)).encode(version).expect(FITS)
     });

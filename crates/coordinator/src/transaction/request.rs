@@ -28,7 +28,7 @@ pub struct Request {
 /// What a [`Request`] does.
 #[derive(Debug)]
 pub enum Operation {
-    /// Raises the epoch, which fences earlier producers. `expected` is the producer that the client had before an error.
+    /// Raises the epoch, which fences earlier producers. `expected` is the client's producer before an error.
     InitProducerId { timeout_ms: i32, expected: Option<Producer> },
     /// Adds partitions to the transaction, and begins it if necessary.
     AddPartitions { producer: Producer, partitions: Partitions, protocol: Protocol },
