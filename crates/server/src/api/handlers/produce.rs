@@ -196,7 +196,7 @@ fn transaction_of(
         // Copy the id: a slice would retain the request buffer until the last replica has the records.
         transactional_id: transactional_id.detached(),
         mode: VerificationMode::of(version, ABORTABLE_VERSION),
-        verifier: broker.verifier.clone(),
+        verifier: Arc::downgrade(&broker.verifier) as _,
     }))
 }
 

@@ -47,7 +47,7 @@ pub async fn handle(
     let transaction = TransactionalRequest {
         transactional_id: request.transactional_id.detached(),
         mode: VerificationMode::of(version, ABORTABLE_VERSION),
-        verifier: broker.verifier.clone(),
+        verifier: Arc::downgrade(&broker.verifier) as _,
     };
     let send = |request| verify_and_commit(broker, context, transaction, producer, request);
     let topics_by = TopicsBy::of(version, TOPIC_ID_VERSION);

@@ -1,7 +1,7 @@
 //! The contract between a partition and the part of the broker that verifies transactions with their coordinators.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ottla_commit_log::TransactionProtocol;
 use ottla_model::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
@@ -46,7 +46,8 @@ impl VerificationMode {
 pub struct TransactionalRequest {
     pub transactional_id: Str,
     pub mode: VerificationMode,
-    pub verifier: Arc<dyn VerificationSink>,
+    /// Weak, because partitions keep their pending requests and the verifier keeps the partitions.
+    pub verifier: Weak<dyn VerificationSink>,
 }
 
 impl TransactionalRequest {
@@ -57,9 +58,12 @@ impl TransactionalRequest {
         partition: TopicPartition,
         on_complete: impl FnOnce(Result<(), ErrorCode>) + Send + 'static,
     ) {
+        let Some(verifier) = self.verifier.upgrade() else {
+            return on_complete(Err(ErrorCode::CoordinatorNotAvailable));
+        };
         let (protocol, on_complete) = (self.mode.protocol(), Box::new(on_complete));
         let verification = Verification { producer, protocol, partition, on_complete };
-        Arc::clone(&self.verifier).submit(&self.transactional_id, verification);
+        verifier.submit(&self.transactional_id, verification);
     }
 }
 
