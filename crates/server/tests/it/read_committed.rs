@@ -1,17 +1,22 @@
 //! Tests what consumers and administrators see of transactions on one node. The tests write the markers themselves, so
 //! verification is disabled.
 
+use std::time::Duration;
+
 use ottla_model::{ErrorCode, Uuid};
+use ottla_protocol::api::create_topics::CreatableReplicaAssignment;
 use ottla_protocol::api::describe_producers::{DescribeProducersRequest, TopicRequest};
 use ottla_protocol::api::fetch::FetchRequest;
-use ottla_protocol::api::write_txn_markers::WritableTxnMarker;
+use ottla_protocol::api::write_txn_markers::{WritableTxnMarker, WriteTxnMarkersRequest};
 use ottla_record::control::TransactionResult::{Abort, Commit};
+use ottla_server::broker::markers;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
 use crate::cluster::within;
 use crate::log_dir_moves::move_to;
 use crate::node::{Client, TestNode, frame_of};
+use crate::quorum::create;
 use crate::replication::{FETCH_VERSION, PEER, Peer, create_topic, fetch, latest};
 use crate::transaction_requests::*;
 
@@ -31,6 +36,14 @@ async fn read(client: &mut Client) -> (i64, Vec<String>) {
     (data.last_stable_offset, committed_values(data))
 }
 
+/// Acts as the follower `peer`: waits for the batch before `end`, and then reports that it has the batch.
+async fn replicate(follower: &mut Client, peer: &Peer, topic_id: Uuid, end: i64) {
+    for (offset, max_wait_ms) in [(end - 1, 60_000), (end, 0)] {
+        let request = FetchRequest { max_wait_ms, ..fetch(topic_id, peer.epoch, (0, 0), Some(offset)) };
+        assert_eq!(follower.send(&request, FETCH_VERSION).await.error_code, 0);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn long_poll_wakes_when_the_marker_is_replicated() {
     let node = TestNode::start(CONFIGS).await;
@@ -38,13 +51,7 @@ async fn long_poll_wakes_when_the_marker_is_replicated() {
     let topic_id = create_topic(&node, &[1, PEER], &[]).await;
     let (mut client, mut consumer, mut follower) =
         (node.client().await, node.client().await, node.client().await);
-    let mut replicate_to = async |end| {
-        // The first fetch waits for the batch, and the second one reports it.
-        for (offset, max_wait_ms) in [(end - 1, 60_000), (end, 0)] {
-            let request = FetchRequest { max_wait_ms, ..fetch(topic_id, peer.epoch, (0, 0), Some(offset)) };
-            assert_eq!(follower.send(&request, FETCH_VERSION).await.error_code, 0);
-        }
-    };
+    let mut replicate_to = async |end| replicate(&mut follower, &peer, topic_id, end).await;
     let producer = Producer::new(1, 0);
     tokio::join!(produce(&mut client, producer, 0, "v"), replicate_to(1));
     assert_eq!(latest_offset(&mut client, READ_UNCOMMITTED).await, 1);
@@ -130,5 +137,32 @@ async fn offsets_of_an_open_transaction_are_pending_again_after_a_restart() {
         write_marker(&mut client, producer.marker("__consumer_offsets", Commit)).await,
         ErrorCode::None
     );
+    assert_eq!(stable_offset(&mut client).await, Ok(5));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn marker_ends_pending_offsets_when_it_is_committed_even_if_its_request_has_ended() {
+    let node = TestNode::start(CONFIGS).await;
+    let peer = Peer::register(&node, PEER, 9).await;
+    create_topic(&node, &[1], &[]).await;
+    let (mut client, mut follower, producer) =
+        (node.client().await, node.client().await, Producer::new(1, 0));
+    let mut request = create("__consumer_offsets", -1);
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, PEER] }];
+    let offsets_id = client.send(&request, 7).await.topics[0].topic_id;
+    let request = producer.commit_offset(Uuid::ZERO, 5);
+    let (response, ()) =
+        tokio::join!(client.send(&request, 4), replicate(&mut follower, &peer, offsets_id, 1));
+    assert_eq!(commit_error(&response), ErrorCode::None);
+
+    let broker = node.running.node.broker();
+    let request = WriteTxnMarkersRequest { markers: vec![producer.marker("__consumer_offsets", Commit)] };
+    let write = markers::write(&broker.partitions, &broker.groups, request);
+    tokio::time::timeout(Duration::ZERO, write).await.expect_err("the follower does not have the marker");
+    assert_eq!(stable_offset(&mut client).await, Err(ErrorCode::UnstableOffsetCommit));
+    replicate(&mut follower, &peer, offsets_id, 2).await;
+    // The follower's position is applied in the shard.
+    broker.partitions.by_id(offsets_id, 0).unwrap().run(|_| Ok(())).await.unwrap();
     assert_eq!(stable_offset(&mut client).await, Ok(5));
 }

@@ -189,6 +189,18 @@ async fn coordinator_errors_are_mapped_for_the_version_of_the_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn batch_can_be_retried_after_the_coordinator_did_not_respond() {
+    let (node, mut coordinator, _) = start("").await;
+    let (mut client, producer) = (node.client().await, Producer::new(1, 0));
+    producer.send(&mut client, PRODUCE_V2, 0, "v").await;
+    let _unanswered = coordinator.next().await;
+    assert_eq!(produced(&mut client, PRODUCE_V2).await, Err(ErrorCode::NotEnoughReplicas));
+    producer.send(&mut client, PRODUCE_V2, 0, "v").await;
+    coordinator.next().await.respond(ErrorCode::None);
+    assert_eq!(produced(&mut client, PRODUCE_V2).await, Ok(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn transactions_share_a_request_while_the_coordinator_is_slow() {
     let (node, mut coordinator, topic_id) = start("").await;
     let (mut client, mut slow) = (node.client().await, Vec::new());
