@@ -20,8 +20,7 @@ use crate::quorum::create;
 use crate::replication::{FETCH_VERSION, PEER, Peer, create_topic, fetch, latest};
 use crate::transaction_requests::*;
 
-const CONFIGS: &str = "transaction.partition.verification.enable=false\n\
-    offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n";
+const CONFIGS: &str = "transaction.partition.verification.enable=false\n";
 
 async fn produce(client: &mut Client, producer: Producer, sequence: i32, value: &str) {
     producer.send(client, PRODUCE_V1, sequence, value).await;
@@ -34,6 +33,14 @@ async fn read(client: &mut Client) -> (i64, Vec<String>) {
     let data = &response.responses[0].partitions[0];
     assert_eq!(data.error_code, 0);
     (data.last_stable_offset, committed_values(data))
+}
+
+/// Unlike FindCoordinator, this returns only when the node serves the partition.
+async fn create_offsets_topic(client: &mut Client, replicas: &[i32]) -> Uuid {
+    let mut request = create("__consumer_offsets", -1);
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }];
+    client.send(&request, 7).await.topics[0].topic_id
 }
 
 /// Acts as the follower `peer`: waits for the batch before `end`, and then reports that it has the batch.
@@ -126,7 +133,7 @@ async fn offsets_of_an_open_transaction_are_pending_again_after_a_restart() {
     let node = TestNode::start(CONFIGS).await;
     create_topic(&node, &[1], &[]).await;
     let (mut client, producer) = (node.client().await, Producer::new(1, 0));
-    find_coordinator(&mut client, 0, "g").await;
+    create_offsets_topic(&mut client, &[1]).await;
     assert_eq!(stable_offset(&mut client).await, Ok(-1));
     assert_eq!(commit_error(&client.send(&producer.commit_offset(Uuid::ZERO, 5), 4).await), ErrorCode::None);
 
@@ -147,10 +154,7 @@ async fn marker_ends_pending_offsets_when_it_is_committed_even_if_its_request_ha
     create_topic(&node, &[1], &[]).await;
     let (mut client, mut follower, producer) =
         (node.client().await, node.client().await, Producer::new(1, 0));
-    let mut request = create("__consumer_offsets", -1);
-    request.topics[0].assignments =
-        vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, PEER] }];
-    let offsets_id = client.send(&request, 7).await.topics[0].topic_id;
+    let offsets_id = create_offsets_topic(&mut client, &[1, PEER]).await;
     let request = producer.commit_offset(Uuid::ZERO, 5);
     let (response, ()) =
         tokio::join!(client.send(&request, 4), replicate(&mut follower, &peer, offsets_id, 1));
