@@ -46,6 +46,12 @@ pub enum Error {
     /// A reset by a relative amount needs a committed offset for this partition.
     #[error("cannot shift the offset of {0}: the group has no committed offset for it")]
     NothingToShift(TopicPartition),
+    /// No coordinator knows this transactional id.
+    #[error("transactional id {0} does not exist: {code}", code = ErrorCode::TransactionalIdNotFound)]
+    UnknownTransactionalId(String),
+    /// This partition of `__transaction_state` has no leader, or changed its leader during a search.
+    #[error("cannot tell which transactions hang while {0} has no stable leader; try again when it has one")]
+    NoCoordinator(TopicPartition),
     /// No live broker has this id.
     #[error("broker {0} is not a live broker of this cluster")]
     UnknownBroker(i32),

@@ -17,5 +17,6 @@ pub mod reset;
 pub mod selection;
 pub mod start;
 pub mod topics;
+pub mod transactions;
 
 pub use error::{Error, Result};

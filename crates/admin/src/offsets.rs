@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_client::Admin;
 use ottla_client::admin::{OffsetAndTimestamp, OffsetSpec};
-use ottla_model::TopicPartition;
+use ottla_client::{Admin, ClientConfig, Consumer};
+use ottla_model::{Offset, TopicPartition};
 
 use crate::{Error, Result};
 
@@ -40,6 +40,17 @@ pub async fn lookup(
         }
     }
     Ok(found)
+}
+
+/// Returns the last stable offset of each partition, which is the end for a `read_committed` consumer.
+pub async fn last_stable(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, Offset>> {
+    let config = ClientConfig::default().with("isolation.level", "read_committed");
+    let consumer =
+        Consumer::with_client(admin.client().clone(), &config.map_err(ottla_client::Error::from)?)?;
+    Ok(consumer.end_offsets(partitions).await?)
 }
 
 /// Returns the log start offset and the end offset of each partition.
