@@ -26,6 +26,7 @@ mod scripts;
 mod server;
 mod shell;
 mod topics;
+mod transactions;
 
 mod confirm;
 mod connect;
@@ -76,6 +77,8 @@ enum Command {
     Topics(topics::Args),
     /// List, describe and delete groups, and reset their offsets
     Groups(groups::Args),
+    /// List, describe and abort transactions, and find hanging ones
+    Transactions(transactions::Args),
     /// Read records from topics and print them
     Consume(consume::Args),
     /// Send records to a topic
@@ -123,6 +126,7 @@ fn main() -> ExitCode {
         Command::Dump(args) => dump::run(&args),
         Command::Topics(args) => topics::run(args),
         Command::Groups(args) => groups::run(args),
+        Command::Transactions(args) => transactions::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Produce(args) => produce::run(args),
         Command::Configs(args) => configs::run(args),

@@ -16,6 +16,7 @@ mod session;
 mod storage;
 mod table;
 mod topics;
+mod transactions;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -64,6 +65,7 @@ const OTHERS: &[(&str, Words)] = &[
     ("kafka-metadata-quorum", metadata_quorum::run),
     ("kafka-server-start", server_start::run),
     ("kafka-storage", storage::run),
+    ("kafka-transactions", transactions::run),
 ];
 
 /// The Apache Kafka version whose options, output and exit codes the scripts reproduce.
