@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use ottla_client::config::Setting;
 use ottla_client::{Admin, Client, ClientConfig, Peers};
 
-use crate::exit::{Unreachable, Usage};
+use crate::exit::{Unreachable, Usage, usage};
 use crate::table::Format;
 
 /// How long to keep trying after the first failure, so that every bootstrap server is tried.
@@ -75,6 +75,31 @@ impl Options {
         let config = self.config_anywhere(clients, own)?;
         if !config.text("bootstrap.controllers").is_empty() {
             return Err(Usage("this command needs brokers, not controllers: use --bootstrap".into()).into());
+        }
+        Ok(config)
+    }
+
+    /// Returns the config like [`Self::config`], for a command that has a producer and the option `--transactional-id`.
+    ///
+    /// An id that only the config file sets is rejected, because using it would fence the file's application.
+    pub fn producer_config(
+        &self,
+        clients: &[&[Setting]],
+        own: &[(&str, &str)],
+        transactional_id: Option<&str>,
+    ) -> Result<ClientConfig> {
+        const NAME: &str = "transactional.id";
+        let mut config = self.config(clients, own)?;
+        let is_given =
+            |setting: &String| setting.split_once('=').is_some_and(|(name, _)| name.trim() == NAME);
+        if let Some(id) = transactional_id {
+            config.set(NAME, id)?;
+        } else if config.is_set(NAME) && !self.settings.iter().any(is_given) {
+            return usage(format!(
+                "the client config sets {NAME}={}, and using that id fences any running producer that has it; \
+                 choose an id with --transactional-id",
+                config.text(NAME)
+            ));
         }
         Ok(config)
     }

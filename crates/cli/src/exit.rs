@@ -119,6 +119,7 @@ fn code_of(error: &Error) -> u8 {
         Error::Config(_) | Error::Invalid(_) | Error::RecordTooLarge { .. } => 2,
         // A broker that kept returning errors was reachable.
         Error::TimedOut { last: Some(last), .. } => code_of(last),
+        Error::Abortable(cause) | Error::Fatal(cause) => code_of(cause),
         Error::Disconnected { .. } | Error::TimedOut { .. } => 3,
         _ => 1,
     }

@@ -3,10 +3,9 @@
 
 mod envelope;
 mod input;
+mod source;
+mod transactional;
 
-use std::fs::File;
-use std::io::{self, BufReader, IsTerminal};
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -17,11 +16,11 @@ use ottla_admin::selection::{self, Selection};
 use ottla_client::config::PRODUCER;
 use ottla_client::{ClientConfig, Header, Producer, Receipt, Record};
 
-use self::input::{Input, OwnedRecord, Text};
+use self::input::{OwnedRecord, Text};
+use self::source::Source;
 use crate::connect::{self, Options};
-use crate::exit::{self, Reported, Unreachable, Usage};
+use crate::exit::{self, Reported, Unreachable, usage};
 use crate::interrupt::Interrupt;
-use crate::progress;
 use crate::select::pair;
 
 /// The most receipts that may wait to be checked.
@@ -29,7 +28,10 @@ const RECEIPTS_MAX: usize = 100_000;
 /// The most failures that are reported individually.
 const FAILURES_REPORTED_MAX: u64 = 10;
 
-#[derive(clap::Args)]
+#[derive(clap::Args, Clone)]
+#[command(after_help = "Examples:\n  echo hello | ottla produce greetings --create\n  \
+    ottla produce orders --json --lines orders.jsonl --transactional-id import\n  \
+    tail -f app.log | ottla produce logs --transactional-id logs --commit-ms 1000")]
 pub struct Args {
     #[command(flatten)]
     connection: Options,
@@ -71,11 +73,47 @@ pub struct Args {
     /// Let the cluster create the topic automatically if it does not exist
     #[arg(long)]
     create: bool,
+    /// Send the input as one transaction: committed at its end, and aborted on any error or signal. This fences any
+    /// other producer with the same id
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+    /// With --transactional-id, also commit after every N records
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    commit_records: Option<u64>,
+    /// With --transactional-id, also commit when a transaction has been open for this long
+    #[arg(long, value_name = "MS")]
+    commit_ms: Option<u64>,
+}
+
+impl Args {
+    /// Returns the headers of a record, followed by those of the options.
+    fn headers_of<'a>(&'a self, own: &'a OwnedRecord) -> Vec<Header<'a>> {
+        let fixed = self.headers.iter().map(|(name, value)| Header::new(name, value.as_bytes()));
+        own.headers().chain(fixed).collect()
+    }
+
+    /// Applies the options to a record of the input.
+    fn record<'a>(&'a self, own: &'a OwnedRecord, headers: &'a [Header<'a>]) -> Record<'a> {
+        Record {
+            topic: &self.topic,
+            partition: self.partition.or(own.partition),
+            timestamp: own.timestamp,
+            key: own.key.as_deref().or(self.key.as_ref().map(String::as_bytes)),
+            value: own.value.as_deref(),
+            headers,
+        }
+    }
 }
 
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
-        let mut config = args.connection.config(&[PRODUCER], &[("allow.auto.create.topics", "true")])?;
+        let own = [("allow.auto.create.topics", "true")];
+        let mut config =
+            args.connection.producer_config(&[PRODUCER], &own, args.transactional_id.as_deref())?;
+        let is_transactional = config.is_set("transactional.id");
+        if !is_transactional && args.commit_records.or(args.commit_ms).is_some() {
+            return usage("--commit-records and --commit-ms need --transactional-id");
+        }
         let chosen = [("compression.type", &args.compression), ("acks", &args.acks)];
         for (name, value) in chosen.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
             config.set(name, value)?;
@@ -92,7 +130,10 @@ pub fn run(args: Args) -> Result<()> {
             }
             checked => drop(checked?),
         }
-        send_all(&args, &config).await
+        match is_transactional {
+            true => transactional::send_all(&args, &config).await,
+            false => send_all(&args, &config).await,
+        }
     })
 }
 
@@ -103,7 +144,7 @@ async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
     let lost = Arc::clone(&is_lost);
     let check = std::thread::spawn(move || check(waiting, &lost));
     let interrupt = Interrupt::listen().context("install signal handlers")?;
-    let read = read(args, &producer, &receipts, &interrupt, &is_lost).await;
+    let read = read(args, &producer, &receipts, interrupt, &is_lost).await;
     drop(receipts);
     let flushed = producer.flush().await;
     let (delivered, failed, code) = check.join().expect("the thread that checks receipts panicked");
@@ -130,65 +171,22 @@ async fn read(
     args: &Args,
     producer: &Producer,
     receipts: &mpsc::SyncSender<Sent>,
-    interrupt: &Interrupt,
+    interrupt: Interrupt,
     is_lost: &AtomicBool,
 ) -> Result<()> {
-    let source = match args.lines.as_ref().filter(|file| file.as_os_str() != "-") {
-        Some(file) => File::open(file).map_err(|error| Usage(format!("open {}: {error}", file.display())))?,
-        None => File::from(io::stdin().as_fd().try_clone_to_owned().context("open stdin")?),
-    };
-    // A progress line would get in the way of typed input.
-    let typed = args.files.is_empty() && source.is_terminal();
-    let progress = (!typed).then(|| progress::bar("records", None));
-    let mut count = 0;
-    let mut send = async |place: String, own: OwnedRecord| {
-        let fixed = args.headers.iter().map(|(name, value)| Header::new(name, value.as_bytes()));
-        let headers: Vec<_> = own.headers().chain(fixed).collect();
-        let record = Record {
-            topic: &args.topic,
-            partition: args.partition.or(own.partition),
-            timestamp: own.timestamp,
-            key: own.key.as_deref().or(args.key.as_ref().map(String::as_bytes)),
-            value: own.value.as_deref(),
-            headers: &headers,
-        };
-        let taken = producer.send(record).await;
+    let source = Source::open(args)?;
+    let progress = source.progress();
+    for read in source.records(interrupt) {
+        let (place, own) = read?;
+        if is_lost.load(Ordering::Relaxed) {
+            return Err(
+                Unreachable(format!("stopped before {place}, because the cluster is unreachable")).into()
+            );
+        }
+        let taken = producer.send(args.record(&own, &args.headers_of(&own))).await;
         // The receiver outlives this sender.
         let _ = receipts.send((place, taken));
-        count += 1;
-        if let Some(progress) = &progress {
-            progress.set_position(count);
-        }
-    };
-    let stop_if_lost = |place: &str| match is_lost.load(Ordering::Relaxed) {
-        true => Err(Unreachable(format!("stopped before {place}, because the cluster is unreachable"))),
-        false => Ok(()),
-    };
-    for file in &args.files {
-        if let Some(status) = interrupt.status() {
-            return Err(Reported(status).into());
-        }
-        stop_if_lost(&file.display().to_string())?;
-        let value =
-            std::fs::read(file).map_err(|error| Usage(format!("read {}: {error}", file.display())))?;
-        send(file.display().to_string(), OwnedRecord::of_line(value, None, args.null.as_deref())).await;
-    }
-    if !args.files.is_empty() {
-        return Ok(());
-    }
-    let mut input = Input::new(BufReader::new(interrupt.reader(source)), args.delimiter.clone());
-    // A line that a signal cuts short is not sent.
-    let stopped = |error| interrupt.status().map_or(error, |status| Reported(status).into());
-    for number in 1_u64.. {
-        let Some(line) = input.next().context("read the input").map_err(stopped)? else { break };
-        let place = format!("record {number}");
-        stop_if_lost(&place)?;
-        let record = match args.json {
-            true if envelope::is_blank(&line) => continue,
-            true => envelope::read(&line).with_context(|| place.clone())?,
-            false => OwnedRecord::of_line(line, args.key_separator.as_ref(), args.null.as_deref()),
-        };
-        send(place, record).await;
+        progress.inc(1);
     }
     Ok(())
 }

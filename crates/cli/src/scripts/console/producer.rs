@@ -99,6 +99,12 @@ pub fn run(options: &Options) -> Outcome {
     let failed = |error: Error| Exit::Failed(java::message(&error));
     let reader = LineReader::new(&reading).map_err(Exit::Failed)?;
     let config = session::config(bootstrap, settings.into_iter().collect(), PRODUCER)?;
+    if config.is_set("transactional.id") {
+        // Apache Kafka's tool fails at the first record.
+        return Err(Exit::Failed(
+            "transactional.id is set, but this script begins no transaction; use ottla produce --transactional-id".into(),
+        ));
+    }
     let topic = options.value("topic")?.unwrap_or_default();
     let producer = Producer::new(&config).map_err(failed)?;
     let sent = send_all(&producer, &reader, topic, options.has("sync"));

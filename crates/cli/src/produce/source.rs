@@ -1,0 +1,78 @@
+//! Reads the records of `ottla produce` from files, lines or JSON.
+
+use std::fs::File;
+use std::io::{self, BufReader, IsTerminal};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use indicatif::ProgressBar;
+
+use super::input::{Input, OwnedRecord};
+use super::{Args, envelope};
+use crate::exit::{Reported, Usage};
+use crate::interrupt::Interrupt;
+use crate::progress;
+
+/// A record and its position in the input, such as `record 7` or a file name.
+pub type Placed = (String, OwnedRecord);
+
+/// The opened input. It has not been read yet.
+pub struct Source {
+    args: Args,
+    /// The stream of lines, which is unused if the arguments name files.
+    stream: File,
+}
+
+impl Source {
+    pub fn open(args: &Args) -> Result<Self> {
+        let stream = match args.lines.as_ref().filter(|file| file.as_os_str() != "-") {
+            Some(file) => {
+                File::open(file).map_err(|error| Usage(format!("open {}: {error}", file.display())))?
+            }
+            None => File::from(io::stdin().as_fd().try_clone_to_owned().context("open stdin")?),
+        };
+        Ok(Self { args: args.clone(), stream })
+    }
+
+    /// Returns a progress bar. It is hidden if the input is typed, because it would get in the way.
+    pub fn progress(&self) -> ProgressBar {
+        match self.args.files.is_empty() && self.stream.is_terminal() {
+            true => ProgressBar::hidden(),
+            false => progress::bar("records", None),
+        }
+    }
+
+    /// Returns the records. After a signal the next item is an error with the signal's exit code, and a line that the
+    /// signal cuts short is dropped. The caller must stop at the first error.
+    pub fn records(self, interrupt: Interrupt) -> Box<dyn Iterator<Item = Result<Placed>>> {
+        let Self { args, stream } = self;
+        if !args.files.is_empty() {
+            return Box::new(args.files.into_iter().map(move |file| match interrupt.status() {
+                Some(status) => Err(Reported(status).into()),
+                None => read_file(&file, args.null.as_deref()),
+            }));
+        }
+        let mut input = Input::new(BufReader::new(interrupt.reader(stream)), args.delimiter.clone());
+        let lines = std::iter::from_fn(move || input.next().context("read the input").transpose());
+        Box::new(lines.zip(1_u64..).filter_map(move |(line, number)| match line {
+            Ok(line) if args.json && envelope::is_blank(&line) => None,
+            Ok(line) => Some(read_line(&args, line, number)),
+            Err(error) => Some(Err(interrupt.status().map_or(error, |status| Reported(status).into()))),
+        }))
+    }
+}
+
+fn read_file(file: &Path, null: Option<&str>) -> Result<Placed> {
+    let value = std::fs::read(file).map_err(|error| Usage(format!("read {}: {error}", file.display())))?;
+    Ok((file.display().to_string(), OwnedRecord::of_line(value, None, null)))
+}
+
+fn read_line(args: &Args, line: Vec<u8>, number: u64) -> Result<Placed> {
+    let place = format!("record {number}");
+    let record = match args.json {
+        true => envelope::read(&line).with_context(|| place.clone())?,
+        false => OwnedRecord::of_line(line, args.key_separator.as_ref(), args.null.as_deref()),
+    };
+    Ok((place, record))
+}
