@@ -24,6 +24,9 @@ pub struct Args {
     /// Print one offset per partition: beginning, end, max-timestamp, or the first record at or after a time
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     at: Option<At>,
+    /// End at the last stable offset: the first offset of the oldest open transaction, if there is one
+    #[arg(long, conflicts_with = "at")]
+    read_committed: bool,
 }
 
 /// The value of `--at`.
@@ -66,7 +69,14 @@ pub fn run(args: Args) -> Result<()> {
             }
         } else {
             table = Table::new(&["topic", "partition", "beginning", "end", "records"]);
-            for (of, (begin, end)) in offsets::ranges(&admin, &partitions, Leaderless::Skip).await? {
+            let mut ranges = offsets::ranges(&admin, &partitions, Leaderless::Skip).await?;
+            if args.read_committed {
+                let led: Vec<_> = partitions.into_iter().filter(|of| ranges[of].1.is_some()).collect();
+                for (of, stable) in offsets::last_stable(&admin, &led).await? {
+                    ranges.entry(of).and_modify(|(_, end)| *end = Some(stable.0));
+                }
+            }
+            for (of, (begin, end)) in ranges {
                 let count: Value = end.zip(begin).map(|(end, begin)| end - begin).into();
                 table.row([(&*of.topic).into(), of.partition.into(), begin.into(), end.into(), count]);
             }

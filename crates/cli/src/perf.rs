@@ -9,10 +9,10 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use ottla_client::admin::NewTopic;
 use ottla_client::metadata::Metadata;
-use ottla_client::{Admin, ClientConfig, Consumer};
+use ottla_client::{Admin, ClientConfig, Consumer, Producer};
 use ottla_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
@@ -70,6 +70,24 @@ fn leave_groups_alone(config: &mut ClientConfig) -> Result<()> {
     config.set("group.id", "")?;
     config.set("enable.auto.commit", "false")?;
     Ok(())
+}
+
+/// Prepares the producer for transactions if it has a transactional id, and returns whether it has one.
+async fn init_transactions(producer: &Producer, config: &ClientConfig) -> Result<bool> {
+    let is_transactional = config.is_set("transactional.id");
+    if is_transactional {
+        producer.init_transactions().await.context("initialize the transactional id")?;
+    }
+    Ok(is_transactional)
+}
+
+/// Commits the open transaction. If that fails, tries to abort it, so that it does not block consumers.
+async fn commit(producer: &Producer) -> Result<()> {
+    let committed = producer.commit_transaction().await;
+    if committed.is_err() {
+        producer.abort_transaction().await.ok();
+    }
+    committed.context("commit")
 }
 
 /// Returns a consumer that is assigned all partitions of a topic and has no positions yet.

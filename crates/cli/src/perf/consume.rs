@@ -1,14 +1,20 @@
 //! `ottla perf consume`: reads as fast as possible and measures how long each poll waits.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use ottla_client::Consumer;
 use ottla_client::config::CONSUMER;
 use ottla_client::consumer::OffsetSpec;
+use ottla_model::{Offset, TopicPartition};
 
 use super::{Histogram, Report};
 use crate::connect::Options;
 use crate::progress;
+
+/// How long a poll may wait before the positions are compared with the end offsets.
+const POLL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -29,9 +35,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let (mut consumer, partitions) = super::reader(&admin, &config, &args.topic, None).await?;
     let begins = consumer.beginning_offsets(&partitions).await?;
     let ends = consumer.end_offsets(&partitions).await?;
-    let sum = |offsets: &std::collections::BTreeMap<_, ottla_model::Offset>| -> i64 {
-        offsets.values().map(|offset| offset.0).sum()
-    };
+    let sum = |offsets: &BTreeMap<_, Offset>| -> i64 { offsets.values().map(|offset| offset.0).sum() };
     let there = (sum(&ends) - sum(&begins)).max(0) as u64;
     for partition in &partitions {
         consumer.seek_to(partition, OffsetSpec::Earliest)?;
@@ -41,15 +45,20 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let (mut records, mut bytes, mut latencies) = (0, 0, Histogram::default());
     let begun = Instant::now();
     let mut elapsed = Duration::ZERO;
+    let timeout = Duration::from_secs(args.timeout);
+    let mut polled = begun;
     while records < wanted {
-        let polled = Instant::now();
-        let batch = consumer.poll(Duration::from_secs(args.timeout)).await?;
+        let batch = consumer.poll(POLL.min(timeout)).await?;
         if batch.is_empty() {
-            // Transaction markers and compacted records use offsets but are not returned.
-            if args.records.is_none() {
-                break;
+            let is_late = polled.elapsed() >= timeout;
+            match args.records {
+                // Markers, aborted records and compacted records use offsets but are not returned.
+                None if is_late || is_at(&mut consumer, &ends).await? => break,
+                Some(_) if is_late => {
+                    bail!("received {records} of {wanted} records, then none for {} s", args.timeout)
+                }
+                _ => continue,
             }
-            bail!("received {records} of {wanted} records, then none for {} s", args.timeout);
         }
         latencies.record(polled.elapsed());
         for record in &batch {
@@ -58,8 +67,19 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         }
         elapsed = begun.elapsed();
         progress.set_position(records);
+        polled = Instant::now();
     }
     drop(progress);
     consumer.close().await?;
     Ok(Report { records, bytes, elapsed, latency_of: "poll", latencies })
+}
+
+/// Returns whether the consumer has reached all of these offsets.
+async fn is_at(consumer: &mut Consumer, ends: &BTreeMap<TopicPartition, Offset>) -> Result<bool> {
+    for (partition, end) in ends {
+        if consumer.position(partition).await? < *end {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

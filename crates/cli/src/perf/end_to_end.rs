@@ -29,16 +29,25 @@ pub struct Args {
     /// Create the topic with this many partitions if it does not exist
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
     create: Option<i32>,
+    /// Commit each record in its own transaction, and read with read_committed. This fences any other producer with the
+    /// same id
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     // Do not linger unless the user configures it.
-    let mut config = connection
-        .config(&[PRODUCER, CONSUMER], &[("linger.ms", "0"), ("allow.auto.create.topics", "false")])?;
+    let own = [("linger.ms", "0"), ("allow.auto.create.topics", "false")];
+    let mut config =
+        connection.producer_config(&[PRODUCER, CONSUMER], &own, args.transactional_id.as_deref())?;
+    if config.is_set("transactional.id") {
+        config.set("isolation.level", "read_committed")?;
+    }
     super::leave_groups_alone(&mut config)?;
     let admin = connection.admin_with(&config).await?;
     let (mut consumer, partitions) = super::reader(&admin, &config, &args.topic, args.create).await?;
     let producer = Producer::new(&config)?;
+    let is_transactional = super::init_transactions(&producer, &config).await?;
     for partition in &partitions {
         consumer.seek_to(partition, OffsetSpec::Latest)?;
     }
@@ -55,7 +64,13 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     for number in 0..args.records {
         value[..MARK_BYTES].copy_from_slice(format!("{:016x}", own.wrapping_add(number)).as_bytes());
         let sent = Instant::now();
+        if is_transactional {
+            producer.begin_transaction()?;
+        }
         let receipt = producer.send(Record::to(&args.topic).value(&value)).await?;
+        if is_transactional {
+            super::commit(&producer).await?;
+        }
         loop {
             if sent.elapsed() > RECORD_TIMEOUT {
                 bail!("record {} was not received within {} s", number + 1, RECORD_TIMEOUT.as_secs());

@@ -28,6 +28,12 @@ pub struct Args {
     /// Create the topic with this many partitions if it does not exist
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
     create: Option<i32>,
+    /// Send the records in transactions. This fences any other producer with the same id
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+    /// With --transactional-id, commit when a transaction has been open for this long
+    #[arg(long, value_name = "MS", default_value_t = 100)]
+    commit_ms: u64,
 }
 
 /// Returns a value of random letters, which compresses only a little.
@@ -43,10 +49,13 @@ pub fn value(size: usize) -> Vec<u8> {
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
-    let config = connection.config(&[PRODUCER], &[])?;
+    let config = connection.producer_config(&[PRODUCER], &[], args.transactional_id.as_deref())?;
     let admin = connection.admin_with(&config).await?;
     super::partitions(&admin, &args.topic, args.create).await?;
     let producer = Producer::new(&config)?;
+    let is_transactional = super::init_transactions(&producer, &config).await?;
+    // The start of the open transaction.
+    let mut open = None;
     let (receipts, waiting) = mpsc::unbounded_channel();
     let arrivals = Arc::new(Arrivals::default());
     let watched = Arc::clone(&arrivals);
@@ -60,6 +69,10 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
             tokio::time::sleep_until(due.into()).await;
         }
         let sent = Instant::now();
+        if is_transactional && open.is_none() {
+            producer.begin_transaction()?;
+            open = Some(sent);
+        }
         let receipt = producer.send(Record::to(&args.topic).value(&value)).await;
         // The receiver outlives this sender.
         let _ = receipts.send((sent, receipt));
@@ -68,9 +81,15 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
             // The following records would fail too.
             break;
         }
+        if open.take_if(|begun| sent - *begun >= Duration::from_millis(args.commit_ms)).is_some() {
+            super::commit(&producer).await?;
+        }
     }
     drop(receipts);
-    let flushed = producer.flush().await;
+    let flushed = match open {
+        Some(_) => super::commit(&producer).await,
+        None => producer.flush().await.map_err(Into::into),
+    };
     let elapsed = begun.elapsed();
     watcher.join().expect("the thread that watches receipts panicked").context("watch receipts")?;
     drop(progress);
