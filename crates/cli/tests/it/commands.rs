@@ -23,26 +23,26 @@ fn broker() -> TestBroker {
 }
 
 /// Builds a command for this cluster from arguments separated by spaces.
-fn command(bootstrap: &str, words: &str) -> Command {
+pub fn command(bootstrap: &str, words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.env("OTTLA_BOOTSTRAP", bootstrap).args(words.replace("{bootstrap}", bootstrap).split(' '));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 
-fn run(bootstrap: &str, words: &str) -> Output {
+pub fn run(bootstrap: &str, words: &str) -> Output {
     command(bootstrap, words).output().expect("run a command")
 }
 
 /// Runs a command that must succeed, and returns its stdout.
-fn prints(bootstrap: &str, words: &str) -> String {
+pub fn prints(bootstrap: &str, words: &str) -> String {
     let output = run(bootstrap, words);
     assert!(output.status.success(), "{words}: {}", stderr(&output));
     stdout(&output).to_owned()
 }
 
 /// Sends lines to a topic.
-fn produce(bootstrap: &str, words: &str, lines: &str) {
+pub fn produce(bootstrap: &str, words: &str, lines: &str) {
     let mut child = command(bootstrap, words).stdin(Stdio::piped()).spawn().expect("start a command");
     child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).expect("write lines");
     let output = child.wait_with_output().expect("wait for a command");
@@ -50,13 +50,13 @@ fn produce(bootstrap: &str, words: &str, lines: &str) {
 }
 
 /// Creates a temporary file with this text.
-fn file(text: &str) -> NamedTempFile {
+pub fn file(text: &str) -> NamedTempFile {
     let file = NamedTempFile::new().expect("create a file");
     std::fs::write(&file, text).expect("write a file");
     file
 }
 
-fn terminate(child: Child) -> Output {
+pub fn terminate(child: Child) -> Output {
     kill_process(Pid::from_child(&child), Signal::TERM).expect("signal a command");
     child.wait_with_output().expect("wait for a command")
 }

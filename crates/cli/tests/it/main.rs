@@ -10,6 +10,7 @@ mod input;
 mod node;
 mod released;
 mod server;
+mod transactions;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
