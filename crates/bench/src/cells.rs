@@ -16,7 +16,7 @@ use crate::payload::{self, Size};
 use crate::report::{Report, Target};
 use crate::subject::{Implementation, Subject};
 use crate::throughput::{self, Load, Run};
-use crate::{Options, cluster, foreign, topic_changes};
+use crate::{Options, cluster, foreign, topic_changes, transactions};
 
 const OTHERS: [&str; 6] = ["latency", "sync", "foreign", "restart", "memory", "startup"];
 
@@ -54,6 +54,8 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
             let outcome = topic_changes::run(home, ottla, options, &mut report);
             report.note_failure(implementation, outcome);
         }
+        let outcome = transactions::run(implementation, home, ottla, options, &mut report);
+        report.note_failure(implementation, outcome);
         let outcome = cluster::run(implementation, home, ottla, options, &mut report);
         report.note_failure(implementation, outcome);
     }
@@ -332,7 +334,8 @@ pub fn settle<T>(
     }
 }
 
-fn delete(subject: &mut Subject, topic: &Topic) -> Result<()> {
+/// Deletes a topic and waits until its files are gone.
+pub fn delete(subject: &mut Subject, topic: &Topic) -> Result<()> {
     if subject.implementation == Implementation::Limit {
         return Ok(());
     }

@@ -27,7 +27,7 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    fn of(mut samples: Vec<Duration>) -> Self {
+    pub fn of(mut samples: Vec<Duration>) -> Self {
         samples.sort_unstable();
         let at = |share: f64| {
             let index = ((samples.len() as f64 * share) as usize).min(samples.len().saturating_sub(1));

@@ -58,7 +58,7 @@ pub fn run(scripts: Vec<Script>) -> Result<(usize, Duration)> {
 fn play(script: &Script, mut stream: TcpStream) -> Result<usize> {
     let mut sent = 0;
     let mut answered = 0;
-    let mut inbox = Inbox { buffer: vec![0; 1 << 20], start: 0, end: 0 };
+    let mut inbox = Inbox::new();
     let mut frames = script.frames.iter().cycle();
     let mut slices: Vec<IoSlice<'_>> = Vec::new();
     loop {
@@ -75,7 +75,8 @@ fn play(script: &Script, mut stream: TcpStream) -> Result<usize> {
     }
 }
 
-fn write_all(stream: &mut TcpStream, slices: &mut Vec<IoSlice<'_>>) -> Result<()> {
+/// Writes all slices and clears the list.
+pub fn write_all(stream: &mut TcpStream, slices: &mut Vec<IoSlice<'_>>) -> Result<()> {
     let mut rest = &mut slices[..];
     while !rest.is_empty() {
         // The kernel takes 1,024 pieces at most.
@@ -87,15 +88,20 @@ fn write_all(stream: &mut TcpStream, slices: &mut Vec<IoSlice<'_>>) -> Result<()
     Ok(())
 }
 
-struct Inbox {
+/// The receive buffer of a connection.
+pub struct Inbox {
     buffer: Vec<u8>,
     start: usize,
     end: usize,
 }
 
 impl Inbox {
+    pub fn new() -> Self {
+        Self { buffer: vec![0; 1 << 20], start: 0, end: 0 }
+    }
+
     /// Waits for at least one complete response, and returns how many arrived.
-    fn receive(&mut self, stream: &mut TcpStream, responses: Answers) -> Result<usize> {
+    pub fn receive(&mut self, stream: &mut TcpStream, responses: Answers) -> Result<usize> {
         if let Answers::Large { least_bytes } = responses {
             return discard(stream, least_bytes, &mut self.buffer).map(|()| 1);
         }

@@ -25,6 +25,7 @@ mod report;
 mod subject;
 mod throughput;
 mod topic_changes;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 
@@ -109,8 +110,8 @@ fn main() -> Result<()> {
     }
     let options = Options::parse();
     if options.list {
-        let others = [topic_changes::CELL].into_iter().chain(cluster::CELLS).map(str::to_owned);
-        for name in cells::names().into_iter().chain(others).chain(client::names()) {
+        let others = [topic_changes::CELL].into_iter().chain(transactions::CELLS).chain(cluster::CELLS);
+        for name in cells::names().into_iter().chain(others.map(str::to_owned)).chain(client::names()) {
             println!("{name}");
         }
         return Ok(());

@@ -57,7 +57,8 @@ pub fn batch(size: Size, codec: Codec) -> (Bytes, i64) {
     (best, records as i64)
 }
 
-fn build(records: usize, codec: Codec) -> Bytes {
+/// Builds a batch with this many records.
+pub fn build(records: usize, codec: Codec) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     let timestamp = now();
     let mut state = 1u64;
