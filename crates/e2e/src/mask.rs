@@ -29,6 +29,9 @@ pub fn normalised(text: &str, words: &[(String, String)]) -> String {
             (r"set of voters \[.*\]", "set of voters in no order", Any),
             (r#"(?m)(^|[\s":,=\[])[\w-]{22}($|[\s",\]])"#, "$1{id}$2", Equal),
             (r"\b1[6-9]\d{11}\b", "{ms}", Equal),
+            // The durations in the tables of `kafka-transactions describe` and `find-hanging`.
+            (r"((?:Ongoing|Empty|Complete\w+) *\t\d+ *\t\{ms\} *\t)\d+", "$1{n}", Any),
+            (r"(?m)^([\w.-]+ *\t(?:-?\d+ *\t){5}\{ms\} *\t)\d+", "$1{n}", Any),
             (r"-9223370\d+\b", "{ms}", Any),
             (r"@[0-9a-f]{6,8}\b", "@{hash}", Any),
             (r"\b20\d\d-\d\d-\d\d[T ]\d\d:\d\d:\d\d([.,:]\d+)?Z?", "{time}", Any),

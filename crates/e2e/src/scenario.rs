@@ -4,6 +4,7 @@
 //! scenarios on a cluster.
 
 mod step;
+mod transaction;
 mod transcript;
 
 use std::fs;
@@ -17,6 +18,7 @@ use crate::node::{Implementation, Node};
 use crate::tools::{self, Jars, Outcome};
 use crate::{artifacts, mask, recording, scripts, wire};
 use step::Step;
+use transaction::Kind;
 use transcript::StepOutput;
 
 /// How long one tool may run.
@@ -225,6 +227,11 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     }
     if command == "coordinators" {
         wire::await_coordinators(side.bootstrap.parse().context("`coordinators` needs a single node")?)?;
+        return Ok(StepOutput::default());
+    }
+    if let ("transaction" | "hanging", [id, topic]) = (command.as_str(), arguments) {
+        let kind = if command == "hanging" { Kind::Hanging } else { Kind::Coordinated };
+        transaction::open(side.bootstrap.parse().context("this step needs a single node")?, kind, id, topic)?;
         return Ok(StepOutput::default());
     }
     if command == "copy" {

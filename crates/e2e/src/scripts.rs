@@ -24,6 +24,7 @@ const SCRIPTS: &[&str] = &[
     "kafka-configs",
     "kafka-metadata-quorum",
     "kafka-reassign-partitions",
+    "kafka-transactions",
 ];
 
 /// Returns whether `ottla` handles this call; Apache's tools handle the others. They also read all of

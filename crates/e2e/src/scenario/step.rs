@@ -26,8 +26,9 @@
 //! | `gone=TEXT` | the step repeats until its output no longer contains TEXT, and fails on a timeout |
 //!
 //! Steps that call no tool: `file NAME` writes its input to `{home}`; `copy NAME` copies a directory of `{data}` to
-//! `{home}/meta`; `coordinators` creates `__consumer_offsets` and waits until it is loaded. In a cluster, `stop 3`,
-//! `start 3` and `kill 3` act on a node, and `sync` waits until all replicas are in the ISR.
+//! `{home}/meta`; `coordinators` creates `__consumer_offsets` and waits until it is loaded; `transaction ID TOPIC`
+//! leaves a transaction open in partition 0, and `hanging ID TOPIC` one that its coordinator does not know. In a
+//! cluster, `stop 3`, `start 3` and `kill 3` act on a node, and `sync` waits until all replicas are in the ISR.
 
 use anyhow::{Context, Result, bail};
 

@@ -25,6 +25,7 @@ pub const TESTS: &[Named] = &[
     ("topics", || on_both("topics")),
     ("records", || on_both("records")),
     ("groups", || on_both("groups")),
+    ("transactions", || on_both("transactions")),
     ("cluster", || on_both("cluster")),
     ("mistakes", || on_both("mistakes")),
     ("json_fields", json_fields),
@@ -170,6 +171,7 @@ fn json_fields() -> Result<()> {
         run("ottla topics create cmd-j -p 1")?;
         run("echo k:v | ottla produce cmd-j -K :")?;
         run("ottla consume cmd-j -g cmd-j -n 1")?;
+        run("ottla produce cmd-j --transactional-id cmd-j")?;
         let member = "(ottla consume cmd-j -g cmd-j > /dev/null 2>&1 & echo $! > member); \
              until ottla groups list cmd-j --state stable | grep -q cmd-j; do sleep 0.2; done";
         run(member)?;
@@ -180,6 +182,8 @@ fn json_fields() -> Result<()> {
             ("topics set`", "topics set cmd-j retention.ms=1000000"),
             ("groups list`", "groups list cmd-j"),
             ("groups describe`", "groups describe cmd-j"),
+            ("transactions list`", "transactions list cmd-j"),
+            ("transactions describe`", "transactions describe cmd-j"),
             ("consume`", "consume cmd-j -n 1"),
             ("offsets`", "offsets cmd-j"),
             ("offsets --at`", "offsets cmd-j --at end"),
@@ -211,6 +215,11 @@ fn json_fields() -> Result<()> {
         // Nothing moves on one broker: an empty list has no fields to see.
         ensure!(run("ottla reassign list --output json")?.trim() == "[]", "something moves");
         seen.push("reassign list`".into());
+        // Nothing hangs either, but the table's header has the names of the fields.
+        let header = run("ottla transactions find-hanging cmd-j")?.to_lowercase();
+        let fields = header.trim().split("  ").map(|name| (name.replace(' ', "_"), Value::Null));
+        check_fields(&promised, "transactions find-hanging`", &Value::Object(fields.collect()))?;
+        seen.push("transactions find-hanging`".into());
         if let Some(unseen) = promised.keys().find(|command| !seen.iter().any(|seen| seen == *command)) {
             bail!("no command checks the fields of {unseen}");
         }

@@ -28,6 +28,7 @@ pub const TESTS: &[Named] = &[
     ("directories", directories),
     ("configs_use", || compare("scripts-configs")),
     ("storage", storage),
+    ("transactions", || compare("transactions")),
 ];
 
 fn compare(name: &str) -> Result<()> {

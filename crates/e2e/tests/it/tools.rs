@@ -17,6 +17,7 @@ pub const TESTS: &[Named] = &[
     ("controllers", || compare("controllers")),
     ("groups", || compare("groups")),
     ("offsets", || compare("offsets")),
+    ("transactions", || compare("transactions")),
     ("dump", || compare("dump")),
     ("metadata_shell", metadata_shell),
     ("perf", || compare("perf")),
