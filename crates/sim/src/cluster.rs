@@ -6,7 +6,8 @@
 //!
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
-//! [`faults`] (injected faults), [`scenario`] (scripted faults) and [`tamper`] (planted bugs in a broker).
+//! [`faults`] (injected faults), [`scenario`] (scripted faults), [`tamper`] (planted bugs in a broker) and
+//! [`transactions`] (a workload of transactions, with its own clients and checks).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 
@@ -18,6 +19,7 @@ pub mod ledger;
 pub mod net;
 pub mod scenario;
 pub mod tamper;
+pub mod transactions;
 pub mod world;
 
 pub use scenario::Scenario;

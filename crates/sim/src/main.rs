@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use ottla_sim::cluster::transactions;
 use ottla_sim::{Failure, PlantedBug, cluster, run};
 
 #[derive(Parser)]
@@ -28,7 +29,7 @@ struct Args {
     #[arg(long, default_value_t = 120)]
     seconds: i64,
     /// What to simulate
-    #[arg(long, value_enum, default_value_t = Kind::Both)]
+    #[arg(long, value_enum, default_value_t = Kind::All)]
     world: Kind,
     /// Plant this bug in every node, to check that the simulator finds it
     #[arg(long, value_enum, alias = "sabotage")]
@@ -41,8 +42,12 @@ enum Kind {
     Quorum,
     /// Whole nodes with their clients
     Cluster,
-    /// Each seed in both
+    /// Whole nodes with transactional producers and read-committed consumers
+    Transactions,
+    /// Each seed as quorum and as cluster
     Both,
+    /// Each seed as quorum, as cluster and with transactions
+    All,
     /// Whole nodes with pipelining producers, under each scripted sequence of faults
     Scenarios,
 }
@@ -52,6 +57,7 @@ enum Kind {
 struct Sum {
     quorum: (u64, usize, usize),
     cluster: [usize; 7],
+    transactions: transactions::Counts,
 }
 
 impl Sum {
@@ -64,15 +70,18 @@ impl Sum {
             }
             return Ok(());
         }
-        if args.world != Kind::Cluster && shows(&PlantedBug::OF_QUORUMS) {
+        if matches!(args.world, Kind::Quorum | Kind::Both | Kind::All) && shows(&PlantedBug::OF_QUORUMS) {
             let report = run(seed, args.seconds, args.planted_bug)?;
             let (steps, committed, acknowledged) = &mut self.quorum;
             *steps += report.steps as u64;
             *committed += report.committed as usize;
             *acknowledged += report.acknowledged;
         }
-        if args.world != Kind::Quorum && shows(&PlantedBug::OF_CLUSTERS) {
+        if matches!(args.world, Kind::Cluster | Kind::Both | Kind::All) && shows(&PlantedBug::OF_CLUSTERS) {
             self.add(cluster::run(seed, args.seconds as u64, args.planted_bug)?);
+        }
+        if matches!(args.world, Kind::Transactions | Kind::All) && shows(&PlantedBug::OF_TRANSACTIONS) {
+            self.transactions.add(&transactions::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
         Ok(())
     }
@@ -116,6 +125,7 @@ fn main() -> ExitCode {
         "whole nodes: {acknowledged} acknowledgements, {reads} reads, {topics} topics, {generations} generations of \
          groups, {changes} upgrades and changes of voters, {crashes} crashes, {stops} clean stops"
     );
+    println!("transactions: {}", sum.transactions);
     ExitCode::SUCCESS
 }
 

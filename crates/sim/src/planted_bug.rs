@@ -49,6 +49,26 @@ pub enum PlantedBug {
     SkipFencing,
     /// Every member of a group receives the first member's assignment.
     MixAssignments,
+    /// A coordinator applies an EndTxn with an old epoch to the producer's current transaction (KAFKA-17754).
+    AcceptLateEndTxn,
+    /// A coordinator fails a retried commit with TRANSACTION_ABORTABLE, although the first attempt may have committed.
+    ReportRetriedCommitAborted,
+    /// A repeated marker of transaction version 2 ends the producer's next transaction, which has the marker's epoch.
+    AcceptLateMarker,
+    /// A leader rejects a marker that it has received before, so its transaction stays prepared (KAFKA-19999).
+    RejectRepeatedMarker,
+    /// The verification of a producer stays valid after its transaction has ended.
+    ReuseVerification,
+    /// The transaction of a dead producer does not time out.
+    ForgetTimeout,
+    /// A fetch that starts in the middle of an aborted transaction does not list that transaction.
+    OmitEarlierAborts,
+    /// A new leader's last stable offset ignores the transactions that were open when it took over.
+    ForgetOpenTransactions,
+    /// A fetch that exceeds its size limit loses its first batch instead of its last.
+    CutFetchAtStart,
+    /// A group coordinator that has loaded pending offsets reports the committed ones as stable.
+    ForgetPendingOffsets,
 }
 
 impl PlantedBug {
@@ -80,6 +100,20 @@ impl PlantedBug {
         Self::SkipGeneration,
         Self::SkipFencing,
         Self::MixAssignments,
+    ];
+
+    /// Those that the workload of transactions shows.
+    pub const OF_TRANSACTIONS: [Self; 10] = [
+        Self::AcceptLateEndTxn,
+        Self::ReportRetriedCommitAborted,
+        Self::AcceptLateMarker,
+        Self::RejectRepeatedMarker,
+        Self::ReuseVerification,
+        Self::ForgetTimeout,
+        Self::OmitEarlierAborts,
+        Self::ForgetOpenTransactions,
+        Self::CutFetchAtStart,
+        Self::ForgetPendingOffsets,
     ];
 
     fn is_of_disk(self) -> bool {

@@ -6,6 +6,8 @@ use ottla_sim::{Failure, PlantedBug, cluster, run};
 
 /// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
+/// The same limit for the workload of transactions, whose seeds are cheaper.
+const TRANSACTION_SEEDS_MAX: u64 = 30;
 /// The symptoms of lost acknowledged records: for producers, for consumers, for groups and in the logs.
 const LOST: &[&str] = &[
     "OUT_OF_ORDER_SEQUENCE_NUMBER",
@@ -68,6 +70,30 @@ fn find(planted_bug: PlantedBug) {
         cluster::run(seed, 60, Some(planted_bug))
     });
     assert!(found, "the simulator does not find {planted_bug:?}");
+}
+
+#[test]
+fn simulator_finds_every_planted_bug_of_transactions() {
+    for planted_bug in PlantedBug::OF_TRANSACTIONS {
+        // The seed selects `transaction.version`: 1 has version 2 throughout, and 2 has version 1.
+        let (seed, symptoms): (u64, &[&str]) = match planted_bug {
+            PlantedBug::AcceptLateEndTxn => (1, &["read while open", "aborted but committed"]),
+            PlantedBug::ReportRetriedCommitAborted => (1, &["EndTxn failed with TRANSACTION_ABORTABLE"]),
+            PlantedBug::AcceptLateMarker => (1, &["read while open", "aborted but committed", "lost commit"]),
+            PlantedBug::RejectRepeatedMarker => (1, &["has not committed since", "is still Prepare"]),
+            PlantedBug::ReuseVerification => (2, &["aborted but committed", "stuck"]),
+            PlantedBug::ForgetTimeout => (0, &["is still Ongoing"]),
+            PlantedBug::OmitEarlierAborts => (0, &["aborted but committed"]),
+            PlantedBug::ForgetOpenTransactions => (0, &["read while open", "aborted but committed"]),
+            PlantedBug::CutFetchAtStart => (0, &["lost record"]),
+            PlantedBug::ForgetPendingOffsets => (0, &["the stable offset"]),
+            _ => (0, &[]),
+        };
+        let found = is_found(planted_bug, seed..seed + TRANSACTION_SEEDS_MAX, symptoms, |seed| {
+            cluster::transactions::run(seed, 20, Some(planted_bug))
+        });
+        assert!(found, "the simulator does not find {planted_bug:?}");
+    }
 }
 
 /// Runs seeds with a planted bug until one fails with one of its `symptoms`. Other failures do not count, because they

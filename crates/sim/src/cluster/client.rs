@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Millis, ProducerEpoch, ProducerId, Uuid};
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
@@ -27,7 +27,7 @@ use ottla_record::{BatchBuilder, Batches, Compression};
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
 
-use super::host::{CLIENT_PORT, Layout};
+use super::host::{CLIENT_PORT, Layout, Workload};
 use super::ledger::{Ledger, numbers};
 use crate::random::Random;
 
@@ -38,6 +38,9 @@ pub const PASSING_TOPIC: &str = "passing";
 pub const PARTITIONS: i32 = 3;
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const OFFSETS_PARTITIONS: i32 = 2;
+/// The key types of FindCoordinator.
+pub const GROUP_KEY: i8 = 0;
+pub const TRANSACTION_KEY: i8 = 1;
 /// Groups without members: each client commits as it likes.
 const GROUPS: i32 = 3;
 /// Groups whose members share the partitions.
@@ -75,8 +78,10 @@ pub struct Client {
     rpc: Arc<RpcNetwork>,
     /// By node and port.
     open: BTreeMap<(i32, u16), NodeClient>,
+    pub(super) client_id: &'static str,
+    pub(super) request_timeout: Duration,
     nodes: i32,
-    random: Random,
+    pub(super) random: Random,
     ledger: Shared,
     acks: i16,
     topic: &'static str,
@@ -106,6 +111,8 @@ impl Client {
         Self {
             rpc,
             open: BTreeMap::new(),
+            client_id: "sim",
+            request_timeout: REQUEST_TIMEOUT,
             nodes,
             random: Random::new(seed),
             ledger,
@@ -115,6 +122,13 @@ impl Client {
             former_topics: Vec::new(),
             leaders: BTreeMap::new(),
         }
+    }
+
+    /// Returns a client with the same configs, and with its own connections and randomness.
+    pub(super) fn fork(&mut self) -> Self {
+        let (rpc, ledger) = (Arc::clone(&self.rpc), Arc::clone(&self.ledger));
+        let new = Self::new(rpc, self.nodes, self.random.number(), ledger, self.acks);
+        Self { client_id: self.client_id, request_timeout: self.request_timeout, ..new }
     }
 
     fn of(self, topic: &'static str) -> Self {
@@ -127,21 +141,31 @@ impl Client {
     }
 
     async fn ask_at<R: Request>(&mut self, node: i32, port: u16, request: &R) -> Option<R::Response> {
-        self.ask_all(node, port, std::slice::from_ref(request)).await.pop()
+        self.ask_all(node, port, std::slice::from_ref(request), None).await.pop()
     }
 
-    /// Sends all requests at once, and returns the responses that arrive before the connection fails.
-    async fn ask_all<R: Request>(&mut self, node: i32, port: u16, requests: &[R]) -> Vec<R::Response> {
+    /// Sends all requests at once, and returns the responses that arrive before the connection fails. The
+    /// default `version` is the highest that the node supports.
+    pub(super) async fn ask_all<R: Request>(
+        &mut self,
+        node: i32,
+        port: u16,
+        requests: &[R],
+        version: Option<i16>,
+    ) -> Vec<R::Response> {
         let mut responses = Vec::new();
         let exchange = async {
             let mut client = match self.open.remove(&(node, port)) {
                 Some(client) => client,
                 None => {
                     let address = NodeAddress { host: format!("node{node}"), port };
-                    NodeClient::connect(&self.rpc, &address, "sim", REQUEST_TIMEOUT).await.ok()?
+                    NodeClient::connect(&self.rpc, &address, self.client_id, self.request_timeout)
+                        .await
+                        .ok()?
                 }
             };
-            requests.iter().try_for_each(|request| client.send(request)).ok()?;
+            let version = version.or(client.version_of(R::KEY))?;
+            requests.iter().try_for_each(|request| client.send_version(request, version)).ok()?;
             while client.in_flight() > 0 {
                 responses.push(client.receive::<R>().await.ok()?);
             }
@@ -153,7 +177,7 @@ impl Client {
         responses
     }
 
-    async fn ask_anybody<R: Request>(&mut self, request: &R) -> Option<R::Response> {
+    pub(super) async fn ask_anybody<R: Request>(&mut self, request: &R) -> Option<R::Response> {
         let node = 1 + self.random.below(i64::from(self.nodes)) as i32;
         let answer = self.ask(node, request).await;
         if answer.is_none() {
@@ -162,7 +186,7 @@ impl Client {
         answer
     }
 
-    async fn pause(&mut self, ms_max: i64) {
+    pub(super) async fn pause(&mut self, ms_max: i64) {
         sleep(Duration::from_millis(1 + self.random.below(ms_max) as u64)).await;
     }
 
@@ -214,11 +238,21 @@ impl Client {
 
     /// Creates a topic, or finds it if another client was first.
     pub async fn create(&mut self, name: &str) {
+        self.create_with(name, PARTITIONS, &[]).await;
+    }
+
+    /// As [`Self::create`], with a partition count and topic configs.
+    pub(super) async fn create_with(&mut self, name: &str, num_partitions: i32, configs: &[(&str, &str)]) {
+        let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
+        };
         loop {
             let topic = CreatableTopic {
                 name: name.into(),
-                num_partitions: PARTITIONS,
+                num_partitions,
                 replication_factor: 3,
+                configs: configs.iter().map(config).collect(),
                 ..Default::default()
             };
             let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 3000, ..Default::default() };
@@ -265,7 +299,7 @@ impl Client {
             // A log accepts any sequence from a new producer, so the first batch must not be overtaken.
             let count = if number == 0 { 1 } else { in_flight };
             let requests: Vec<ProduceRequest> = (number..number + count).map(request).collect();
-            let mut responses = self.ask_all(leader.id, CLIENT_PORT, &requests).await.into_iter();
+            let mut responses = self.ask_all(leader.id, CLIENT_PORT, &requests, None).await.into_iter();
             for _ in 0..count {
                 let outcome = responses.next().and_then(|response| {
                     let partition = response.responses.first()?.partition_responses.first()?;
@@ -369,9 +403,16 @@ impl Client {
     }
 
     async fn coordinator(&mut self, group: &str) -> i32 {
+        self.find_coordinator(GROUP_KEY, group).await
+    }
+
+    pub(super) async fn find_coordinator(&mut self, key_type: i8, key: &str) -> i32 {
         loop {
-            let request =
-                FindCoordinatorRequest { coordinator_keys: vec![Str::from(group)], ..Default::default() };
+            let request = FindCoordinatorRequest {
+                key_type,
+                coordinator_keys: vec![Str::from(key)],
+                ..Default::default()
+            };
             if let Some(answer) = self.ask_anybody(&request).await
                 && let Some(found) = answer.coordinators.first().filter(|found| found.error_code == 0)
             {
@@ -479,7 +520,11 @@ pub fn tasks(
     let (nodes, controllers) = (*layout.brokers.end(), layout.controllers.clone());
     let mut client = || Client::new(Arc::clone(rpc), nodes, random.number(), Arc::clone(ledger), acks);
     let mut tasks: Vec<std::pin::Pin<Box<dyn Future<Output = ()> + Send>>> = Vec::new();
-    if layout.scenario.is_some() {
+    if let Workload::Transactions { .. } = layout.workload {
+        // That workload starts its own clients.
+        return tasks;
+    }
+    if let Workload::Scenario(_) = layout.workload {
         for partition in 0..PARTITIONS {
             // With `log.roll.ms`, this step puts about 80 records in a segment.
             tasks.push(Box::pin(client().produce(partition, IN_FLIGHT_MAX, 100)));

@@ -39,7 +39,7 @@ pub fn inject(world: &mut World) {
             }
         }
         6 | 7 => {
-            let ms = 100 + world.random.below(8000) as u64;
+            let ms = world.duration(100, 8000);
             world.note(format!("host {id} pauses for {ms} ms"));
             world.hosts[id as usize - 1].paused_until = world.now_ms + ms;
         }
@@ -55,12 +55,12 @@ pub fn inject(world: &mut World) {
             }
         }
         10 => {
-            let delay = [3, 30, 150][world.random.below(3) as usize];
+            let delay = [3, 30, 150][world.random.below(3) as usize] / world.speedup;
             world.note(format!("delays to {delay} ms"));
             world.net.set_delay(delay);
         }
         11 => {
-            let skew = world.random.below(20_000) - 10_000;
+            let skew = (world.random.below(20_000) - 10_000) / world.speedup;
             world.note(format!("clock of host {id} goes {skew} ms ahead, from its next start on"));
             world.hosts[id as usize - 1].skew_ms = skew;
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ottla_commit_log::SimDisk;
 use ottla_commit_log::disk::CrashImage;
+use ottla_metadata::features::TRANSACTION_VERSION;
 use ottla_model::{Millis, Uuid};
 use ottla_runtime::clock::{self, Clock};
 use ottla_server::api::RequestHook;
@@ -24,6 +25,7 @@ use super::client::OFFSETS_PARTITIONS;
 use super::net::Net;
 use super::scenario::Scenario;
 use super::tamper::Tamper;
+use super::transactions::{self, TransactionTamper};
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
 use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
@@ -191,8 +193,34 @@ pub struct Layout {
     pub sent_arrives: bool,
     /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
     pub replaces_controllers: bool,
-    /// The script that replaces the random faults and the operator.
-    pub scenario: Option<Scenario>,
+    pub workload: Workload,
+}
+
+/// The clients and faults of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Idempotent producers, consumers, groups and an operator, under random faults.
+    Mixed,
+    /// Pipelining producers, under scripted faults.
+    Scenario(Scenario),
+    /// The clients of [`transactions`], on a cluster that is formatted with this `transaction.version`.
+    Transactions { version: i16 },
+}
+
+impl Workload {
+    /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.
+    pub fn speedup(self) -> i64 {
+        if matches!(self, Self::Transactions { .. }) { 3 } else { 1 }
+    }
+
+    /// Returns the lines that override each node's properties.
+    fn properties(self) -> String {
+        match self {
+            Self::Mixed => String::new(),
+            Self::Scenario(scenario) => scenario.properties().to_owned(),
+            Self::Transactions { .. } => transactions::properties(),
+        }
+    }
 }
 
 impl Layout {
@@ -237,24 +265,17 @@ fn config(id: i32, layout: &Layout) -> ServerConfig {
          metadata.log.max.record.bytes.between.snapshots=20000\n{}{}",
         layout.log_dirs.join(","),
         if layout.synced { "log.flush.interval.messages=1\n" } else { "" },
-        layout.scenario.map_or("", Scenario::properties)
+        layout.workload.properties()
     );
     let properties = Properties::parse("sim", &text).expect("the configs are well-formed");
     ServerConfig::from_properties(&properties).expect("the configs are valid").0
 }
 
-fn format(
-    disk: &SimDisk,
-    config: &ServerConfig,
-    quorum: Quorum,
-    release_version: Option<String>,
-    directory: Uuid,
-) {
+fn format(disk: &SimDisk, config: &ServerConfig, options: FormatOptions, directory: Uuid) {
     // The directory with the metadata log is formatted last; an initial controller's has its id from the quorum.
     let others = config.log_dirs.iter().skip(1).map(|_| second_directory_id(config.node_id.0));
     let mut ids = others.chain([directory]);
-    let options =
-        FormatOptions { cluster_id: CLUSTER.into(), quorum, release_version, ..FormatOptions::default() };
+    let options = FormatOptions { cluster_id: CLUSTER.into(), ..options };
     let next_id = || ids.next().expect("an id for each directory");
     storage::format(disk, config, &options, Millis(BEGIN_MS), next_id)
         .expect("a fresh disk can be formatted");
@@ -268,7 +289,13 @@ impl Host {
             true => Quorum::Initial(layout.controllers.clone().map(initial_controller).collect()),
             false => Quorum::Configured,
         };
-        format(&disk, &config, quorum, layout.release.map(str::to_owned), directory_id(id));
+        let features = match layout.workload {
+            Workload::Transactions { version } => vec![(TRANSACTION_VERSION.to_owned(), version)],
+            _ => Vec::new(),
+        };
+        let release_version = layout.release.map(str::to_owned);
+        let options = FormatOptions { quorum, release_version, features, ..FormatOptions::default() };
+        format(&disk, &config, options, directory_id(id));
         Self {
             id,
             disk,
@@ -293,7 +320,8 @@ impl Host {
     /// [`replaced_directory_id`].
     pub fn replace_disk(&mut self, times: u32) {
         self.disk = SimDisk::new();
-        format(&self.disk, &self.config, Quorum::None, None, replaced_directory_id(self.id, times));
+        let options = FormatOptions { quorum: Quorum::None, ..FormatOptions::default() };
+        format(&self.disk, &self.config, options, replaced_directory_id(self.id, times));
     }
 
     pub fn start(&mut self, now_ms: u64) {
@@ -301,8 +329,11 @@ impl Host {
         driven.skew_ms = self.skew_ms;
         (self.life, self.stopping, self.is_stopping) = Default::default();
         let disk = planted_bug::disk(&self.disk, self.planted_bug);
-        let hook = self.planted_bug.map(|planted_bug| {
-            Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life))) as Arc<dyn RequestHook>
+        let hook = self.planted_bug.map(|planted_bug| -> Arc<dyn RequestHook> {
+            match PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
+                true => Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life))),
+                false => Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life))),
+            }
         });
         let environment = Environment { disk, network: self.net.of(self.id), hook, ..Environment::default() };
         let (config, life) = (self.config.clone(), Arc::clone(&self.life));

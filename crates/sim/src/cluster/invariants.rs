@@ -10,6 +10,16 @@ use ottla_server::node::Node;
 
 use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC, TOPIC};
 use super::host::Host;
+use super::transactions::{COMPACTED_TOPIC, STATE_PARTITIONS, STATE_TOPIC};
+
+/// The topics of all workloads, with their partition counts.
+const TOPICS: [(&str, i32); 5] = [
+    (TOPIC, PARTITIONS),
+    (PASSING_TOPIC, PARTITIONS),
+    (OFFSETS_TOPIC, OFFSETS_PARTITIONS),
+    (STATE_TOPIC, STATE_PARTITIONS),
+    (COMPACTED_TOPIC, 1),
+];
 
 #[derive(Debug, Default)]
 pub struct Invariants {
@@ -37,9 +47,7 @@ impl Invariants {
             self.committed_before.insert(NodeId(host.id), self.committed.clone());
         }
         for (node, image) in &nodes {
-            for (topic, partitions) in
-                [(TOPIC, PARTITIONS), (PASSING_TOPIC, PARTITIONS), (OFFSETS_TOPIC, OFFSETS_PARTITIONS)]
-            {
+            for (topic, partitions) in TOPICS {
                 let Some(id) = image.topics.by_name(topic).map(|topic| topic.id) else { continue };
                 for partition in 0..partitions {
                     self.check_leader(node, (topic, id), partition)?;

@@ -174,7 +174,7 @@ impl Net {
             }
             for (end, way) in connection.ways.iter_mut().enumerate() {
                 let hosts = connection.hosts;
-                if cuts.contains(&(hosts[end], hosts[1 - end])) {
+                if way.sent.is_empty() || cuts.contains(&(hosts[end], hosts[1 - end])) {
                     continue;
                 }
                 while way.sent.front().is_some_and(|(due, _)| *due <= now_ms) {

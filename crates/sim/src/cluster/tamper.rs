@@ -205,11 +205,11 @@ fn nothing_committed(request: &OffsetFetchRequest) -> OffsetFetchResponse {
     OffsetFetchResponse { groups: groups.collect(), ..Default::default() }
 }
 
-fn decode<M: Message>(context: &RequestContext, body: Bytes) -> Option<M> {
+pub(super) fn decode<M: Message>(context: &RequestContext, body: Bytes) -> Option<M> {
     M::decode(&mut Decoder::new(body), context.api_version).ok()
 }
 
-fn replace<M: Message>(
+pub(super) fn replace<M: Message>(
     context: &RequestContext,
     body: Bytes,
     change: impl FnOnce(&mut M),
@@ -221,7 +221,7 @@ fn replace<M: Message>(
     Some(Intervention::Replace(e.finish_bytes().ok()?))
 }
 
-fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Intervention> {
+pub(super) fn answer<M: Message>(context: &RequestContext, response: &M) -> Option<Intervention> {
     let (key, version) = (context.api_key, context.api_version);
     let segments = encode_response(key, version, context.correlation_id, response).ok()?;
     // Without the frame's length.

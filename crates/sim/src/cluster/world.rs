@@ -14,7 +14,7 @@ use ottla_server::node::Node;
 
 use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared, TOPIC, lock};
 use super::faults;
-use super::host::{Driven, Host, Layout};
+use super::host::{Driven, Host, Layout, Workload};
 use super::invariants::Invariants;
 use super::net::Net;
 use super::scenario::Scenario;
@@ -22,11 +22,11 @@ use crate::planted_bug::PlantedBug;
 use crate::random::Random;
 use crate::world::Failure;
 
-const BROKERS: i32 = 3;
+pub(super) const BROKERS: i32 = 3;
 /// The log directory without the metadata log, on hosts that have two.
 const SECOND_DIR: &str = "/data2";
 /// The host that the clients run on.
-const CLIENTS: i32 = 100;
+pub(super) const CLIENTS: i32 = 100;
 /// Before anything goes wrong, mostly.
 const QUIET_MS: u64 = 6_000;
 const INVARIANTS_EVERY_MS: u64 = 10;
@@ -54,13 +54,15 @@ pub struct World {
     pub random: Random,
     pub net: Net,
     pub hosts: Vec<Host>,
-    clients: Driven,
-    ledger: Shared,
+    pub(super) clients: Driven,
+    pub(super) ledger: Shared,
     invariants: Invariants,
     /// For each host: the last image that was checked.
     images: BTreeMap<i32, Offset>,
-    crashes: usize,
+    pub(super) crashes: usize,
     stops: usize,
+    /// The factor by which faults are shortened.
+    pub speedup: i64,
     /// When a host that is down comes back.
     due: Vec<(u64, i32)>,
     /// When a host's power fails.
@@ -81,48 +83,41 @@ pub struct World {
 
 /// Runs one seed for the given simulated time, then heals all faults and audits the result.
 pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<Report, Failure> {
-    simulate(seed, planted_bug, None, |world| world.inject_faults(seconds * 1000))
+    simulate(seed, planted_bug, Workload::Mixed, |world| {
+        world.inject_faults(seconds * 1000)?;
+        world.heal_and_audit()
+    })
 }
 
 /// Runs one seed with the faults of a scenario, then audits the result.
 pub fn run_scenario(seed: u64, scenario: Scenario) -> Result<Report, Failure> {
-    simulate(seed, None, Some(scenario), |world| scenario.play(world))
+    simulate(seed, None, Workload::Scenario(scenario), |world| {
+        scenario.play(world)?;
+        world.heal_and_audit()
+    })
 }
 
-fn simulate(
+/// Builds the world of a seed and runs `script` in it.
+pub(super) fn simulate<R>(
     seed: u64,
     planted_bug: Option<PlantedBug>,
-    scenario: Option<Scenario>,
-    faults: impl FnOnce(&mut World) -> Result<(), String>,
-) -> Result<Report, Failure> {
+    workload: Workload,
+    script: impl FnOnce(&mut World) -> Result<R, String>,
+) -> Result<R, Failure> {
     random::set_for_thread(Some(seed));
-    let mut world = World::new(seed, planted_bug, scenario);
-    let outcome = faults(&mut world).and_then(|()| world.heal_and_audit());
+    let mut world = World::new(seed, planted_bug, workload);
+    let outcome = script(&mut world);
     random::set_for_thread(None);
     ottla_runtime::clock::set_for_thread(None);
-    if let Err(what) = &outcome {
+    outcome.map_err(|what| {
         world.note(what.clone());
         world.describe();
-    }
-    let World { net, ledger, crashes, stops, event_log, .. } = &mut world;
-    let ledger = lock(ledger);
-    match outcome {
-        Ok(()) => Ok(Report {
-            trace: net.trace(),
-            acknowledged: ledger.acknowledgements(),
-            reads: ledger.reads(),
-            topics: ledger.topics(),
-            generations: ledger.generations(),
-            changes: ledger.features() + ledger.voters_changed,
-            crashes: *crashes,
-            stops: *stops,
-        }),
-        Err(what) => Err(Failure { seed, what, event_log: std::mem::take(event_log) }),
-    }
+        Failure { seed, what, event_log: std::mem::take(&mut world.event_log) }
+    })
 }
 
 impl World {
-    fn new(seed: u64, planted_bug: Option<PlantedBug>, scenario: Option<Scenario>) -> Self {
+    fn new(seed: u64, planted_bug: Option<PlantedBug>, workload: Workload) -> Self {
         let mut random = Random::new(seed);
         let net = Net::new(random.number(), 3);
         // A separate random stream, so that the rest of the run does not depend on these choices.
@@ -138,9 +133,14 @@ impl World {
             sent_arrives: apart.chance(500),
             replaces_controllers: apart.chance(500),
             sync_seed: apart.number(),
-            scenario,
+            workload,
         };
-        if scenario.is_some() {
+        if let Workload::Transactions { .. } = workload {
+            // A quorum of one is cheap to simulate, and the other workloads test its elections.
+            layout.controllers = BROKERS + 1..=BROKERS + 1;
+            layout.sync_ms_max /= 10;
+        }
+        if let Workload::Scenario(_) = workload {
             // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
             layout = Layout {
                 controllers: BROKERS + 1..=BROKERS + 1,
@@ -157,7 +157,7 @@ impl World {
             layout.hosts().map(|id| Host::format(id, &layout, &net, planted_bug)).collect();
         let ledger = Shared::default();
         // Only the operator changes the voters.
-        lock(&ledger).all_vote = scenario.is_some();
+        lock(&ledger).all_vote = workload != Workload::Mixed;
         let clients = Driven::new(0, 0, 0);
         let rpc = RpcNetwork::over(net.of(CLIENTS));
         let acks = if planted_bug == Some(PlantedBug::AnswerEarly) { 1 } else { -1 };
@@ -177,6 +177,7 @@ impl World {
             images: BTreeMap::new(),
             crashes,
             stops,
+            speedup: workload.speedup(),
             due,
             power_cuts,
             repairs,
@@ -200,11 +201,21 @@ impl World {
         Ok(())
     }
 
-    fn heal_and_audit(&mut self) -> Result<(), String> {
+    /// Returns a random duration of a fault in milliseconds: `min + 0..spread`, divided by the speedup.
+    pub fn duration(&mut self, min: i64, spread: i64) -> u64 {
+        ((min + self.random.below(spread)) / self.speedup) as u64
+    }
+
+    /// Ends the faults of the network and all pauses. Hosts and disks recover on their own schedule.
+    pub(super) fn heal(&mut self) {
         self.note("all faults are healed".to_owned());
         self.net.heal();
         self.net.set_delay(3);
         self.hosts.iter_mut().for_each(|host| host.paused_until = 0);
+    }
+
+    fn heal_and_audit(&mut self) -> Result<Report, String> {
+        self.heal();
         lock(&self.ledger).winds_down = true;
         let until = self.now_ms + RECOVERY_MS;
         let progress = lock(&self.ledger).acknowledgements();
@@ -226,7 +237,18 @@ impl World {
         if lock(&self.ledger).acknowledgements() <= progress + 20 {
             return Err(format!("nothing is acknowledged {RECOVERY_MS} ms after everything healed"));
         }
-        self.audit()
+        self.audit()?;
+        let ledger = lock(&self.ledger);
+        Ok(Report {
+            trace: self.net.trace(),
+            acknowledged: ledger.acknowledgements(),
+            reads: ledger.reads(),
+            topics: ledger.topics(),
+            generations: ledger.generations(),
+            changes: ledger.features() + ledger.voters_changed,
+            crashes: self.crashes,
+            stops: self.stops,
+        })
     }
 
     /// A millisecond.
@@ -363,7 +385,7 @@ impl World {
     }
 
     fn comes_back(&mut self, id: i32, ms_max: i64) {
-        let at = self.now_ms + 50 + self.random.below(ms_max) as u64;
+        let at = self.now_ms + self.duration(50, ms_max);
         self.due.push((at, id));
     }
 
@@ -381,7 +403,7 @@ impl World {
 
     /// Leaves a host's disk only a few free bytes, for some seconds.
     pub fn fill_disk(&mut self, id: i32) {
-        let (left, ms) = (self.random.below(2000) as u64, 500 + self.random.below(9000) as u64);
+        let (left, ms) = (self.random.below(2000) as u64, self.duration(500, 9000));
         let host = &self.hosts[id as usize - 1];
         if !host.disk_is_broken {
             host.disk.inject(SimFault::Full(host.disk.used_bytes() + left));
@@ -400,7 +422,7 @@ impl World {
     }
 
     fn is_repaired(&mut self, id: i32) {
-        let at = self.now_ms + 500 + self.random.below(9000) as u64;
+        let at = self.now_ms + self.duration(500, 9000);
         self.repairs.push((at, id));
     }
 
@@ -408,12 +430,12 @@ impl World {
     pub fn lose_last_in_sync(&mut self, id: i32) {
         self.note(format!("all brokers but {id} pause, and it will lose its power"));
         for other in (1..=BROKERS).filter(|other| *other != id) {
-            let ms = 3_500 + self.random.below(4_000) as u64;
+            let ms = self.duration(3_500, 4_000);
             self.hosts[other as usize - 1].paused_until = self.now_ms + ms;
         }
         // No other host may lose data until then.
         self.lost_power = Some(id);
-        let at = self.now_ms + 2_000 + self.random.below(2_000) as u64;
+        let at = self.now_ms + self.duration(2_000, 2_000);
         self.power_cuts.push((at, id));
     }
 

@@ -7,7 +7,7 @@ fn clean(seed: u64, seconds: u64) -> Report {
     passed(run(seed, seconds, None))
 }
 
-fn passed(outcome: Result<Report, Failure>) -> Report {
+pub fn passed<R>(outcome: Result<R, Failure>) -> R {
     outcome.unwrap_or_else(|failure| {
         failure.event_log.iter().for_each(|line| println!("{line}"));
         panic!("seed {}: {}", failure.seed, failure.what)

@@ -42,7 +42,7 @@ impl Client {
                 _ if winds_down => {
                     for partition in 0..PARTITIONS {
                         let replicas = (1..=self.nodes).collect();
-                        self.reassign(partition, replicas).await;
+                        self.reassign(TOPIC, partition, replicas).await;
                     }
                     if let Some(id) = without_vote {
                         self.give_vote(id).await;
@@ -54,12 +54,12 @@ impl Client {
                     });
                     lock(&self.ledger).all_vote = all_vote;
                 }
-                0 => self.elect(partition).await,
+                0 => self.elect(TOPIC, partition).await,
                 1 | 2 => {
                     let first = self.random.below(i64::from(self.nodes)) as i32;
                     let count = self.nodes - self.random.below(2) as i32;
                     let replicas = (0..count).map(|next| 1 + (first + next) % self.nodes).collect();
-                    self.reassign(partition, replicas).await;
+                    self.reassign(TOPIC, partition, replicas).await;
                 }
                 3 | 4 => self.create(PASSING_TOPIC).await,
                 5 => self.delete(PASSING_TOPIC).await,
@@ -67,7 +67,9 @@ impl Client {
                     let level = MetadataVersion::LATEST.0 - self.random.below(LEVELS) as i16;
                     self.upgrade(METADATA_VERSION, level).await;
                 }
-                7 => self.upgrade(KRAFT_VERSION, 1).await,
+                7 => {
+                    self.upgrade(KRAFT_VERSION, 1).await;
+                }
                 _ => match without_vote {
                     None => {
                         let id = self.random.below(i64::from(controllers.end() - controllers.start() + 1));
@@ -88,8 +90,8 @@ impl Client {
         }
     }
 
-    /// Raises a feature, if that is possible.
-    async fn upgrade(&mut self, feature: &str, level: i16) {
+    /// Raises a feature, if that is possible. Returns whether the upgrade was acknowledged.
+    pub async fn upgrade(&mut self, feature: &str, level: i16) -> bool {
         let update = FeatureUpdateKey {
             feature: feature.into(),
             max_version_level: level,
@@ -106,7 +108,9 @@ impl Client {
             && answer.results.iter().all(|result| result.error_code == 0)
         {
             lock(&self.ledger).raised(feature, level);
+            return true;
         }
+        false
     }
 
     /// Of the disk that a controller has now.
@@ -174,8 +178,8 @@ impl Client {
     }
 
     /// Requests a preferred leader election for a partition.
-    async fn elect(&mut self, partition: i32) {
-        let asked = TopicPartitions { topic: TOPIC.into(), partitions: vec![partition] };
+    pub async fn elect(&mut self, topic: &str, partition: i32) {
+        let asked = TopicPartitions { topic: topic.into(), partitions: vec![partition] };
         let request = ElectLeadersRequest {
             election_type: 0,
             topic_partitions: Some(vec![asked]),
@@ -184,9 +188,9 @@ impl Client {
         self.ask_anybody(&request).await;
     }
 
-    async fn reassign(&mut self, partition: i32, replicas: Vec<i32>) {
+    pub async fn reassign(&mut self, topic: &str, partition: i32, replicas: Vec<i32>) {
         let partition = ReassignablePartition { partition_index: partition, replicas: Some(replicas) };
-        let topic = ReassignableTopic { name: TOPIC.into(), partitions: vec![partition] };
+        let topic = ReassignableTopic { name: topic.into(), partitions: vec![partition] };
         let request = AlterPartitionReassignmentsRequest {
             timeout_ms: TIMEOUT_MS,
             topics: vec![topic],
@@ -196,7 +200,7 @@ impl Client {
     }
 
     /// Deletes a topic, until it is gone.
-    async fn delete(&mut self, name: &str) {
+    pub async fn delete(&mut self, name: &str) {
         loop {
             let topic = DeleteTopicState { name: Some(name.into()), ..Default::default() };
             let request =

@@ -1,0 +1,271 @@
+//! The state that the clients share, and one client's connections with routing and retries.
+//!
+//! All clients share one table of leaders, in which a leader epoch never decreases, and they find coordinators there
+//! too. A deposed coordinator responds from memory, as Apache Kafka's does. A client that returned to it after using
+//! its successor could receive a stale result that is no violation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use ottla_coordinator::partition_for;
+use ottla_model::{ErrorCode, Uuid};
+use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use ottla_protocol::{ApiKey, Request, Str};
+use tokio::task::JoinHandle;
+
+use super::counts::Event;
+use super::history::History;
+use super::{Partition, STATE_PARTITIONS, STATE_TOPIC};
+use crate::cluster::client::{Client, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
+use crate::cluster::host::CLIENT_PORT;
+
+/// How often a request is sent before the client gives up.
+pub const ATTEMPTS_MAX: usize = 12;
+const BACKOFF_MS_MAX: i64 = 200;
+/// The backoff while the previous transaction completes.
+const CONCURRENT_BACKOFF_MS_MAX: i64 = 30;
+const LATE_MS_MAX: i64 = 300;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    #[default]
+    Faults,
+    /// The faults have ended, and the operator changes nothing more.
+    Healed,
+    /// The clients finish their current work and exit.
+    Stopping,
+}
+
+#[derive(Debug, Default)]
+pub struct State {
+    pub history: History,
+    pub phase: Phase,
+    /// The highest `transaction.version` that is known to be finalized.
+    pub version: i16,
+    /// Whether the deletion of the passing topic has been acknowledged.
+    pub is_passing_deleted: bool,
+    /// The transactional ids that have been initialized.
+    pub transactional_ids: Vec<Str>,
+    /// The number of transactions that have sent an EndTxn request.
+    pub end_requests: usize,
+    /// The number of client tasks that have not exited.
+    pub running: usize,
+    /// The condition that the final audit is waiting to end.
+    pub unsettled: Option<String>,
+    leaders: BTreeMap<Partition, Leader>,
+    topic_ids: BTreeMap<&'static str, Uuid>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Leader {
+    /// The broker id, which is not positive if the leader is unknown.
+    pub node: i32,
+    pub epoch: i32,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Shared(Arc<Mutex<State>>);
+
+impl Shared {
+    pub fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+}
+
+/// A transaction protocol, which the versions of a producer's requests select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// The original protocol without the errors PRODUCER_FENCED in EndTxn and TRANSACTION_ABORTABLE.
+    Oldest,
+    /// The original protocol in its last versions.
+    Original,
+    /// Version 2 (KIP-890).
+    Version2,
+}
+
+impl Protocol {
+    /// Returns the version of a request, or `None` for the highest.
+    fn version(self, key: ApiKey) -> Option<i16> {
+        let (oldest, original) = match key {
+            ApiKey::Produce => (10, 11),
+            ApiKey::AddPartitionsToTxn => (0, 3),
+            ApiKey::AddOffsetsToTxn => (0, 4),
+            ApiKey::TxnOffsetCommit => (3, 4),
+            ApiKey::EndTxn => (1, 4),
+            _ => return None,
+        };
+        match self {
+            Self::Oldest => Some(oldest),
+            Self::Original => Some(original),
+            Self::Version2 => None,
+        }
+    }
+}
+
+pub struct Session {
+    pub client: Client,
+    pub shared: Shared,
+    pub protocol: Protocol,
+    /// The API keys of requests that had no response or were sent late, and so may still be handled.
+    strays: BTreeSet<ApiKey>,
+}
+
+impl Session {
+    pub fn new(client: Client, version: i16) -> Self {
+        let shared = Shared::default();
+        shared.lock().version = version;
+        Self { client, shared, protocol: Protocol::Version2, strays: BTreeSet::new() }
+    }
+
+    /// Returns a session with its own connections.
+    pub fn fork(&mut self) -> Self {
+        let (client, shared) = (self.client.fork(), self.shared.clone());
+        Self { client, shared, protocol: self.protocol, strays: BTreeSet::new() }
+    }
+
+    /// Runs a client task with a fork of this session.
+    pub fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        task: impl FnOnce(Self) -> F,
+    ) -> JoinHandle<()> {
+        let (shared, task) = (self.shared.clone(), task(self.fork()));
+        shared.lock().running += 1;
+        tokio::spawn(async move {
+            task.await;
+            shared.lock().running -= 1;
+        })
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.shared.lock()
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.state().phase
+    }
+
+    pub fn chance(&mut self, per_thousand: i64) -> bool {
+        self.client.random.chance(per_thousand)
+    }
+
+    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.client.random.below(choices.len() as i64) as usize]
+    }
+
+    pub fn leader(&self, partition: Partition) -> Leader {
+        self.state().leaders.get(&partition).copied().unwrap_or_default()
+    }
+
+    pub fn topic_id(&self, topic: &str) -> Uuid {
+        self.state().topic_ids.get(topic).copied().unwrap_or(Uuid::ZERO)
+    }
+
+    /// Returns whether a request of this API may arrive late, among those since [`Self::forget_strays`].
+    pub fn has_stray(&self, key: ApiKey) -> bool {
+        self.strays.contains(&key)
+    }
+
+    pub fn forget_strays(&mut self) {
+        self.strays.clear();
+    }
+
+    /// Updates the leaders of a topic from a random broker's metadata.
+    pub async fn refresh(&mut self, name: &'static str) {
+        let topics = Some(vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }]);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let Some(response) = self.client.ask_anybody(&request).await else { return };
+        let mut state = self.state();
+        for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
+            state.topic_ids.insert(name, topic.topic_id);
+            for partition in &topic.partitions {
+                let known = state.leaders.entry(Partition::new(name, partition.partition_index)).or_default();
+                if partition.leader_epoch >= known.epoch {
+                    *known = Leader { node: partition.leader_id, epoch: partition.leader_epoch };
+                }
+            }
+        }
+    }
+
+    /// Sends pipelined requests to the leader of `to`, and returns the responses that arrive.
+    pub async fn send<R: Request>(&mut self, to: Partition, requests: &[R]) -> Vec<R::Response> {
+        let node = self.leader(to).node;
+        if node <= 0 {
+            return Vec::new();
+        }
+        let responses = self.client.ask_all(node, CLIENT_PORT, requests, self.protocol.version(R::KEY)).await;
+        if responses.len() < requests.len() {
+            self.strays.insert(R::KEY);
+        }
+        responses
+    }
+
+    /// Sends a request after a random delay on a connection of its own, and ignores the response.
+    pub fn send_late<R: Request>(&mut self, to: Partition, request: R) {
+        self.strays.insert(R::KEY);
+        self.state().history.count(Event::LateRequest);
+        self.spawn(|mut session| async move {
+            session.client.pause(LATE_MS_MAX).await;
+            session.send(to, &[request]).await;
+        });
+    }
+
+    /// Sends a request to the leader of `to` until it succeeds, fails with an error that is not retriable, or has been
+    /// sent [`ATTEMPTS_MAX`] times. `code_of` extracts the error code from a response.
+    pub async fn call<R: Request>(
+        &mut self,
+        to: Partition,
+        request: &R,
+        code_of: fn(&R::Response) -> i16,
+    ) -> Result<R::Response, ErrorCode> {
+        let mut error = ErrorCode::NetworkException;
+        for _ in 0..ATTEMPTS_MAX {
+            error = match self.send(to, std::slice::from_ref(request)).await.pop() {
+                Some(response) if code_of(&response) == 0 => return Ok(response),
+                Some(response) => error_code(code_of(&response)),
+                None => ErrorCode::NetworkException,
+            };
+            if !error.is_retriable() {
+                break;
+            }
+            self.back_off(to, error).await;
+        }
+        Err(error)
+    }
+
+    /// Waits after a retriable error, and looks up the leader again.
+    pub async fn back_off(&mut self, to: Partition, error: ErrorCode) {
+        if error == ErrorCode::ConcurrentTransactions && self.chance(800) {
+            return self.client.pause(CONCURRENT_BACKOFF_MS_MAX).await;
+        }
+        let leader = self.leader(to);
+        self.client.pause(BACKOFF_MS_MAX).await;
+        if self.leader(to) == leader {
+            self.refresh(to.topic).await;
+        }
+    }
+}
+
+pub fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// Returns the long-lived transactional id of a slot.
+pub fn transactional_id(slot: usize) -> Str {
+    format!("producer-{slot}").into()
+}
+
+/// Returns the partition whose leader coordinates a transactional id.
+pub fn transaction_coordinator(id: &str) -> Partition {
+    Partition::new(STATE_TOPIC, partition_for(id, STATE_PARTITIONS))
+}
+
+/// Returns the partition whose leader coordinates a group.
+pub fn group_coordinator(group: &str) -> Partition {
+    Partition::new(OFFSETS_TOPIC, partition_for(group, OFFSETS_PARTITIONS))
+}
+
+/// Returns the group and the partition for which the producers of a slot commit offsets. Slots share groups, so that a
+/// group has pending offsets of several producers.
+pub fn offset_key(slot: usize) -> (&'static str, i32) {
+    (["group-0", "group-1"][slot % 2], slot as i32 / 2)
+}

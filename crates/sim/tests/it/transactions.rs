@@ -1,0 +1,28 @@
+//! Fixed seeds of the workload of transactions.
+
+use ottla_sim::cluster::transactions::{Event, run};
+
+use crate::cluster::passed;
+
+/// Seed 0 starts at `transaction.version` 0 and is upgraded to 2.
+#[test]
+fn transactions_are_atomic_and_repeatable_under_faults_and_an_upgrade() {
+    let first = passed(run(0, 15, None));
+    for event in [
+        Event::OriginalCommit,
+        Event::Version2Commit,
+        Event::Abort,
+        Event::Abandoned,
+        Event::Fenced,
+        Event::Exhausted,
+        Event::LateRequest,
+        Event::CommittedRecordRead,
+        Event::AbortedRecordSkipped,
+        Event::CompactedRecord,
+        Event::StableOffset,
+        Event::Crash,
+    ] {
+        assert!(first.counts.get(event) > 0, "the run has no {event:?}: {}", first.counts);
+    }
+    assert_eq!(passed(run(0, 15, None)), first);
+}
