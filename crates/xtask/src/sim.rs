@@ -23,7 +23,12 @@ pub fn run(args: &Args) -> Result<()> {
 pub fn run_fresh_seeds() -> Result<()> {
     command::run(&mut cargo("build --quiet --workspace --tests --bin ottla-sim"))?;
     let first = RandomState::new().hash_one(()) % 1_000_000_000;
-    for selection in ["--world=quorum --seeds=60", "--world=cluster --seeds=4 --seconds=60"] {
+    let selections = [
+        "--world=quorum --seeds=60",
+        "--world=cluster --seeds=4 --seconds=60",
+        "--world=transactions --seeds=6 --seconds=20",
+    ];
+    for selection in selections {
         let arguments = format!("{selection} --from={first}");
         let replay = format!("replay with `cargo xtask sim {arguments}`");
         println!("fresh simulator seeds from {first}: {replay}");
