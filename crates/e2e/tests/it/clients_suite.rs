@@ -41,7 +41,8 @@ pub const TESTS: &[Named] = &[
     ("handover_ottla", || rebalances::handover(&*world::under_test()?)),
     ("absence_apache", || rebalances::absence(&*world::reference()?)),
     ("absence_ottla", || rebalances::absence(&*world::under_test()?)),
-    ("aborted_transactions", aborted_transactions),
+    ("aborted_transactions_apache", || aborted_transactions(Implementation::Apache)),
+    ("aborted_transactions_ottla", || aborted_transactions(Implementation::under_test())),
     ("reset_policies_apache", || reset_policies(&*world::reference()?)),
     ("reset_policies_ottla", || reset_policies(&*world::under_test()?)),
     ("rejections_apache", || rejections(Implementation::Apache)),
@@ -205,10 +206,10 @@ fn partitioners(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// Transactions that kafka-clients made are read as they should be, from Apache Kafka and, as Ottla cannot take them
-/// yet, from its directory that Ottla took over.
-fn aborted_transactions() -> Result<()> {
-    let mut node = Node::start(Implementation::Apache, "")?;
+/// The client reads the transactions of kafka-clients correctly, from the broker that wrote them and after Ottla has
+/// started on its directory.
+fn aborted_transactions(writer: Implementation) -> Result<()> {
+    let mut node = Node::start(writer, "")?;
     topic(&node, "suite-tx", 1)?;
     java(&["transactions", &node.bootstrap(), "suite-tx"])?;
     let admin = Admin::new(&ClientConfig::new(&node.bootstrap()))?;
@@ -226,8 +227,8 @@ fn aborted_transactions() -> Result<()> {
     let listed: Vec<_> =
         listed.iter().map(|listed| (&*listed.transactional_id, listed.producer_id.0)).collect();
     ensure!(listed == [("suite-tx", transaction.producer_id)], "{listed:?}, but {transaction:?}");
-    for implementation in [Implementation::Apache, Implementation::under_test()] {
-        if node.implementation() != implementation {
+    for (start, implementation) in [writer, Implementation::under_test()].into_iter().enumerate() {
+        if start > 0 {
             node.stop()?;
             node.launch_as(implementation)?;
         }

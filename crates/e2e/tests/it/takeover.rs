@@ -42,7 +42,7 @@ broker.heartbeat.interval.ms=500";
 
 /// How a node is made to end.
 #[derive(Clone, Copy, Eq, PartialEq)]
-enum End {
+pub enum End {
     Stop,
     Kill,
 }
@@ -54,9 +54,7 @@ fn takeover(implementations: [Implementation; 3], end: End) -> Result<()> {
     let mut node = Node::formatted(implementations[0], PROPERTIES, release)?;
     node.launch()?;
     estate(&node, end, "write", 0)?;
-    if implementations[0] != Implementation::Ottla {
-        estate(&node, end, "transact", 0)?;
-    }
+    estate(&node, end, "transact", 0)?;
     configure(&node)?;
     let before = description(&node)?;
     let mut load = Load::start(&node, &implementations, "takeover")?;
