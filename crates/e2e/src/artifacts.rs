@@ -57,7 +57,22 @@ pub fn ottla_binary() -> Result<PathBuf> {
 
 /// Returns a class path with the jars of the reference broker (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1).
 pub fn jars(profile: &str) -> Result<String> {
-    let pom = crate_dir().join("apache/pom.xml");
+    maven_jars("apache/pom.xml", profile)
+}
+
+/// Returns a class path with kafka-clients and the API of Kafka Streams.
+pub fn client_api_jars() -> Result<String> {
+    maven_jars("clients/transactions/pom.xml", "client-apis")
+}
+
+/// Returns a class path that runs Kafka Streams (`streams`, 4.4.0) or Kafka Connect (`connect`, 4.3.1).
+pub fn framework_jars(profile: &str) -> Result<String> {
+    tier::require(Need::Frameworks)?;
+    maven_jars("clients/transactions/pom.xml", profile)
+}
+
+fn maven_jars(pom: &str, profile: &str) -> Result<String> {
+    let pom = crate_dir().join(pom);
     let dir = made(profile, &[&pom], |dir| {
         run(Command::new("mvn")
             .args(["-q", "-B", "-f"])
@@ -70,10 +85,19 @@ pub fn jars(profile: &str) -> Result<String> {
 
 /// Returns the classes of `clients/java`, compiled against the reference broker's jars.
 pub fn java_classes() -> Result<PathBuf> {
-    let sources = sorted(&crate_dir().join("clients/java"), "java")?;
-    let path = jars("broker")?;
-    made("java", &sources.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
-        run(Command::new("javac").args(["-nowarn", "-cp", &path, "-d"]).arg(dir).args(&sources))
+    compile_java("java", &jars("broker")?, &["-nowarn"])
+}
+
+/// Returns the classes of `clients/transactions`. Any lint warning fails their compilation.
+pub fn transactional_classes() -> Result<PathBuf> {
+    compile_java("transactions", &client_api_jars()?, &["-Xlint:all", "-Werror"])
+}
+
+/// Compiles the Java files in the directory of `clients` with this name.
+fn compile_java(name: &str, class_path: &str, options: &[&str]) -> Result<PathBuf> {
+    let sources = sorted(&crate_dir().join("clients").join(name), "java")?;
+    made(name, &sources.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
+        run(Command::new("javac").args(options).args(["-cp", class_path, "-d"]).arg(dir).args(&sources))
     })
 }
 

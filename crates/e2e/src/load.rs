@@ -215,18 +215,10 @@ impl Load {
         }
         let acknowledged = sent.len() + repeated.len();
         ensure!(acknowledged as i64 == count, "{count} records were sent and {acknowledged} acknowledged");
-        let mut python = process::bound(&artifacts::python()?.display().to_string());
-        python
-            .arg(artifacts::crate_dir().join("clients/python/audit.py"))
-            .args([&self.bootstrap, &self.topic]);
-        let output = process::output(python, Duration::from_secs(90))?;
-        ensure!(output.status.success(), "audit failed: {}", String::from_utf8_lossy(&output.stderr));
         let acknowledged_at: HashMap<_, _> =
             sent.iter().map(|((partition, offset), number)| ((*number, *partition), *offset)).collect();
         let (mut found, mut last, mut resent) = (HashMap::new(), HashMap::new(), BTreeSet::new());
-        for line in String::from_utf8_lossy(&output.stdout).lines() {
-            let (_, partition, offset, _, value): (String, i64, i64, String, String) =
-                serde_json::from_str(line).with_context(|| format!("parse {line}"))?;
+        for (partition, offset, value) in read_committed(&self.bootstrap, &self.topic)? {
             let number: i64 = value.parse().context("a record value is not a number")?;
             if sent.get(&(partition, offset)) != Some(&number) && repeated.get(&number) != Some(&partition) {
                 let stray = format!("{number} at {partition}@{offset} was never acknowledged there");
@@ -281,6 +273,20 @@ impl Drop for Load {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Returns the partition, offset and value of every committed record of a topic, as librdkafka reads them.
+pub fn read_committed(bootstrap: &str, topic: &str) -> Result<Vec<(i64, i64, String)>> {
+    let mut python = process::bound(&artifacts::python()?.display().to_string());
+    python.arg(artifacts::crate_dir().join("clients/python/audit.py")).args([bootstrap, topic]);
+    let output = process::output(python, Duration::from_secs(90))?;
+    ensure!(output.status.success(), "audit failed: {}", String::from_utf8_lossy(&output.stderr));
+    let parse = |line: &str| {
+        let (_, partition, offset, _, value): (String, i64, i64, Option<String>, String) =
+            serde_json::from_str(line).with_context(|| format!("parse {line}"))?;
+        Ok((partition, offset, value))
+    };
+    String::from_utf8_lossy(&output.stdout).lines().map(parse).collect()
 }
 
 /// Committed offsets of a group, by OffsetFetch version 1 from its coordinator, whichever node that is by now.

@@ -372,12 +372,17 @@ impl Node {
 
     /// Stops the process where it is (SIGSTOP), as a long pause of the machine would.
     pub fn pause(&self) -> Result<()> {
-        process::signal(self.child.as_ref().context("the node is not running")?.id(), Signal::STOP)
+        process::signal(self.pid()?, Signal::STOP)
     }
 
     /// Resumes a paused process.
     pub fn resume(&self) -> Result<()> {
-        process::signal(self.child.as_ref().context("the node is not running")?.id(), Signal::CONT)
+        process::signal(self.pid()?, Signal::CONT)
+    }
+
+    /// Returns the id of the running process.
+    pub fn pid(&self) -> Result<u32> {
+        Ok(self.child.as_ref().context("the node is not running")?.id())
     }
 
     /// Whether there is a process; one that has ended by itself counts as stopped from then on.
@@ -517,7 +522,7 @@ fn loaded_classes(implementation: Implementation) -> Result<PathBuf> {
 }
 
 /// Ports that were free a moment ago; bound together so that they differ.
-pub(crate) fn free_ports<const N: usize>() -> Result<[SocketAddr; N]> {
+pub fn free_ports<const N: usize>() -> Result<[SocketAddr; N]> {
     let mut held = Vec::new();
     for _ in 0..N {
         held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a free port")?);

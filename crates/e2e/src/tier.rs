@@ -18,6 +18,8 @@ pub enum Need {
     LibrdkafkaBuild,
     /// An optimised node, for a test of its CPU time.
     ReleaseBuild,
+    /// The jars of Kafka Streams and Kafka Connect, which are a large download.
+    Frameworks,
 }
 
 impl fmt::Display for Need {
@@ -27,6 +29,7 @@ impl fmt::Display for Need {
             Need::Root => "root",
             Need::LibrdkafkaBuild => "a build of librdkafka",
             Need::ReleaseBuild => "a release build",
+            Need::Frameworks => "Kafka Streams and Kafka Connect",
         })
     }
 }

@@ -24,6 +24,7 @@ mod rollback;
 mod scripts;
 mod takeover;
 mod tools;
+mod transactions;
 mod wrappers;
 
 use std::process::ExitCode;
@@ -58,6 +59,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("disks", disks::TESTS),
     ("failures", failures::TESTS),
     ("mixed", mixed::TESTS),
+    ("transactions", transactions::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),
@@ -93,6 +95,12 @@ fn tests() -> impl Iterator<Item = (String, Test)> {
 }
 
 fn main() -> ExitCode {
+    if let [_, option, bootstrap] = &std::env::args().collect::<Vec<_>>()[..]
+        && option == transactions::ottla_worker::OPTION
+    {
+        transactions::ottla_worker::serve(bootstrap);
+        return ExitCode::SUCCESS;
+    }
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
     let is_unfiltered = arguments.filter.is_none() && arguments.skip.is_empty() && !arguments.list;

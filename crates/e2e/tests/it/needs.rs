@@ -1,6 +1,6 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
-use ottla_e2e::tier::Need::{self, ApacheKafka, LibrdkafkaBuild, ReleaseBuild, Root};
+use ottla_e2e::tier::Need::{self, ApacheKafka, Frameworks, LibrdkafkaBuild, ReleaseBuild, Root};
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
 pub const NEEDS: &[(&str, Need)] = &[
@@ -15,7 +15,6 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("clients::node_rdkafka", LibrdkafkaBuild),
     ("clients::librdkafka_rust", LibrdkafkaBuild),
     ("clients_suite::*_apache", ApacheKafka),
-    ("clients_suite::aborted_transactions", ApacheKafka),
     ("clients_suite::same_rack_*", Root),
     ("clients_suite::kills_*", Root),
     ("clients_suite::cuts_*", Root),
@@ -29,6 +28,12 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("failures::unclean_election", ApacheKafka),
     ("mixed::*", ApacheKafka),
     ("mixed::*", Root),
+    ("transactions::*_apache", ApacheKafka),
+    ("transactions::chain_under_kills", Root),
+    ("transactions::takeover_*", ApacheKafka),
+    ("transactions::mixed_cluster", ApacheKafka),
+    ("transactions::mixed_cluster", Root),
+    ("transactions::kafka_*", Frameworks),
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),

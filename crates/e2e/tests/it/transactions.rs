@@ -1,0 +1,88 @@
+//! Transactions with real clients and applications: under kills, across a takeover, and in a mixed cluster.
+
+mod chain;
+mod endings;
+mod feeder;
+mod frameworks;
+mod migration;
+mod observer;
+pub mod ottla_worker;
+mod program;
+mod stage;
+mod worker;
+
+use anyhow::{Context, Result, ensure};
+use ottla_client::admin::{FeatureUpdate, UpgradeType};
+use ottla_e2e::node::{Implementation, Node};
+use ottla_e2e::{tier, wire};
+
+use self::endings::{Ending, Round};
+use self::observer::{Observer, TRANSACTION_VERSION};
+use self::stage::Stage;
+use self::worker::{Library, Worker};
+use crate::Named;
+use crate::takeover::End;
+
+pub const TESTS: &[Named] = &[
+    ("java", || single_node(Implementation::under_test(), Library::Java)),
+    ("librdkafka", || single_node(Implementation::under_test(), Library::Librdkafka)),
+    ("ottla_client_on_apache", || single_node(Implementation::Apache, Library::Ottla)),
+    ("chain_under_kills", chain::run),
+    ("takeover_after_clean_stop", || {
+        migration::takeover(Implementation::Apache, Implementation::under_test(), End::Stop)
+    }),
+    ("takeover_after_kill", || {
+        migration::takeover(Implementation::under_test(), Implementation::Apache, End::Kill)
+    }),
+    ("mixed_cluster", migration::mixed_cluster),
+    ("kafka_streams", frameworks::streams),
+    ("kafka_connect", frameworks::connect),
+];
+
+/// Small internal topics, prompt transaction timeouts, and leaders that move only when a test moves them.
+const PROPERTIES: &str = "offsets.topic.num.partitions=3
+transaction.state.log.num.partitions=3
+transaction.abort.timed.out.transaction.cleanup.interval.ms=500
+broker.heartbeat.interval.ms=500
+auto.leader.rebalance.enable=false
+";
+
+/// A client commits, aborts and is fenced, in the full tier at every `transaction.version`. Then it runs a
+/// consume-transform-produce loop.
+fn single_node(implementation: Implementation, library: Library) -> Result<()> {
+    let node = Node::start(implementation, PROPERTIES)?;
+    let observer = Observer::new(&node.bootstrap())?;
+    let mut workers = [Worker::start(library, &node.bootstrap())?];
+    let levels: &[i16] = if tier::is_full() { &[2, 1, 0] } else { &[2] };
+    for &level in levels {
+        let update =
+            FeatureUpdate { feature: TRANSACTION_VERSION.into(), level, upgrade: UpgradeType::SafeDowngrade };
+        observer.admin.update_features(&[update], false)?;
+        wire::await_applied(&node.bootstrap())?;
+        let endings = [Ending::Commit, Ending::Abort, Ending::Fence];
+        Round::open(&format!("level{level}"), &observer, &mut workers, &endings, &[&[1], &[1]])
+            .and_then(|round| round.finish(&observer, &mut workers))
+            .with_context(|| {
+                format!("at {TRANSACTION_VERSION} {level}; the node's log:\n{}", node.log_tail())
+            })?;
+    }
+    let [worker] = workers;
+    transform(&observer, worker).with_context(|| format!("the node's log:\n{}", node.log_tail()))
+}
+
+/// Runs one stage without faults until it has both committed and aborted.
+fn transform(observer: &Observer, worker: Worker) -> Result<()> {
+    observer.create_topics(&["input", worker.library().name()], &[&[1], &[1]])?;
+    let mut stage = Stage::new(worker, "input")?;
+    let mut feed = feeder::to_topic(observer, "input", 2, |number| number.to_string())?;
+    let mut fed = 0;
+    while stage.commits() < 3 || stage.aborts() == 0 {
+        ensure!(fed < 1000, "no abort was chosen: {stage}");
+        feed(fed..fed + 4)?;
+        fed += 4;
+        stage.run_until_committed(fed)?;
+    }
+    ensure!(stage.errors().is_empty(), "calls failed without a fault: {:?}", stage.errors());
+    observer.await_no_open_transaction()?;
+    stage.audit(observer.bootstrap())
+}
