@@ -46,6 +46,7 @@ const fn part(
 pub const PARTS: &[Part] = &[
     part("format", Tiers::Both, &[&[Probe("rustfmt", "cargo fmt --version")]], format),
     part("shellcheck", Tiers::Both, &[&[Program("shellcheck")]], shellcheck),
+    part("ruff", Tiers::Both, &[&[Program("ruff")]], ruff),
     part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
     part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
     // The README's test command.
@@ -90,6 +91,17 @@ fn eight_threads() -> Result<()> {
 
 fn shellcheck() -> Result<()> {
     run(Command::new("shellcheck").arg(".ci/run").current_dir(command::root()))
+}
+
+fn ruff() -> Result<()> {
+    for check in [&["check"][..], &["format", "--check"]] {
+        let mut ruff = Command::new("ruff");
+        run(ruff
+            .args(check)
+            .args(["--no-cache", "crates/e2e/clients/transactions"])
+            .current_dir(command::root()))?;
+    }
+    Ok(())
 }
 
 fn deny() -> Result<()> {
