@@ -13,7 +13,7 @@ use ottla_e2e::{load, process};
 use rustix::process::Signal;
 
 use super::observer::eventually;
-use super::worker::Worker;
+use super::worker::{Library, Worker};
 
 /// Long enough that no fault makes a transaction time out. A fenced producer therefore fails the test.
 const TRANSACTION_TIMEOUT_MS: u32 = 120_000;
@@ -119,15 +119,18 @@ impl Stage {
             self.worker.call(&format!("init {producer} {producer} {ABANDONED_TIMEOUT_MS}"))?;
         }
         let mut commands = vec![(format!("send {producer} {name} {}", batch.output.join(" ")), None)];
+        let (verb, mut outcome) =
+            if fastrand::u8(..4) == 0 { ("abort", Outcome::Aborted) } else { ("commit", Outcome::Committed) };
+        // An abort in librdkafka drops the batches that wait for a retry and reuses their sequence numbers, even if
+        // the broker has appended them. With any broker, the next batch is then out of order or taken for a duplicate.
+        let must_flush = outcome == Outcome::Aborted && self.worker.library() == Library::Librdkafka;
         // Without a flush, the transaction ends while records are still buffered or in flight.
-        if kill.is_some() || fastrand::bool() {
+        if must_flush || kill.is_some() || fastrand::bool() {
             commands.push((format!("flush {producer}"), None));
         }
         let offsets: Vec<_> = batch.positions.iter().map(|(p, offset)| format!("{p}:{offset}")).collect();
         commands
             .push((format!("offsets {producer} {name} {input} {}", offsets.join(" ")), Some(Step::Offsets)));
-        let (verb, mut outcome) =
-            if fastrand::u8(..4) == 0 { ("abort", Outcome::Aborted) } else { ("commit", Outcome::Committed) };
         commands.push((format!("{verb} {producer}"), Some(Step::End)));
 
         self.worker.call(&format!("begin {producer}"))?;
