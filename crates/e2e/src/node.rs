@@ -482,6 +482,11 @@ impl Node {
         String::from_utf8_lossy(text.get(self.log_start as usize..).unwrap_or_default()).into_owned()
     }
 
+    /// Adds the last lines of the node's log to an error.
+    pub fn explained<T>(&self, outcome: Result<T>) -> Result<T> {
+        outcome.map_err(|error| anyhow::anyhow!("{error:#}\n--- the node's log:\n{}", self.log_tail()))
+    }
+
     /// The last lines the node logged, for messages.
     pub fn log_tail(&self) -> String {
         let text = fs::read_to_string(self.log_file()).unwrap_or_default();

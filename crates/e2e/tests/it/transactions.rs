@@ -11,7 +11,7 @@ mod program;
 mod stage;
 mod worker;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use ottla_client::admin::{FeatureUpdate, UpgradeType};
 use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::{tier, wire};
@@ -60,14 +60,12 @@ fn single_node(implementation: Implementation, library: Library) -> Result<()> {
         observer.admin.update_features(&[update], false)?;
         wire::await_applied(&node.bootstrap())?;
         let endings = [Ending::Commit, Ending::Abort, Ending::Fence];
-        Round::open(&format!("level{level}"), &observer, &mut workers, &endings, &[&[1], &[1]])
-            .and_then(|round| round.finish(&observer, &mut workers))
-            .with_context(|| {
-                format!("at {TRANSACTION_VERSION} {level}; the node's log:\n{}", node.log_tail())
-            })?;
+        let outcome = Round::open(&format!("level{level}"), &observer, &mut workers, &endings, &[&[1], &[1]])
+            .and_then(|round| round.finish(&observer, &mut workers));
+        node.explained(outcome)?;
     }
     let [worker] = workers;
-    transform(&observer, worker).with_context(|| format!("the node's log:\n{}", node.log_tail()))
+    node.explained(transform(&observer, worker))
 }
 
 /// Runs one stage without faults until it has both committed and aborted.

@@ -182,7 +182,7 @@ fn run_with_kills(
         eprintln!("e2e: {fed} records fed and {aborted} aborted");
         Ok(fed)
     })();
-    application.explained(outcome.with_context(|| format!("the node's log:\n{}\n", node.log_tail())))
+    application.explained(node.explained(outcome))
 }
 
 fn await_progress(observer: &Observer) -> Result<()> {

@@ -32,8 +32,8 @@ pub fn takeover(first: Implementation, second: Implementation, end: End) -> Resu
     let mut node = Node::start(first, &format!("{PROPERTIES}{SESSION}"))?;
     let mut workers = start_workers(&node.bootstrap())?;
     for successor in [second, first] {
-        hand_over(&mut node, &mut workers, successor, end)
-            .with_context(|| format!("takeover by {successor:?}; the node's log:\n{}", node.log_tail()))?;
+        let outcome = hand_over(&mut node, &mut workers, successor, end);
+        node.explained(outcome.with_context(|| format!("takeover by {successor:?}")))?;
     }
     Ok(())
 }
