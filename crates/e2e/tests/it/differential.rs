@@ -1,8 +1,9 @@
 //! The differential test: Ottla and Apache Kafka receive the same requests, and must respond in the same way.
 //!
 //! Every advertised API has a valid [sample](samples). It is sent to each listener that advertises the API, in the
-//! lowest and the highest version: unchanged, and with each of the [`mutations`] that its schema yields. Every case
-//! gets its own [fixtures]. The [outcomes](outcome) must match, except in the [`allowed`] cases.
+//! lowest and the highest version: unchanged, and with each of the [`mutations`] that its schema yields. Other samples
+//! list their cases, to compare a request in each state of a transaction. Every case gets its own [fixtures]. The
+//! [outcomes](outcome) must match, except in the [`allowed`] cases.
 //!
 //! The full tier runs Apache Kafka and records its outcomes, and the standard tier compares Ottla with that recording.
 //! `E2E_APIS=Fetch,Metadata` restricts a run to these APIs. `target/e2e/differential` receives the report, and the
@@ -30,7 +31,7 @@ use serde_json::{Value, json};
 
 use self::outcome::Outcomes;
 use self::report::Report;
-use self::samples::Sample;
+use self::samples::{Cases, Sample};
 use self::session::Session;
 use crate::Named;
 
@@ -126,13 +127,24 @@ fn plan<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> Resul
             samples.iter().filter(|it| it.key == key && it.listener.is_none_or(|only| only == listener))
         {
             for version in sample.versions.clone().unwrap_or_else(|| extremes.iter().copied().collect()) {
-                missing.remove(&version);
                 let name = format!("{} v{version} {}", sample.name, format!("{listener:?}").to_lowercase());
                 let schema = key.request_schema();
-                let valid = codec::complete(schema.body, version, &sample.request).context(name.clone())?;
-                let mut cases = mutations::of(schema, version, &valid);
-                cases.insert(0, (VALID[0].to_owned(), valid.clone()));
-                cases.push((VALID[1].to_owned(), valid));
+                let complete = |request| codec::complete(schema.body, version, request).context(name.clone());
+                let mut cases = Vec::new();
+                match &sample.cases {
+                    Cases::Mutations(request) => {
+                        missing.remove(&version);
+                        let valid = complete(request)?;
+                        cases.push((VALID[0].to_owned(), valid.clone()));
+                        cases.extend(mutations::of(schema, version, &valid));
+                        cases.push((VALID[1].to_owned(), valid));
+                    }
+                    Cases::Listed(listed) => {
+                        for (case, request) in listed {
+                            cases.push((case.clone(), complete(request)?));
+                        }
+                    }
+                }
                 plan.push(Series { name, sample, listener, version, cases });
             }
         }
@@ -170,19 +182,22 @@ fn run(
             }
             outcomes.insert((series.name.clone(), case.clone()), outcome::comparable(outcome));
         }
-        let [first, last] = VALID.map(|case| &outcomes[&(series.name.clone(), case.to_owned())]);
-        ensure!(
-            first == last,
-            "{}: the mutations changed the valid outcome from {first} to {last}",
-            series.name
-        );
+        if let [Some(first), Some(last)] =
+            VALID.map(|case| outcomes.get(&(series.name.clone(), case.to_owned())))
+        {
+            ensure!(
+                first == last,
+                "{}: the mutations changed the valid outcome from {first} to {last}",
+                series.name
+            );
+        }
     }
     let path = output_file(&format!("{:?}-{:?}.txt", plan[0].sample.key, session.node.implementation()))?;
     fs::write(&path, transcript).with_context(|| format!("write {}", path.display()))?;
     Ok(outcomes)
 }
 
-/// Sets up the sample's fixtures and sends one request. Returns the response, and the effect if the sample reads it.
+/// Sets up the sample's fixtures and sends one request. Returns the response, and the effects that the sample reads.
 fn run_case(
     session: &mut Session,
     series: &Series<'_>,
@@ -191,7 +206,20 @@ fn run_case(
 ) -> Result<Value> {
     let Series { sample, listener, version, .. } = *series;
     sample.fixtures.iter().try_for_each(|set_up| set_up(session)).context("set up")?;
-    let mut response = session.exchange(listener, sample.key, version, request, SILENCE)?;
+    let mut request = request.clone();
+    // A transactional id cannot be deleted, so the case that creates an unknown one must not use the common name.
+    if sample.key == ApiKey::InitProducerId && request["TransactionalId"] == mutations::UNKNOWN_NAME {
+        session.new_name("{new_transaction}");
+        request["TransactionalId"] = json!("{new_transaction}");
+    }
+    let mut response = session.exchange(listener, sample.key, version, &request, SILENCE)?;
+    // For the same reason, the transactional ids of earlier cases are still listed.
+    if let (ApiKey::ListTransactions, Some(Value::Array(listed))) =
+        (sample.key, response.get_mut("TransactionStates"))
+    {
+        let own = fixtures::TRANSACTIONS.map(|variable| &session.variables[variable]);
+        listed.retain(|entry| own.contains(&&entry["TransactionalId"]));
+    }
     // Apache Kafka also advertises the APIs that Ottla does not implement yet.
     if let Some(Value::Array(apis)) = response.get_mut("ApiKeys") {
         let is_served = |key: ApiKey| advertised.get(&key).is_some_and(|served| served.contains(&listener));
@@ -204,12 +232,14 @@ fn run_case(
         }
     });
     let mut outcome = json!({ "Response": response });
-    if let Some(effect) = &sample.effect {
+    for (number, effect) in (1..).zip(&sample.effects) {
         if sample.key.is_served_on(Listener::Controller) {
             session.await_metadata()?;
         }
+        fixtures::await_markers(session)?;
         let state = session.send(effect.key, &effect.request).context("read the effect")?;
-        outcome["Effect"] = outcome::select(state, effect.fields);
+        let name = if number == 1 { "Effect".to_owned() } else { format!("Effect{number}") };
+        outcome[name] = outcome::select(state, effect.fields);
     }
     Ok(outcome::mask(outcome, &session.variables))
 }

@@ -16,8 +16,6 @@ pub enum Reason {
     PlainlyWrong,
     /// Kafka's behaviour is a bug from which it does not recover, so only Ottla receives the request.
     BreaksKafka,
-    /// The mutation selects a feature that Ottla does not have yet.
-    NotImplemented,
 }
 
 pub struct Allowed {
@@ -59,7 +57,7 @@ pub const ALLOWED: &[Allowed] = &[
     },
     Allowed {
         apis: &[WriteTxnMarkers],
-        cases: "Markers.Producer(Id|Epoch)=-1",
+        cases: "WriteTxnMarkers v[12] broker Markers.Producer(Id|Epoch)=-1",
         reason: Reason::UnknownServerError,
         ottla: "-1",
         why: "Ottla fails only the invalid marker, and writes the others.",
@@ -152,8 +150,29 @@ pub const ALLOWED: &[Allowed] = &[
         apis: &[AddPartitionsToTxn],
         cases: "Transactions=split",
         reason: Reason::PlainlyWrong,
-        ottla: "16",
-        why: "For a repeated transactional id, Kafka returns the partitions of one entry twice.",
+        ottla: "success",
+        why: "For a repeated transactional id, Kafka uses the partitions of its last entry for every entry.",
+    },
+    Allowed {
+        apis: &[AddPartitionsToTxn],
+        cases: "Transactions.TransactionalId=duplicated",
+        reason: Reason::PlainlyWrong,
+        ottla: "49",
+        why: "For a repeated transactional id, Kafka uses the partitions of its last entry for every entry.",
+    },
+    Allowed {
+        apis: &[Produce],
+        cases: "transaction-v2 v13 broker Acks=(-7|unknown)",
+        reason: Reason::PlainlyWrong,
+        ottla: "21",
+        why: "Both reject the request, but Kafka still opens a transaction with its partitions.",
+    },
+    Allowed {
+        apis: &[Produce],
+        cases: "transaction-v2 v13 broker TopicData.PartitionData.Records.BaseSequence=-[17]",
+        reason: Reason::PlainlyWrong,
+        ottla: "87",
+        why: "Both reject the batch, but Kafka still adds its partition to the transaction.",
     },
     Allowed {
         apis: &[Fetch],
@@ -203,12 +222,5 @@ pub const ALLOWED: &[Allowed] = &[
         reason: Reason::BreaksKafka,
         ottla: "119",
         why: "Kafka's controller accepts the listener, cannot replay its own record, and exits.",
-    },
-    Allowed {
-        apis: &[InitProducerId],
-        cases: "TransactionalId=unknown",
-        reason: Reason::NotImplemented,
-        ottla: "35",
-        why: "Ottla has no transaction coordinator, and returns an error that clients do not retry.",
     },
 ];

@@ -1,10 +1,14 @@
 //! Converts between JSON with Kafka's field names and the wire format of any API.
 //!
 //! The encoder also writes what the schema forbids, such as null in a field that is not nullable. Bytes are strings of
-//! the form `hex:00ff`, and ids use Kafka's text form.
+//! the form `hex:00ff`, and ids use Kafka's text form. Records may also be an object with the producer's fields of a
+//! batch, so that these can hold variables and be mutated.
+
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use ottla_e2e::batch::Batch;
 use ottla_e2e::wire::{self, Body, Header};
 use ottla_model::Uuid;
 use ottla_protocol::schema::{DefaultValue, FieldSchema, StructSchema, Type};
@@ -16,6 +20,40 @@ pub const UNKNOWN_TAG: &str = "UnknownTag";
 
 pub fn hex(bytes: &[u8]) -> Value {
     bytes.iter().fold("hex:".to_owned(), |text, byte| text + &format!("{byte:02x}")).into()
+}
+
+/// Returns the bytes of a string that [`hex`] has returned.
+pub fn unhex(text: &str) -> Result<Vec<u8>> {
+    let digits = text.strip_prefix("hex:").with_context(|| format!("{text} are not bytes"))?;
+    (0..digits.len()).step_by(2).map(|at| Ok(u8::from_str_radix(&digits[at..at + 2], 16)?)).collect()
+}
+
+/// The bit of a batch's attributes that marks it as transactional.
+pub const TRANSACTIONAL: i16 = 0x10;
+
+/// The fields of records that are given as an object.
+pub const BATCH_FIELDS: [(&str, Type); 4] = [
+    ("ProducerId", Type::Int64),
+    ("ProducerEpoch", Type::Int16),
+    ("BaseSequence", Type::Int32),
+    ("IsTransactional", Type::Bool),
+];
+
+/// Encodes a batch of three records with the given [`BATCH_FIELDS`].
+fn batch(given: &Value) -> Result<Vec<u8>> {
+    let integer = |name: &str| given[name].as_i64().with_context(|| format!("{given} has no integer {name}"));
+    // The state of a producer expires by the timestamps of its records.
+    let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64;
+    let batch = Batch {
+        producer_id: integer("ProducerId")?,
+        producer_epoch: integer("ProducerEpoch")?.try_into()?,
+        base_sequence: integer("BaseSequence")?.try_into()?,
+        attributes: if given["IsTransactional"] == true { TRANSACTIONAL } else { 0 },
+        base_timestamp: now,
+        max_timestamp: now,
+        ..Batch::of(&[b"a", b"b", b"c"])
+    };
+    Ok(batch.encode())
 }
 
 /// Returns the fields that a struct has in `version`.
@@ -135,10 +173,11 @@ impl Writer {
                 self.length(body, ty, text.len() as i32).raw(text.as_bytes())
             }
             (Type::Bytes | Type::Records, Value::String(text)) => {
-                let digits = text.strip_prefix("hex:").with_context(|| format!("{text} are not bytes"))?;
-                let bytes =
-                    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16));
-                let bytes: Vec<u8> = bytes.collect::<Result<_, _>>()?;
+                let bytes = unhex(text)?;
+                self.length(body, ty, bytes.len() as i32).raw(&bytes)
+            }
+            (Type::Records, Value::Object(_)) => {
+                let bytes = batch(value)?;
                 self.length(body, ty, bytes.len() as i32).raw(&bytes)
             }
             (Type::Array(element), Value::Array(all)) => {

@@ -2,7 +2,7 @@
 //!
 //! The removal covers everything of its kind, because a mutated request may create something under another name.
 
-use std::time::SystemTime;
+mod transactions;
 
 use anyhow::Result;
 use ottla_e2e::batch::Batch;
@@ -12,6 +12,7 @@ use ottla_model::Uuid;
 use ottla_protocol::ApiKey::*;
 use serde_json::{Value, json};
 
+pub use self::transactions::*;
 use super::codec;
 use super::mutations::UNKNOWN_NAME;
 use super::session::{Session, entries};
@@ -29,7 +30,8 @@ pub const BROKER_LOGGER: i8 = 8;
 pub const CLIENT_METRICS: i8 = 16;
 pub const GROUP: i8 = 32;
 
-/// Starts a broker with the shared state: two topics with records, and a group and a subscription with configs.
+/// Starts a broker with the shared state: two topics with records, a group and a subscription with configs, and the
+/// internal topics.
 pub fn start(implementation: Implementation) -> Result<Session> {
     let mut session = Session::start(implementation)?;
     let resources = json!([
@@ -41,11 +43,12 @@ pub fn start(implementation: Implementation) -> Result<Session> {
     session.call(IncrementalAlterConfigs, json!({ "Resources": resources }))?;
     for (name, variable) in SHARED_TOPICS {
         let id = create_topic(&mut session, name, &[1])?;
-        append(&mut session, &id, batch())?;
+        append(&mut session, &id, codec::hex(&batch().encode()))?;
         session.variables.insert(variable, id);
     }
     // A broker rejects requests for producer ids until it has received its first block.
     session.await_success(InitProducerId, json!({}))?;
+    transaction_coordinator(&mut session)?;
     Ok(session)
 }
 
@@ -72,8 +75,8 @@ pub fn list_offsets(topic: &str, timestamp: i64) -> Value {
     json!({"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": partitions}]})
 }
 
-fn append(session: &mut Session, topic_id: &Value, batch: Batch) -> Result<()> {
-    let partitions = [0, 1].map(|index| json!({"Index": index, "Records": codec::hex(&batch.encode())}));
+fn append(session: &mut Session, topic_id: &Value, records: Value) -> Result<()> {
+    let partitions = [0, 1].map(|index| json!({"Index": index, "Records": records}));
     let topics = json!([{"TopicId": topic_id, "PartitionData": partitions}]);
     session.call(Produce, json!({"Acks": 1, "TimeoutMs": TIMEOUT_MS, "TopicData": topics})).map(drop)
 }
@@ -108,15 +111,12 @@ pub fn topic(session: &mut Session) -> Result<()> {
 
 /// Appends three records to each partition of `{topic}`.
 pub fn records(session: &mut Session) -> Result<()> {
-    append(session, &json!("{topic_id}"), batch())
+    append(session, &json!("{topic_id}"), codec::hex(&batch().encode()))
 }
 
 /// Appends three records of producer 5 with epoch 1 to each partition of `{topic}`.
 pub fn producer(session: &mut Session) -> Result<()> {
-    // The state of a producer expires by the timestamps of its records.
-    let now = SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64;
-    let batch = Batch { producer_id: 5, producer_epoch: 1, base_sequence: 0, ..batch() };
-    append(session, &json!("{topic_id}"), Batch { base_timestamp: now, max_timestamp: now, ..batch })
+    append(session, &json!("{topic_id}"), json!({"ProducerId": 5, "ProducerEpoch": 1, "BaseSequence": 0}))
 }
 
 /// Creates the fetch session `{session}` for partition 0 of both shared topics.

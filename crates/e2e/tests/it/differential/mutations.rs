@@ -60,6 +60,14 @@ fn variants(ty: Type, version: i16, valid: &Value) -> Vec<(String, Value)> {
                 }
             }
         }
+        (Type::Records, Value::Object(_)) => {
+            for (field, ty) in codec::BATCH_FIELDS {
+                let nested = variants(ty, version, &valid[field]).into_iter();
+                all.extend(
+                    nested.map(|(name, value)| (format!(".{field}{name}"), with(valid, field, value))),
+                );
+            }
+        }
         (Type::Array(element), Value::Array(entries)) if !entries.is_empty() => {
             all.extend(entry_variants(*element, version, entries));
         }

@@ -1,8 +1,8 @@
 //! The outcome of a case, how it is recorded, and when two outcomes match.
 //!
-//! An outcome is a JSON object. `Response` holds the response, `"closed"` or `"silence"`, and `Effect` holds what a
-//! later request shows of the state. Values that differ between two runs of Apache Kafka itself are masked, and lists
-//! of structs are sorted, because Kafka returns many in hash or random order.
+//! An outcome is a JSON object. `Response` holds the response, `"closed"` or `"silence"`, and `Effect`, `Effect2`
+//! and so on hold what later requests show of the state. Values that differ between two runs of Apache Kafka itself are
+//! masked, and lists of structs are sorted, because Kafka returns many in hash or random order.
 //!
 //! There are two general tolerances. Beside an error code, only the fields that name the failed entry are compared.
 //! Where Kafka repeats an identical entry, Ottla may return it fewer times.
@@ -10,9 +10,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use ottla_e2e::batch::TIME;
+use ottla_e2e::wire::Cursor;
 use ottla_model::Uuid;
 use serde_json::{Map, Value, json};
 
+use super::codec;
+use super::fixtures::PRODUCERS;
 use super::mutations::{UNKNOWN_ID, UNKNOWN_NAME};
 
 /// Outcomes by the names of series and case.
@@ -47,6 +51,7 @@ const VOLATILE: &[&str] = &[
     "ProducerIdStart",
     "SessionId",
     "TotalBytes",
+    "TransactionStartTimeMs",
     "UsableBytes",
 ];
 
@@ -117,11 +122,31 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
             false => text,
         }
     };
+    let producer = |id: &Value| PRODUCERS.into_iter().find(|name| variables.get(name) == Some(id));
     edit_objects(&mut outcome, &|fields| {
+        if let Some(id) = fields.get_mut("ProducerId")
+            && let Some(name) = producer(id)
+        {
+            *id = json!(name);
+        }
+        if let Some(records) = fields.get_mut("Records")
+            && let Ok(batches) = transactional_batches(records, &producer)
+        {
+            *records = batches;
+        }
+        // Kafka returns the partitions of a transaction in hash order.
+        if fields.contains_key("Topic")
+            && let Some(Value::Array(partitions)) = fields.get_mut("Partitions")
+        {
+            partitions.sort_by_key(Value::as_i64);
+        }
         // An InitProducerId response has an id that depends on earlier cases.
         let has_new_producer = fields.contains_key("ProducerEpoch") && fields.contains_key("ThrottleTimeMs");
-        // The size of the offsets topic also depends on earlier cases.
-        if fields.get("Name").is_some_and(|name| name == "__consumer_offsets") {
+        // The size of an internal topic also depends on earlier cases.
+        if fields
+            .get("Name")
+            .is_some_and(|name| name == "__consumer_offsets" || name == "__transaction_state")
+        {
             let partitions = fields.get_mut("Partitions").and_then(Value::as_array_mut).into_iter().flatten();
             partitions
                 .filter_map(|it| it.get_mut("PartitionSize"))
@@ -130,7 +155,11 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
         for (name, value) in fields.iter_mut() {
             let is_volatile = VOLATILE.contains(&name.as_str()) || has_new_producer && name == "ProducerId";
             let lowest = i64::from(name == "SessionId");
+            // The batches of producers have the current time, and all others a fixed one.
+            let is_now =
+                matches!(name.as_str(), "Timestamp" | "LogAppendTimeMs") && value.as_i64() > Some(TIME);
             match &*value {
+                _ if is_now => *value = json!("{masked}"),
                 Value::String(text) => *value = mask_text(name, text).into(),
                 number if is_volatile && number.as_i64() >= Some(lowest) => *value = json!("{masked}"),
                 number if name == "Port" && *number == variables["{port}"] => *value = json!("{port}"),
@@ -142,6 +171,36 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
         }
     });
     outcome
+}
+
+/// Describes each batch without its checksum and times, and with the variable of its producer id. Fails unless the
+/// records are complete batches, of which one is transactional.
+fn transactional_batches(
+    records: &Value,
+    producer: &impl Fn(&Value) -> Option<&'static str>,
+) -> Result<Value> {
+    let bytes = codec::unhex(records.as_str().context("the records are null")?)?;
+    let (mut rest, mut batches, mut is_transactional) = (Cursor(&bytes), Vec::new(), false);
+    while !rest.0.is_empty() {
+        let (offset, mut batch) = (rest.i64()?, Cursor(rest.bytes()?));
+        let (leader_epoch, _magic, _crc) = (batch.i32()?, batch.i8()?, batch.i32()?);
+        let (attributes, last_delta, _times) = (batch.i16()?, batch.i32()?, batch.take(16)?);
+        let (id, epoch, sequence) = (batch.i64()?, batch.i16()?, batch.i32()?);
+        let id = producer(&json!(id)).map_or(json!(id), Value::from);
+        is_transactional |= attributes & codec::TRANSACTIONAL != 0;
+        batches.push(json!([
+            offset,
+            leader_epoch,
+            attributes,
+            last_delta,
+            id,
+            epoch,
+            sequence,
+            codec::hex(batch.0)
+        ]));
+    }
+    ensure!(is_transactional, "no batch is transactional");
+    Ok(batches.into())
 }
 
 /// Removes the fields beside errors and sorts the lists. Error codes and throttle times of 0 are omitted for brevity.

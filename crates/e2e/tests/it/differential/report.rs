@@ -108,7 +108,7 @@ fn has_reason(reason: Reason, theirs: &Value) -> bool {
     match reason {
         Reason::UnknownServerError => outcome::errors(&theirs["Response"]).contains(&-1),
         Reason::NoResponse => theirs["Response"].is_string(),
-        Reason::PlainlyWrong | Reason::BreaksKafka | Reason::NotImplemented => true,
+        Reason::PlainlyWrong | Reason::BreaksKafka => true,
     }
 }
 

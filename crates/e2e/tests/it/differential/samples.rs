@@ -9,6 +9,7 @@ mod cluster;
 mod configs;
 mod groups;
 mod partitions;
+mod transactions;
 
 use ottla_model::ErrorCode;
 use ottla_protocol::{ApiKey, Listener};
@@ -21,14 +22,23 @@ pub struct Sample {
     /// The API's name, followed by a label if it has several samples.
     pub name: String,
     pub fixtures: Vec<Step>,
-    pub request: Value,
+    pub cases: Cases,
     /// The versions to send, if these are not the lowest and the highest.
     pub versions: Option<Vec<i16>>,
     /// The listener to use, if the sample is not valid on all that advertise the API.
     pub listener: Option<Listener>,
     /// The error code of the valid request, if it cannot succeed on the test's node.
     pub error: Option<i64>,
-    pub effect: Option<Effect>,
+    /// The requests that follow each case, in their order.
+    pub effects: Vec<Effect>,
+}
+
+/// The requests of a sample.
+pub enum Cases {
+    /// A valid request, and its mutations.
+    Mutations(Value),
+    /// Named requests that are sent unchanged, and may fail.
+    Listed(Vec<(String, Value)>),
 }
 
 /// A request that follows each case and shows what it has changed.
@@ -40,16 +50,47 @@ pub struct Effect {
 }
 
 pub fn all() -> Vec<Sample> {
-    [partitions::samples(), groups::samples(), configs::samples(), cluster::samples()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        partitions::samples(),
+        groups::samples(),
+        configs::samples(),
+        cluster::samples(),
+        transactions::samples(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 impl Sample {
     fn new(key: ApiKey, fixtures: &[Step], request: Value) -> Sample {
+        Sample::of(key, fixtures, Cases::Mutations(request))
+    }
+
+    fn listed<N: Into<String>>(
+        key: ApiKey,
+        fixtures: &[Step],
+        cases: impl IntoIterator<Item = (N, Value)>,
+    ) -> Sample {
+        Sample::of(
+            key,
+            fixtures,
+            Cases::Listed(cases.into_iter().map(|(name, request)| (name.into(), request)).collect()),
+        )
+    }
+
+    fn of(key: ApiKey, fixtures: &[Step], cases: Cases) -> Sample {
         let (name, fixtures) = (key.name().to_owned(), fixtures.to_vec());
-        Sample { key, name, fixtures, request, versions: None, listener: None, error: None, effect: None }
+        Sample {
+            key,
+            name,
+            fixtures,
+            cases,
+            versions: None,
+            listener: None,
+            error: None,
+            effects: Vec::new(),
+        }
     }
 
     fn label(self, label: &str) -> Sample {
@@ -73,7 +114,8 @@ impl Sample {
         Sample { error: Some(error.code().into()), ..self }
     }
 
-    fn effect(self, key: ApiKey, request: Value, fields: &'static [&'static str]) -> Sample {
-        Sample { effect: Some(Effect { key, request, fields }), ..self }
+    fn effect(mut self, key: ApiKey, request: Value, fields: &'static [&'static str]) -> Sample {
+        self.effects.push(Effect { key, request, fields });
+        self
     }
 }

@@ -23,6 +23,7 @@ const CONFIGS: &str = "auto.create.topics.enable=false\n\
                        broker.session.timeout.ms=600000\n\
                        broker.heartbeat.interval.ms=20000\n\
                        offsets.topic.num.partitions=1\n\
+                       transaction.state.log.num.partitions=1\n\
                        group.consumer.assignor.offload.enable=false";
 
 const NOT_CONTROLLER: i64 = 41;
@@ -125,9 +126,12 @@ impl Session {
 
     /// Sends a request in its highest version to the listener that handles it, and requires a response.
     pub fn send(&mut self, key: ApiKey, request: &Value) -> Result<Value> {
+        self.send_version(key, key.stable_versions().max, request)
+    }
+
+    fn send_version(&mut self, key: ApiKey, version: i16, request: &Value) -> Result<Value> {
         let at_broker = key.is_served_on(Listener::Broker) && !key.is_forwarded();
         let listener = if at_broker { Listener::Broker } else { Listener::Controller };
-        let version = key.stable_versions().max;
         let request = codec::complete(key.request_schema().body, version, request)?;
         let deadline = Instant::now() + TIMEOUT;
         let mut response = self.exchange(listener, key, version, &request, TIMEOUT)?;
@@ -142,21 +146,36 @@ impl Session {
 
     /// Like [`Self::send`], but requires success.
     pub fn call(&mut self, key: ApiKey, request: Value) -> Result<Value> {
-        let response = self.send(key, &request)?;
+        self.call_version(key, key.stable_versions().max, request)
+    }
+
+    /// Like [`Self::call`], in the given version.
+    pub fn call_version(&mut self, key: ApiKey, version: i16, request: Value) -> Result<Value> {
+        let response = self.send_version(key, version, &request)?;
         ensure!(outcome::errors(&response).is_empty(), "{key:?} {request} failed: {response}");
         Ok(response)
     }
 
     /// Repeats a request until it succeeds.
     pub fn await_success(&mut self, key: ApiKey, request: Value) -> Result<Value> {
+        self.await_response(key, request, |response| outcome::errors(response).is_empty())
+    }
+
+    /// Repeats a request until its response is the expected one.
+    pub fn await_response(
+        &mut self,
+        key: ApiKey,
+        request: Value,
+        is_expected: impl Fn(&Value) -> bool,
+    ) -> Result<Value> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let response = self.send(key, &request)?;
-            if outcome::errors(&response).is_empty() {
+            if is_expected(&response) {
                 return Ok(response);
             }
-            ensure!(Instant::now() < deadline, "{key:?} {request} still fails: {response}");
-            // Metadata propagation sends no notification (tidy: thread::sleep).
+            ensure!(Instant::now() < deadline, "{key:?} {request} still returns {response}");
+            // Metadata propagation and transaction markers send no notification (tidy: thread::sleep).
             std::thread::sleep(Duration::from_millis(5));
         }
     }

@@ -1,7 +1,6 @@
 //! Samples of the APIs that read and write partitions, and of those that describe them.
 
 use ottla_e2e::batch::{Batch, TIME};
-use ottla_model::ErrorCode;
 use ottla_protocol::ApiKey::*;
 use serde_json::{Value, json};
 
@@ -14,7 +13,7 @@ pub fn samples() -> Vec<Sample> {
 }
 
 /// Returns a Fetch entry for both partitions of a topic.
-fn fetched(name: &str, id: &str) -> Value {
+pub fn fetched(name: &str, id: &str) -> Value {
     let partition = |index: i32, offset: i64| {
         json!({
             "Partition": index, "CurrentLeaderEpoch": 0, "FetchOffset": offset, "PartitionMaxBytes": 1000,
@@ -71,16 +70,6 @@ fn writes() -> Vec<Sample> {
             "Topics": [{"Name": "{topic}", "PartitionIndexes": [0, 1]}],
         })
     };
-    let added = json!([{"Name": "first", "Partitions": [0, 1]}]);
-    let transaction = |id: &str| {
-        json!({
-            "TransactionalId": id, "ProducerId": 5, "ProducerEpoch": 1, "VerifyOnly": true, "Topics": added,
-        })
-    };
-    let add = json!({
-        "Transactions": [transaction("one"), transaction("two")], "V3AndBelowTransactionalId": "one",
-        "V3AndBelowProducerId": 5, "V3AndBelowProducerEpoch": 1, "V3AndBelowTopics": added,
-    });
     let moved = json!([{"Name": "first", "Partitions": [0, 1]}, {"Name": "second", "Partitions": [0]}]);
     const OFFSETS: &[&str] = &["PartitionIndex", "Offset"];
     vec![
@@ -99,8 +88,6 @@ fn writes() -> Vec<Sample> {
             list_offsets("{topic}", -1),
             OFFSETS,
         ),
-        // Neither broker is a transaction coordinator: Kafka has not created the transaction state topic.
-        Sample::new(AddPartitionsToTxn, &[], add).fails_with(ErrorCode::NotCoordinator),
         // The node has one log directory, so nothing moves.
         Sample::new(AlterReplicaLogDirs, &[], json!({"Dirs": [{"Path": "{log_dir}", "Topics": moved}]})),
     ]
