@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -17,9 +17,11 @@ use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Featur
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
@@ -55,7 +57,10 @@ pub fn every_api() -> Result<()> {
 fn one_api(key: ApiKey) -> Result<Vec<String>> {
     let (entries_max, bytes_max) = documented_limits(key)?;
     let mut confined = Confined::start()?;
-    let known = prepare(&confined)?;
+    let mut known = prepare(&confined)?;
+    if key.name().contains("Txn") || key.name().contains("Transactions") {
+        known.producer_id = init_transactions(&confined)?;
+    }
     let is_on_broker = confined.connect()?.offered()?.contains_key(&(key as i16));
     let address = if is_on_broker { confined.node.address() } else { confined.node.controller() };
     let versions = key.stable_versions();
@@ -129,7 +134,27 @@ fn prepare(confined: &Confined) -> Result<Known> {
     };
     let registered = call(confined.node.controller(), &registration, 4)?;
     ensure!(created.topics[0].error_code == 0 && registered.error_code == 0, "{created:?} {registered:?}");
-    Ok(Known { topic_id: created.topics[0].topic_id, broker_epoch: registered.broker_epoch })
+    Ok(Known { topic_id: created.topics[0].topic_id, broker_epoch: registered.broker_epoch, producer_id: 0 })
+}
+
+/// Creates the known transactional id, so that requests reach a loaded coordinator. Returns its producer id.
+fn init_transactions(confined: &Confined) -> Result<i64> {
+    let find = FindCoordinatorRequest { key: KNOWN.into(), key_type: 1, ..Default::default() };
+    let init = InitProducerIdRequest {
+        transactional_id: Some(KNOWN.into()),
+        transaction_timeout_ms: 900_000,
+        ..Default::default()
+    };
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        call(confined.node.address(), &find, 3)?;
+        let response = call(confined.node.address(), &init, 5)?;
+        if response.error_code == 0 {
+            return Ok(response.producer_id);
+        }
+        ensure!(Instant::now() < deadline, "InitProducerId still fails with error {}", response.error_code);
+        ottla_e2e::cluster::pause();
+    }
 }
 
 fn finalized_features(confined: &Confined) -> Result<Vec<String>> {

@@ -7,7 +7,7 @@ use ottla_model::Uuid;
 use ottla_protocol::schema::{DefaultValue, FieldSchema, StructSchema, Type};
 use ottla_protocol::{ApiKey, Decoder};
 
-/// The name of a topic, and of a group, that exist.
+/// The name of a topic, a group and a transactional id that exist.
 pub const KNOWN: &str = "known";
 /// The id of a broker that is registered.
 pub const KNOWN_BROKER: i32 = 2;
@@ -30,6 +30,8 @@ pub enum Fill {
 pub struct Known {
     pub topic_id: Uuid,
     pub broker_epoch: i64,
+    /// The producer of the known transactional id, whose epoch is 0.
+    pub producer_id: i64,
 }
 
 /// A request without the length of its long part.
@@ -178,6 +180,7 @@ impl Writer<'_> {
             ("ResourceType", _) => 32,
             ("BrokerId", _) => KNOWN_BROKER.into(),
             ("BrokerEpoch", _) => self.shape.known.broker_epoch,
+            ("ProducerId" | "V3AndBelowProducerId", _) => self.shape.known.producer_id,
             ("ReplicaId", _) => -1,
             (_, DefaultValue::Int(default)) => default,
             _ => 0,
@@ -187,7 +190,9 @@ impl Writer<'_> {
     fn text(&self, field: &FieldSchema) -> Vec<u8> {
         let distinct = || format!("{:06x}", self.counter).into_bytes();
         match (field.name, self.shape.fill) {
-            ("MemberId", _) if self.shape.key == ApiKey::OffsetCommit => Vec::new(),
+            ("MemberId", _) if matches!(self.shape.key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit) => {
+                Vec::new()
+            }
             ("Name" | "Topic" | "TopicName", Fill::RepeatedId) | (_, Fill::Distinct) => distinct(),
             (_, Fill::Repeated | Fill::RepeatedId) => KNOWN.into(),
             (_, Fill::LongNames) => [distinct(), vec![0xff; 9_998]].concat(),
