@@ -210,7 +210,7 @@ pub fn node_wrapper() -> Result<PathBuf> {
 }
 
 /// The directory that `make` has filled, now or in an earlier run with the same `inputs`.
-pub(crate) fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+pub fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     static MAKERS: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
     let mut makers = MAKERS.lock().unwrap_or_else(PoisonError::into_inner);
     let maker = Arc::clone(makers.entry(name.to_owned()).or_default());
@@ -240,7 +240,8 @@ pub(crate) fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Res
     Ok(dir)
 }
 
-fn run(command: &mut Command) -> Result<()> {
+/// Runs a command that builds an artifact, and shows its output only if it fails.
+pub fn run(command: &mut Command) -> Result<()> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = match command.output() {
         Ok(output) => output,

@@ -4,7 +4,7 @@
 //! tier takes much longer, so it continues and lists all failures at the end.
 
 mod parts;
-mod prerequisite;
+pub mod prerequisite;
 
 use std::collections::BTreeMap;
 use std::thread;

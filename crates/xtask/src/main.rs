@@ -7,6 +7,7 @@ mod e2e;
 mod faults;
 mod fuzz;
 mod golden;
+mod librdkafka;
 mod schemas;
 mod sim;
 mod tidy;
@@ -32,6 +33,8 @@ enum Task {
     Fuzz(fuzz::Args),
     /// Capture the golden files from Apache Kafka again, and compare them with the committed ones
     Golden(golden::Args),
+    /// Run the tests of librdkafka against three brokers, and compare with the results of Apache Kafka
+    Librdkafka(librdkafka::Args),
     /// Run seeds of the deterministic simulator (see its --help)
     Sim(sim::Args),
     /// Compare the message structs with the schemas in Apache Kafka's published jars
@@ -47,6 +50,7 @@ fn main() -> ExitCode {
         Task::Fuzz(args) => fuzz::run(&args),
         Task::Faults(args) => faults::run(&args),
         Task::Golden(args) => golden::run(args),
+        Task::Librdkafka(args) => librdkafka::run(&args),
         Task::Sim(args) => sim::run(&args),
         Task::Schemas(args) => schemas::run(args),
     };

@@ -1,4 +1,4 @@
-//! What the parts of `cargo xtask ci` need from the machine, and how to check for it.
+//! What the tasks, and the parts of `cargo xtask ci`, need from the machine, and how to check for it.
 
 use std::process::{Command, Stdio};
 
@@ -39,6 +39,20 @@ pub const CLUSTERS: &[Prerequisite] = &[
     Program("g++"),
     Program("make"),
     Program("cmake"),
+];
+
+/// For building and running the tests of librdkafka.
+pub const LIBRDKAFKA: &[Prerequisite] = &[
+    Program("g++"),
+    Program("make"),
+    Program("python3"),
+    Program("javac"),
+    Program("mvn"),
+    Program("setpriv"),
+    Probe("the headers of OpenSSL (libssl-dev)", "g++ -E -include openssl/ssl.h -x c++ /dev/null"),
+    Probe("the headers of zlib (zlib1g-dev)", "g++ -E -include zlib.h -x c++ /dev/null"),
+    Probe("the headers of zstd (libzstd-dev)", "g++ -E -include zstd.h -x c++ /dev/null"),
+    Probe("RapidJSON (rapidjson-dev)", "g++ -E -include rapidjson/schema.h -x c++ /dev/null"),
 ];
 
 impl Prerequisite {

@@ -1,0 +1,116 @@
+//! Runs the test suite of librdkafka against three brokers. `cargo xtask librdkafka` starts it; see `docs/testing.md`.
+//!
+//! With `E2E_FULL=1` the brokers are Apache Kafka's, and their results are recorded. Otherwise they are Ottla's, and
+//! every test that has passed in the recording must pass. The arguments select tests by the start of their names.
+
+mod brokers;
+mod catalog;
+mod checkout;
+mod execution;
+mod results;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::thread;
+
+use anyhow::{Context, Result, bail, ensure};
+use ottla_e2e::node::Implementation;
+use ottla_e2e::{artifacts, tier};
+
+use self::brokers::Brokers;
+use self::catalog::Job;
+use self::checkout::Checkout;
+use self::results::{Outcome, Results};
+
+/// What all jobs of a run share.
+struct Run {
+    implementation: Implementation,
+    checkout: Checkout,
+    /// The directory for the output of the tests and of the nodes.
+    logs: PathBuf,
+    /// The number of jobs that run at once.
+    concurrency: usize,
+}
+
+fn main() -> Result<()> {
+    let implementation = if tier::is_full() { Implementation::Apache } else { Implementation::Ottla };
+    let logs = artifacts::target_dir().join(format!("e2e/librdkafka-logs/{implementation:?}"));
+    fs::create_dir_all(&logs).with_context(|| format!("create {}", logs.display()))?;
+    let concurrency =
+        std::env::var("E2E_JOBS").map_or(Ok(1), |jobs| jobs.parse()).context("parse E2E_JOBS")?;
+    let run = Run { implementation, checkout: Checkout::build()?, logs: logs.canonicalize()?, concurrency };
+
+    let all = catalog::jobs(&run.checkout)?;
+    let prefixes: Vec<String> = std::env::args().skip(1).collect();
+    if let Some(unused) = prefixes.iter().find(|prefix| !all.iter().any(|job| job.has_test(prefix))) {
+        bail!("no test starts with {unused}, or it needs no broker, or {} lists it", catalog::EXCLUSIONS);
+    }
+    let is_selected = |job: &&Job| prefixes.is_empty() || prefixes.iter().any(|prefix| job.has_test(prefix));
+    let selected: Vec<&Job> = all.iter().filter(is_selected).collect();
+    if tier::is_full() { run.record(&all, &selected) } else { run.check(&selected) }
+}
+
+impl Run {
+    /// Replaces the recorded results of the selected jobs, and removes those of tests that are no longer run.
+    fn record(&self, all: &[Job], selected: &[&Job]) -> Result<()> {
+        let mut recorded = results::read()?;
+        recorded.retain(|name, _| all.iter().any(|job| job.tests.contains(name)));
+        recorded.extend(self.execute(selected, self.concurrency)?);
+        results::write(&recorded)?;
+        // A failure that only the load of other tests has caused would exempt Ottla from the test.
+        let has_failed = |job: &&Job| job.tests.iter().any(|name| recorded[name] == Outcome::Failed);
+        let failed: Vec<&Job> = selected.iter().copied().filter(has_failed).collect();
+        recorded.extend(self.execute(&failed, 1)?);
+        results::write(&recorded)
+    }
+
+    /// Runs the tests that pass on Apache Kafka, and fails unless each passes with as many subtests.
+    fn check(&self, selected: &[&Job]) -> Result<()> {
+        let mut expected = Results::new();
+        let recorded = results::read()?;
+        for name in selected.iter().flat_map(|job| &job.tests) {
+            let context =
+                || format!("{name} has no recorded result: run `cargo xtask librdkafka --record {name}`");
+            match *recorded.get(name).with_context(context)? {
+                passed @ Outcome::Passed { .. } => drop(expected.insert(name.clone(), passed)),
+                other => eprintln!("{name}: not compared, because Apache Kafka's result is: {other}"),
+            }
+        }
+        ensure!(!expected.is_empty(), "none of the selected tests passes on Apache Kafka");
+        let is_expected = |job: &&Job| job.tests.iter().any(|name| expected.contains_key(name));
+        let jobs: Vec<&Job> = selected.iter().copied().filter(is_expected).collect();
+        let actual = self.execute(&jobs, self.concurrency)?;
+        let differing = expected.iter().filter(|(name, outcome)| actual[*name] != **outcome);
+        let failures: Vec<String> = differing
+            .map(|(name, theirs)| format!("{name}: {} (Apache Kafka: {theirs})", actual[name]))
+            .collect();
+        let (passed, total) = (expected.len() - failures.len(), expected.len());
+        eprintln!("{passed} of {total} tests passed; their output is in {}", self.logs.display());
+        ensure!(failures.is_empty(), "these tests pass only on Apache Kafka:\n{}", failures.join("\n"));
+        Ok(())
+    }
+
+    /// Runs jobs on a new cluster for each of their scenarios.
+    fn execute(&self, jobs: &[&Job], concurrency: usize) -> Result<Results> {
+        let mut results = Results::new();
+        for scenario in jobs.iter().map(|job| job.scenario).collect::<BTreeSet<_>>() {
+            let mut brokers = Brokers::start(self.implementation, scenario)?;
+            let queue = Mutex::new(jobs.iter().filter(|job| job.scenario == scenario));
+            let next = || queue.lock().expect("no thread panics while it holds the queue").next();
+            let work = || -> Result<Vec<Results>> {
+                std::iter::from_fn(next)
+                    .map(|job| execution::run(job, &self.checkout, &brokers, &self.logs))
+                    .collect()
+            };
+            let finished: Result<Vec<Vec<Results>>> = thread::scope(|scope| {
+                let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(work)).collect();
+                workers.into_iter().map(|worker| worker.join().expect("a worker does not panic")).collect()
+            });
+            brokers.finish(&self.logs)?;
+            results.extend(finished?.into_iter().flatten().flatten());
+        }
+        Ok(results)
+    }
+}
