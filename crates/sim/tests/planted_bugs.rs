@@ -74,26 +74,31 @@ fn find(planted_bug: PlantedBug) {
 
 #[test]
 fn simulator_finds_every_planted_bug_of_transactions() {
-    for planted_bug in PlantedBug::OF_TRANSACTIONS {
-        // The seed selects `transaction.version`: 1 has version 2 throughout, and 2 has version 1.
-        let (seed, symptoms): (u64, &[&str]) = match planted_bug {
-            PlantedBug::AcceptLateEndTxn => (1, &["read while open", "aborted but committed"]),
-            PlantedBug::ReportRetriedCommitAborted => (1, &["EndTxn failed with TRANSACTION_ABORTABLE"]),
-            PlantedBug::AcceptLateMarker => (1, &["read while open", "aborted but committed", "lost commit"]),
-            PlantedBug::RejectRepeatedMarker => (1, &["has not committed since", "is still Prepare"]),
-            PlantedBug::ReuseVerification => (2, &["aborted but committed", "stuck"]),
-            PlantedBug::ForgetTimeout => (0, &["is still Ongoing"]),
-            PlantedBug::OmitEarlierAborts => (0, &["aborted but committed"]),
-            PlantedBug::ForgetOpenTransactions => (0, &["read while open", "aborted but committed"]),
-            PlantedBug::CutFetchAtStart => (0, &["lost record"]),
-            PlantedBug::ForgetPendingOffsets => (0, &["the stable offset"]),
-            _ => (0, &[]),
-        };
-        let found = is_found(planted_bug, seed..seed + TRANSACTION_SEEDS_MAX, symptoms, |seed| {
-            cluster::transactions::run(seed, 20, Some(planted_bug))
-        });
-        assert!(found, "the simulator does not find {planted_bug:?}");
-    }
+    std::thread::scope(|scope| {
+        for planted_bug in PlantedBug::OF_TRANSACTIONS {
+            scope.spawn(move || find_in_transactions(planted_bug));
+        }
+    });
+}
+
+fn find_in_transactions(planted_bug: PlantedBug) {
+    let (seed, symptoms): (u64, &[&str]) = match planted_bug {
+        PlantedBug::AcceptLateEndTxn => (1, &["read while open", "aborted but committed"]),
+        PlantedBug::ReportRetriedCommitAborted => (3, &["EndTxn failed with TRANSACTION_ABORTABLE"]),
+        PlantedBug::AcceptLateMarker => (7, &["read while open", "aborted but committed", "lost commit"]),
+        PlantedBug::RejectRepeatedMarker => (4, &["has not committed since", "is still Prepare"]),
+        PlantedBug::ReuseVerification => (6, &["aborted but committed", "stuck"]),
+        PlantedBug::ForgetTimeout => (0, &["is still Ongoing"]),
+        PlantedBug::OmitEarlierAborts => (0, &["aborted but committed"]),
+        PlantedBug::ForgetOpenTransactions => (0, &["read while open", "aborted but committed"]),
+        PlantedBug::CutFetchAtStart => (0, &["lost record"]),
+        PlantedBug::ForgetPendingOffsets => (1, &["the stable offset"]),
+        _ => (0, &[]),
+    };
+    let found = is_found(planted_bug, seed..seed + TRANSACTION_SEEDS_MAX, symptoms, |seed| {
+        cluster::transactions::run(seed, 20, Some(planted_bug))
+    });
+    assert!(found, "the simulator does not find {planted_bug:?}");
 }
 
 /// Runs seeds with a planted bug until one fails with one of its `symptoms`. Other failures do not count, because they
