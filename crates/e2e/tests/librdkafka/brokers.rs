@@ -10,11 +10,13 @@ use ottla_e2e::disk::Disk;
 use ottla_e2e::node::{self, Implementation, Node, Place, READY_LIMIT, Roles};
 use ottla_e2e::{artifacts, cluster, tools};
 
-/// The configs of the cluster that librdkafka's own scripts start, except that the internal topics are smaller.
+/// The configs that the tests expect, and smaller internal topics. The initial rebalance delay is Kafka's default, which
+/// lets two consumers that start together join in one rebalance.
 const CONFIGS: &str = "num.partitions=4\n\
                        default.replication.factor=3\n\
                        offsets.topic.num.partitions=3\n\
                        transaction.state.log.num.partitions=3\n\
+                       group.initial.rebalance.delay.ms=3000\n\
                        broker.rack=RACK{id}\n\
                        replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 

@@ -17,9 +17,13 @@ pub const EXCLUSIONS: &str = "testdata/librdkafka/excluded.txt";
 /// each subtest is a test of its own.
 const ADMIN: (&str, &str) = ("0081_admin", "0081-admin.c");
 
-/// The work of one process. The runner selects tests by their number, which a few tests share.
+/// The tests that no other may run beside. The first two limit the time of single requests, and the last makes a broker
+/// compact all topics for a while.
+const EXCLUSIVE: [&str; 3] = ["0001_multiobj", "0055_producer_latency", "0081_admin/IncrementalAlterConfigs"];
+
+/// The work of one process. The runner selects tests by their number and scenario, which a few tests share.
 pub struct Job {
-    /// The number, followed by the subtest if there is one.
+    /// The number, followed by the subtest or else the scenario.
     pub name: String,
     pub number: String,
     /// The only subtest to run, without its prefix `do_test_`.
@@ -30,6 +34,11 @@ pub struct Job {
 }
 
 impl Job {
+    /// Returns whether it must be the only job that runs.
+    pub fn is_exclusive(&self) -> bool {
+        self.tests.iter().any(|name| EXCLUSIVE.contains(&name.as_str()))
+    }
+
     /// Returns whether the name of one of its tests starts with `prefix`.
     pub fn has_test(&self, prefix: &str) -> bool {
         self.tests.iter().any(|name| name.starts_with(prefix))
@@ -50,7 +59,7 @@ pub fn jobs(checkout: &Checkout) -> Result<Vec<Job>> {
     for (test, scenario) in tests {
         let number = test[..4].to_owned();
         let subtest = test.split_once('/').map(|(_, subtest)| subtest.to_owned());
-        let name = subtest.as_ref().map_or_else(|| number.clone(), |subtest| format!("{number}-{subtest}"));
+        let name = format!("{number}-{}", subtest.as_deref().unwrap_or(scenario.name()));
         let job = Job { name: name.clone(), number, subtest, scenario, tests: Vec::new() };
         jobs.entry(name).or_insert(job).tests.push(test);
     }

@@ -1,7 +1,8 @@
 //! Runs the test suite of librdkafka against three brokers. `cargo xtask librdkafka` starts it; see `docs/testing.md`.
 //!
 //! With `E2E_FULL=1` the brokers are Apache Kafka's, and their results are recorded. Otherwise they are Ottla's, and
-//! every test that has passed in the recording must pass. The arguments select tests by the start of their names.
+//! every test must pass unless the recording shows that it does not pass there. The arguments select tests by the start
+//! of their names.
 
 mod brokers;
 mod catalog;
@@ -66,29 +67,39 @@ impl Run {
         results::write(&recorded)
     }
 
-    /// Runs the tests that pass on Apache Kafka, and fails unless each passes with as many subtests.
+    /// Runs the tests that pass on Apache Kafka, and fails unless each passes with as many subtests. A test without a
+    /// recorded result must pass too.
     fn check(&self, selected: &[&Job]) -> Result<()> {
-        let mut expected = Results::new();
         let recorded = results::read()?;
+        let mut required = Vec::new();
         for name in selected.iter().flat_map(|job| &job.tests) {
-            let context =
-                || format!("{name} has no recorded result: run `cargo xtask librdkafka --record {name}`");
-            match *recorded.get(name).with_context(context)? {
-                passed @ Outcome::Passed { .. } => drop(expected.insert(name.clone(), passed)),
-                other => eprintln!("{name}: not compared, because Apache Kafka's result is: {other}"),
+            match recorded.get(name) {
+                None | Some(Outcome::Passed { .. }) => required.push(name),
+                Some(other) => eprintln!("{name}: not compared, because Apache Kafka's result is: {other}"),
             }
         }
-        ensure!(!expected.is_empty(), "none of the selected tests passes on Apache Kafka");
-        let is_expected = |job: &&Job| job.tests.iter().any(|name| expected.contains_key(name));
-        let jobs: Vec<&Job> = selected.iter().copied().filter(is_expected).collect();
+        ensure!(!required.is_empty(), "none of the selected tests passes on Apache Kafka");
+        let is_required = |job: &&Job| job.tests.iter().any(|name| required.contains(&name));
+        let jobs: Vec<&Job> = selected.iter().copied().filter(is_required).collect();
         let actual = self.execute(&jobs, self.concurrency)?;
-        let differing = expected.iter().filter(|(name, outcome)| actual[*name] != **outcome);
-        let failures: Vec<String> = differing
-            .map(|(name, theirs)| format!("{name}: {} (Apache Kafka: {theirs})", actual[name]))
-            .collect();
-        let (passed, total) = (expected.len() - failures.len(), expected.len());
-        eprintln!("{passed} of {total} tests passed; their output is in {}", self.logs.display());
-        ensure!(failures.is_empty(), "these tests pass only on Apache Kafka:\n{}", failures.join("\n"));
+        let mut failures = Vec::new();
+        for &name in &required {
+            match (actual[name], recorded.get(name)) {
+                (Outcome::Passed { .. }, None) => {}
+                (ours, None) => failures.push(format!("{name}: {ours} (Apache Kafka: not recorded)")),
+                (ours, Some(&theirs)) if ours == theirs => {}
+                (ours, Some(theirs)) => failures.push(format!("{name}: {ours} (Apache Kafka: {theirs})")),
+            }
+        }
+        let (passed, total) = (required.len() - failures.len(), required.len());
+        let unrecorded = required.iter().filter(|name| !recorded.contains_key(**name)).count();
+        eprintln!("{passed} of {total} tests passed; {unrecorded} have no recorded result of Apache Kafka");
+        ensure!(
+            failures.is_empty(),
+            "these tests must pass; see {}:\n{}",
+            self.logs.display(),
+            failures.join("\n")
+        );
         Ok(())
     }
 
@@ -97,20 +108,30 @@ impl Run {
         let mut results = Results::new();
         for scenario in jobs.iter().map(|job| job.scenario).collect::<BTreeSet<_>>() {
             let mut brokers = Brokers::start(self.implementation, scenario)?;
-            let queue = Mutex::new(jobs.iter().filter(|job| job.scenario == scenario));
-            let next = || queue.lock().expect("no thread panics while it holds the queue").next();
-            let work = || -> Result<Vec<Results>> {
-                std::iter::from_fn(next)
-                    .map(|job| execution::run(job, &self.checkout, &brokers, &self.logs))
-                    .collect()
-            };
-            let finished: Result<Vec<Vec<Results>>> = thread::scope(|scope| {
-                let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(work)).collect();
-                workers.into_iter().map(|worker| worker.join().expect("a worker does not panic")).collect()
-            });
+            let (exclusive, others): (Vec<&Job>, Vec<&Job>) =
+                jobs.iter().filter(|job| job.scenario == scenario).partition(|job| job.is_exclusive());
+            let finished = [(exclusive, 1), (others, concurrency)]
+                .map(|(jobs, at_once)| self.execute_on(&brokers, &jobs, at_once));
             brokers.finish(&self.logs)?;
-            results.extend(finished?.into_iter().flatten().flatten());
+            for part in finished {
+                results.extend(part?);
+            }
         }
         Ok(results)
+    }
+
+    fn execute_on(&self, brokers: &Brokers, jobs: &[&Job], concurrency: usize) -> Result<Results> {
+        let queue = Mutex::new(jobs.iter());
+        let next = || queue.lock().expect("no thread panics while it holds the queue").next();
+        let work = || -> Result<Vec<Results>> {
+            std::iter::from_fn(next)
+                .map(|job| execution::run(job, &self.checkout, brokers, &self.logs))
+                .collect()
+        };
+        let finished: Result<Vec<Vec<Results>>> = thread::scope(|scope| {
+            let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(work)).collect();
+            workers.into_iter().map(|worker| worker.join().expect("a worker does not panic")).collect()
+        });
+        Ok(finished?.into_iter().flatten().flatten().collect())
     }
 }
