@@ -10,8 +10,8 @@ use ottla_e2e::disk::Disk;
 use ottla_e2e::node::{self, Implementation, Node, Place, READY_LIMIT, Roles};
 use ottla_e2e::{artifacts, cluster, tools};
 
-/// The configs that the tests expect, and smaller internal topics. The initial rebalance delay is Kafka's default, which
-/// lets two consumers that start together join in one rebalance.
+/// The configs that the tests expect, and smaller internal topics. The initial rebalance delay is Kafka's default,
+/// which lets two consumers that start together join in one rebalance.
 const CONFIGS: &str = "num.partitions=4\n\
                        default.replication.factor=3\n\
                        offsets.topic.num.partitions=3\n\
