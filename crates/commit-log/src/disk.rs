@@ -10,7 +10,7 @@ mod sim;
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use real::RealDisk;
@@ -176,12 +176,17 @@ pub fn write_file_atomically(disk: &dyn Disk, path: &Path, content: &[u8]) -> io
 /// Like [`write_file_atomically`], but whether it is the old or the new content that a crash leaves is open until the
 /// caller syncs the directory.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut tmp = path.as_os_str().to_owned();
-    tmp.push(".tmp");
-    let tmp = Path::new(&tmp);
-    let file = disk.open(tmp, OpenMode::CreateEmpty)?;
+    let tmp = temporary_path(path);
+    let file = disk.open(&tmp, OpenMode::CreateEmpty)?;
     file.write_all_at(content, 0)?;
     file.sync()?;
     drop(file);
-    disk.rename(tmp, path)
+    disk.rename(&tmp, path)
+}
+
+/// Returns the name under which the new content of `path` is written before it replaces the file.
+pub(crate) fn temporary_path(path: &Path) -> PathBuf {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".tmp");
+    temporary.into()
 }

@@ -21,6 +21,7 @@ mod replay;
 mod retention;
 mod retries;
 mod sync;
+mod topic_id;
 mod truncate;
 
 use std::ops::Deref;
@@ -34,9 +35,8 @@ use ottla_model::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicP
 use ottla_record::StampedBatch;
 use parking_lot::Mutex;
 
-use crate::checkpoint::{self, EpochEntry};
+use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
-use crate::disk::replace_file;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::file_cache::FileCache;
@@ -279,41 +279,6 @@ impl Log {
         if now - self.last_append > IDLE_MS {
             self.shared.tail.lock().release_bytes();
         }
-    }
-
-    /// Writes the topic's id into `partition.metadata`, once. The name is durable with the next sync.
-    ///
-    /// Errors: [`StorageError::Foreign`] if the log is another topic's, and faults.
-    pub fn set_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
-        let path = self.path.join(names::PARTITION_METADATA);
-        match self.topic_id {
-            Some(known) if known == topic_id => return Ok(()),
-            Some(known) => {
-                return Err(StorageError::Foreign {
-                    path,
-                    reason: format!("belongs to topic id {known}, but the expected topic id is {topic_id}"),
-                });
-            }
-            None => {}
-        }
-        let mut written = self.write_topic_id(topic_id);
-        if self.size_bytes() > 0 {
-            tracing::warn!(path = %path.display(), %topic_id, "rebuilding a missing or damaged partition.metadata");
-            written = load::unless_disk_full(written);
-        }
-        self.or_offline(written)?;
-        self.topic_id = Some(topic_id);
-        Ok(())
-    }
-
-    fn write_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
-        let path = self.path.join(names::PARTITION_METADATA);
-        let text = checkpoint::format_partition_metadata(topic_id);
-        let written = replace_file(self.dir.context.files.disk(), &path, text.as_bytes());
-        self.topic_id_dirty = written.is_err();
-        written.during("write", || path)?;
-        self.names.changed();
-        Ok(())
     }
 
     /// Returns `result`, and takes the log offline if it is an error.

@@ -345,6 +345,33 @@ impl LogDir {
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
+        self.create_registered(partition, Some(topic_id), config, now)
+    }
+
+    /// Like [`Self::create_log`], but saves the sync of the topic id. The caller must store the id before it uses the
+    /// log, with [`Self::set_topic_ids`] or [`Log::set_topic_id`].
+    pub fn create_log_without_id(
+        &self,
+        partition: &TopicPartition,
+        config: LogConfig,
+        now: Millis,
+    ) -> Result<Log, StorageError> {
+        self.create_registered(partition, None, config, now)
+    }
+
+    /// Stores the topic ids of many new logs with one sync of the file system. After an error, which includes a system
+    /// without such a sync, [`Log::set_topic_id`] stores those that are missing.
+    pub fn set_topic_ids(&self, logs: &mut [(Log, Uuid)]) -> Result<(), StorageError> {
+        Log::set_topic_ids(logs, self.disk(), self.path()).during("write", || self.path().to_owned())
+    }
+
+    fn create_registered(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        config: LogConfig,
+        now: Millis,
+    ) -> Result<Log, StorageError> {
         if !self.shared.reserve.admits(Priority::Coordinator) {
             return Err(StorageError::Full(self.path().to_owned()));
         }
@@ -365,7 +392,7 @@ impl LogDir {
     ) -> Result<Log, StorageError> {
         let path = self.path().join(suffixed_dir(partition, self.next_number(), "-future"));
         // Remove the directory on failure: Apache Kafka does not start if a partition has several future logs.
-        self.open_log(path.clone(), partition, topic_id, config, now)
+        self.open_log(path.clone(), partition, Some(topic_id), config, now)
             .inspect_err(|_| drop(self.remove_dir(&path)))
     }
 
@@ -383,14 +410,14 @@ impl LogDir {
     /// Opens (or creates) `__cluster_metadata-0`: every batch is checked, as Kafka does.
     pub fn open_metadata_log(&self, config: LogConfig, now: Millis) -> Result<Log, StorageError> {
         let partition = TopicPartition::new(METADATA_TOPIC, 0);
-        self.open_log(self.path().join(partition.to_string()), &partition, Uuid::ONE, config, now)
+        self.open_log(self.path().join(partition.to_string()), &partition, Some(Uuid::ONE), config, now)
     }
 
     fn open_log(
         &self,
         path: PathBuf,
         partition: &TopicPartition,
-        topic_id: Uuid,
+        topic_id: Option<Uuid>,
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
@@ -398,7 +425,9 @@ impl LogDir {
         self.disk().create_dir(&path).during("create", || path.clone())?;
         let options = LoadOptions { is_new: true, ..LoadOptions::unknown(now) };
         let (mut log, _) = Log::load(self.shared.clone(), path, partition.clone(), config, options)?;
-        log.set_topic_id(topic_id)?;
+        if let Some(topic_id) = topic_id {
+            log.set_topic_id(topic_id)?;
+        }
         // A cleaner offset left by an earlier log of this name does not apply to this one.
         self.shared.lower_cleaner_offset(partition, log.log_start_offset())?;
         Ok(log)

@@ -13,5 +13,6 @@ mod life;
 mod model;
 mod retries;
 mod support;
+mod topic_ids;
 mod transaction_model;
 mod transactions;

@@ -4,6 +4,8 @@
 //! Runs on the thread that publishes images, one image at a time, and may block on the disk. Invariant: after an image
 //! has been applied, the table contains all of its topics and a handle for every partition that this broker hosts.
 
+mod bulk;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -39,7 +41,7 @@ pub struct Reconciler {
     /// One runtime for each internal topic that has a coordinator.
     coordinators: Vec<Arc<dyn Coordinators>>,
     replica_context: Arc<ReplicaContext>,
-    /// Logs that were found on disk and have no partition yet, with the index of their directory.
+    /// Logs that were found on disk or created in bulk, and have no partition yet, with the index of their directory.
     loaded: BTreeMap<TopicPartition, (usize, Log)>,
     /// The future logs of moves that were in progress at the last shutdown, with the index of their directory.
     futures: Vec<(usize, Log)>,
@@ -260,6 +262,7 @@ impl Reconciler {
             let mut table = PartitionTable::clone(&self.partitions.table());
             // Delete first: a new topic with the same name would use the same directories.
             deleted = self.delete_unassigned(image, changes, &mut table);
+            self.create_in_bulk(image, &layers, changes, &table);
             for (id, change) in &changes.topics {
                 if let Some(topic) = image.topics.by_id(*id) {
                     self.apply_topic(image, &layers, (topic, change), &mut table);
@@ -370,11 +373,7 @@ impl Reconciler {
             match &partitions[slot] {
                 Some(handle) if is_assigned_here => self.apply_registration(handle, registration),
                 Some(_) => partitions.to_mut()[slot] = None,
-                // Do not create a second log if the first may be in an offline directory or partially created.
-                None if is_assigned_here
-                    && !self.log_dirs.may_be_offline(registration)
-                    && !self.failed_creations.contains(&(topic.id, *index)) =>
-                {
+                None if self.may_create(topic.id, *index, registration) => {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
@@ -404,6 +403,14 @@ impl Reconciler {
         if let Cow::Owned(partitions) = partitions {
             table.insert(TopicPartitions { name: Arc::clone(&topic.name), id: topic.id, partitions });
         }
+    }
+
+    /// Returns whether a partition without a handle should get one. There must be no second log if the first may be in
+    /// an offline directory or partially created.
+    fn may_create(&self, topic_id: Uuid, index: i32, registration: &PartitionRegistration) -> bool {
+        registration.replicas.contains(&self.broker.node_id)
+            && !self.log_dirs.may_be_offline(registration)
+            && !self.failed_creations.contains(&(topic_id, index))
     }
 
     /// Creates a partition from a log that was found on disk, or from a new log. On failure, reports the replica to the
