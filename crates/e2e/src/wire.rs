@@ -301,7 +301,7 @@ impl Connection {
     }
 
     /// Requests the end offset until the broker has become the partition's leader.
-    fn await_leader(&mut self, topic: &str, partition: i32) -> Result<()> {
+    pub fn await_leader(&mut self, topic: &str, partition: i32) -> Result<()> {
         let body = Body::new().i32(-1).i32(1).string(topic).i32(1).i32(partition).i64(-1);
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ottla_model::Millis;
+use rustix::time::{ClockId, clock_gettime};
 
 /// A replacement for the system clock.
 pub trait Clock: Send + Sync {
@@ -46,6 +47,14 @@ pub fn steady() -> Millis {
             Millis((at + began.elapsed()).as_millis() as i64)
         }
     })
+}
+
+/// Returns the CPU time that the calling thread has used. It is always zero with a replaced clock.
+pub fn thread_cpu_time() -> Duration {
+    if THREAD_CLOCK.with_borrow(Option::is_some) {
+        return Duration::ZERO;
+    }
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 /// Returns [`Clock::sync_time`] of this thread's clock, or zero for the system clock.

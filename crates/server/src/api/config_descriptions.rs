@@ -27,6 +27,8 @@ const ERRORS_BYTES: usize = 32 << 20;
 /// The most descriptions per request that are not the first for their configs: those with another list of keys, and
 /// those of brokers. Each takes up to a millisecond.
 const VARIANTS_MAX: usize = 1_000;
+/// The most different sets of configs that one request describes. Each takes about 0.1 ms.
+const CONFIG_SETS_MAX: usize = 20_000;
 
 /// The result for a resource, without its name.
 #[derive(Clone)]
@@ -113,6 +115,9 @@ impl Descriptions<'_> {
         }
         if !is_first_of_its_configs && self.variants == VARIANTS_MAX {
             return self.failed(OverLimit::ConfigVariants { limit: VARIANTS_MAX });
+        }
+        if self.known.len() - self.variants == CONFIG_SETS_MAX {
+            return self.failed(OverLimit::ConfigSets { limit: CONFIG_SETS_MAX });
         }
         let request = DescribeConfigsRequest { resources: vec![resource.clone()], ..self.options };
         let result = describe_configs::handle(self.broker, self.context, request).await.results.pop();

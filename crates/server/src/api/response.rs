@@ -73,6 +73,10 @@ pub enum OverLimit {
     ResponseBytes { limit: usize },
     #[error("the request needs more than {limit} different descriptions; use one list of config keys")]
     ConfigVariants { limit: usize },
+    #[error("the resources have more than {limit} different sets of configs; describe fewer at a time")]
+    ConfigSets { limit: usize },
+    #[error("the searches by timestamp took more than {limit:?} of CPU time; name fewer partitions")]
+    SearchTime { limit: Duration },
     #[error("the request of {entries} entries has waited for {time:?} while others need its memory")]
     HeldMemory { entries: usize, time: Duration },
     #[error(

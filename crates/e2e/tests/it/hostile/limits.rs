@@ -11,10 +11,11 @@ use bytes::Bytes;
 use ottla_e2e::artifacts;
 use ottla_e2e::batch::{Batch, record, zigzag};
 use ottla_e2e::wire::{Body, Connection, Header, framed, request};
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Feature};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
@@ -23,9 +24,11 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
 use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol};
+use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_protocol::{ApiKey, Records, Request, Tree, decode_any_response, decode_response};
+use ottla_record::{BatchBuilder, Codec, Compression};
 
 use super::confined::{Bounds, Confined, ONE_REQUEST, TIMEOUT};
 use super::oversized::{self, Fill, KNOWN, KNOWN_BROKER, Known, Shape};
@@ -219,6 +222,91 @@ pub fn expensive_requests() -> Result<()> {
         encode(&CreateTopicsRequest { validate_only: true, ..topics }, 7)?,
     )?;
     join_and_sync(&mut confined)?;
+    search_by_timestamp(&mut confined)?;
+    describe_different_configs(&mut confined)?;
+    no_violations(&confined.violations)?;
+    create_and_delete(1, 9_999)?;
+    create_and_delete(5_000, 1)
+}
+
+/// Searches 100 partitions for a record that follows 100 MiB of compressed zeros in its batch.
+fn search_by_timestamp(confined: &mut Confined) -> Result<()> {
+    let address = confined.node.address();
+    confined.connect()?.create_topic("search", 100, &[])?;
+    let mut builder = BatchBuilder::new(Compression::of(Codec::Zstd));
+    builder.append(Millis(1), None, Some(&vec![0; 100 << 20]));
+    builder.append(Millis(2), None, Some(b"wanted"));
+    let records = Some(Records::Bytes(builder.build()));
+    for index in 0..100 {
+        let partition_data = vec![PartitionProduceData { index, records: records.clone() }];
+        let topic_data =
+            vec![TopicProduceData { name: "search".into(), partition_data, ..Default::default() }];
+        let produce = ProduceRequest { acks: 1, timeout_ms: 10_000, topic_data, ..Default::default() };
+        let error = call(address, &produce, 9)?.responses[0].partition_responses[0].error_code;
+        ensure!(error == 0, "Produce: error {error}");
+    }
+    let partition =
+        |partition_index| ListOffsetsPartition { partition_index, timestamp: 2, ..Default::default() };
+    let topics =
+        vec![ListOffsetsTopic { name: "search".into(), partitions: (0..100).map(partition).collect() }];
+    let list = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let listed =
+        confined.measure("ListOffsets, 100 large batches", ONE_REQUEST, || call(address, &list, 7))?;
+    let results: Vec<_> = listed.topics[0].partitions.iter().map(|it| (it.error_code, it.offset)).collect();
+    let timed_out = (ErrorCode::RequestTimedOut.code(), -1);
+    ensure!(results[0] == (0, 1) && results.iter().all(|it| [(0, 1), timed_out].contains(it)), "{results:?}");
+    Ok(())
+}
+
+/// Describes 50,000 groups whose configs all differ.
+fn describe_different_configs(confined: &mut Confined) -> Result<()> {
+    const GROUP: i8 = 32;
+    let address = confined.node.address();
+    for first in (0..50_000).step_by(5_000) {
+        let resource = |group: i32| AlterConfigsResource {
+            resource_type: GROUP,
+            resource_name: group.to_string().into(),
+            configs: vec![AlterableConfig {
+                name: "share.auto.offset.reset".into(),
+                value: Some(format!("by_duration:PT{group}S").into()),
+                ..Default::default()
+            }],
+        };
+        let resources = (first..first + 5_000).map(resource).collect();
+        let altered = call(address, &IncrementalAlterConfigsRequest { resources, validate_only: false }, 1)?;
+        ensure!(altered.responses.iter().all(|it| it.error_code == 0), "{:?}", altered.responses[0]);
+    }
+    let resource = |group: i32| DescribeConfigsResource {
+        resource_type: GROUP,
+        resource_name: group.to_string().into(),
+        configuration_keys: None,
+    };
+    let describe =
+        DescribeConfigsRequest { resources: (0..50_000).map(resource).collect(), ..Default::default() };
+    let name = "DescribeConfigs, 50,000 different sets of configs";
+    let results = confined.measure(name, ONE_REQUEST, || call(address, &describe, 4))?.results;
+    let described = results.iter().filter(|it| it.error_code == 0).count();
+    ensure!(described == 20_000, "{described} groups are described");
+    Ok(())
+}
+
+/// Creates as many partitions as one request may, on a new node, and deletes them.
+fn create_and_delete(topics: usize, partitions: i32) -> Result<()> {
+    let mut confined = Confined::start()?;
+    let address = confined.node.address();
+    let names = (0..topics).map(|topic| format!("new-{topic}"));
+    let create = CreateTopicsRequest { timeout_ms: 60_000, ..create_topics(names.clone(), partitions) };
+    let name = format!("{topics} topics with {partitions} partitions");
+    confined.measure(&format!("CreateTopics, {name}"), ONE_REQUEST, || {
+        let created = call(address, &create, 7)?;
+        ensure!(created.topics.iter().all(|it| it.error_code == 0), "{:?}", created.topics[0]);
+        Connection::open(address, TIMEOUT)?.await_leader(&format!("new-{}", topics - 1), partitions - 1)
+    })?;
+    let topic_names = names.map(Into::into).collect();
+    let delete = DeleteTopicsRequest { topic_names, timeout_ms: 60_000, ..Default::default() };
+    let deleted =
+        confined.measure(&format!("DeleteTopics, {name}"), ONE_REQUEST, || call(address, &delete, 5))?;
+    ensure!(deleted.responses.iter().all(|it| it.error_code == 0), "{:?}", deleted.responses[0]);
     no_violations(&confined.violations)
 }
 

@@ -1,6 +1,7 @@
 //! ListOffsets (2): versions 1 to 11. Finds the offset of a log's start or end, its largest timestamp, or a given time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_commit_log::{LogView, ReadLimit};
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
@@ -11,9 +12,11 @@ use ottla_protocol::api::list_offsets::{
 
 use super::{leaders, repeats};
 use crate::api::context::RequestContext;
+use crate::api::limits;
+use crate::api::response::OverLimit;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
-use ottla_runtime::loops;
+use ottla_runtime::{clock, loops};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -31,6 +34,8 @@ const DEBUGGING: i32 = -2;
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 /// The first version whose response contains the leader epoch.
 const LEADER_EPOCH_VERSION: i16 = 4;
+/// The CPU time after which a request starts no more searches by timestamp, which may have to decompress a batch.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// The result of a lookup: a timestamp, an offset, and the leader epoch of that offset.
 type Found = (Millis, Offset, LeaderEpoch);
@@ -51,11 +56,12 @@ pub async fn handle(
     let requested = request.topics.into_iter().map(|topic| {
         (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, Ok(entry))))
     });
-    let mut topics = Vec::new();
+    let (mut topics, mut search_time) = (Vec::new(), Duration::ZERO);
     for (name, entries) in repeats::merge(requested, |entry, _| *entry = Err(ErrorCode::InvalidRequest)) {
         let partitions = entries.into_iter().map(|(partition_index, entry)| {
-            let found =
-                limit.and_then(|limit| list(broker, context.api_version, &name, &entry?, (limit, served)));
+            let found = limit.and_then(|limit| {
+                list(broker, context.api_version, &name, &entry?, (limit, served), &mut search_time)
+            });
             let (timestamp, offset, epoch) = found.unwrap_or(NOTHING);
             ListOffsetsPartitionResponse {
                 partition_index,
@@ -68,6 +74,9 @@ pub async fn handle(
         let partitions = partitions.collect();
         topics.push(ListOffsetsTopicResponse { name, partitions });
     }
+    if search_time >= SEARCH_TIME_MAX {
+        limits::warn_of(context, &OverLimit::SearchTime { limit: SEARCH_TIME_MAX });
+    }
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
@@ -77,6 +86,7 @@ fn list(
     topic: &str,
     partition: &ListOffsetsPartition,
     (limit, served): (ReadLimit, Served),
+    search_time: &mut Duration,
 ) -> Result<Found, ErrorCode> {
     let version_min = match partition.timestamp {
         MAX_TIMESTAMP => 7,
@@ -109,12 +119,14 @@ fn list(
         }
         // Tiered storage is not implemented.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
+        _ if *search_time >= SEARCH_TIME_MAX => Err(ErrorCode::RequestTimedOut),
         timestamp => {
-            // The lookup reads batches and may have to decompress them.
+            let before = clock::thread_cpu_time();
             let found = loops::run_long_here(|| match timestamp {
                 MAX_TIMESTAMP => view.max_timestamp(),
                 _ => view.offset_for_timestamp(Millis(timestamp)),
             });
+            *search_time += clock::thread_cpu_time().saturating_sub(before);
             let found = with_epoch(view, found)?;
             match found.1 < latest && found != NOTHING {
                 true => Ok(found),
