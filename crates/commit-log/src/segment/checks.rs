@@ -116,11 +116,15 @@ impl Segment {
     fn scan_at(&self, entry: OffsetEntry, walk: Walk) -> Result<Option<BatchScan>, StorageError> {
         let is_past_end = u64::from(entry.position) >= self.size_bytes();
         let mut scan = self.scan(entry.position.into(), walk)?;
-        let matches = scan.peek()?.is_some_and(|(header, magic)| match magic {
+        let matches = match scan.peek()? {
             // Followers of older Apache Kafka versions index several batches at once, by the last offset of all.
-            2 => (self.base_offset..=entry.offset).contains(&header.last_offset()),
-            _ => header.last_offset() == entry.offset,
-        });
+            Some((header, 2)) => (self.base_offset..=entry.offset).contains(&header.last_offset()),
+            // Zeros inside a batch can look like the header of a legacy message.
+            Some((header, _)) => {
+                header.last_offset() == entry.offset && self.has_valid_crc(entry.position.into(), &header)?
+            }
+            None => false,
+        };
         // The first batch has no entry, so position 0 comes from zeros.
         let matches = matches && entry.position > 0;
         let is_in_flight = is_past_end && self.checks.is_written.load(Ordering::Relaxed);
@@ -128,6 +132,13 @@ impl Segment {
             self.index.mark_damaged();
         }
         Ok(matches.then_some(scan))
+    }
+
+    #[cold]
+    fn has_valid_crc(&self, position: u64, header: &BatchHeader) -> Result<bool, StorageError> {
+        let end = self.size_bytes().min(position + header.size_bytes() as u64);
+        let mut scan = BatchScan::new(&self.log, position, end, Walk::Bodies)?.until_damage();
+        Ok(scan.next()?.is_some_and(|batch| batch.crc_matches()))
     }
 
     /// Returns an offset that no batch before `position` reaches, if the offset index has one.
