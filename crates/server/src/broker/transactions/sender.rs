@@ -1,7 +1,7 @@
 //! Delivers the requests of transaction coordinators. Those to this broker do not pass through a socket.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::AnyMessage;
@@ -23,7 +23,8 @@ use crate::broker::producer_ids::ProducerIds;
 /// The [`OutboundSender`] that all transaction coordinators of a broker share.
 pub struct TransactionSender {
     node_id: NodeId,
-    partitions: Arc<Partitions>,
+    /// Weak, because a partition's pending appends refer to their coordinator, and so to this sender.
+    partitions: Weak<Partitions>,
     groups: Arc<GroupCoordinators>,
     producer_ids: Arc<ProducerIds>,
     remote: Arc<RemoteMarkers>,
@@ -51,7 +52,13 @@ impl TransactionSender {
             REQUEST_TIMEOUT,
         );
         let remote = Arc::new(RemoteMarkers { client, queues: Mutex::default() });
-        Self { node_id: broker.node_id, partitions, groups, producer_ids, remote }
+        Self {
+            node_id: broker.node_id,
+            partitions: Arc::downgrade(&partitions),
+            groups,
+            producer_ids,
+            remote,
+        }
     }
 
     async fn call(&self, broker: NodeId, request: AnyMessage) -> Result<AnyMessage, ErrorCode> {
@@ -62,7 +69,8 @@ impl TransactionSender {
         let request = request.downcast_ref::<WriteTxnMarkersRequest>();
         let request = request.expect("invariant: a transaction coordinator sends no other request").clone();
         let response = if broker == self.node_id {
-            markers::write(&self.partitions, &self.groups, request).await
+            let partitions = self.partitions.upgrade().ok_or(ErrorCode::BrokerNotAvailable)?;
+            markers::write(&partitions, &self.groups, request).await
         } else {
             self.remote.write(broker, request).await?
         };
