@@ -14,8 +14,8 @@ use crate::broker::partition::{PartitionTable, TopicSettings};
 const LOGS_MIN: usize = 256;
 
 impl Reconciler {
-    /// Adds the logs that `changes` need to [`Self::loaded`], if they are many. Stops at the first error. The partitions
-    /// are then created one by one, which reports any error that persists.
+    /// Adds the logs that `changes` need to [`Self::loaded`], if they are many. Stops at the first error. The
+    /// partitions are then created one by one, which reports any error that persists.
     pub(super) fn create_in_bulk(
         &mut self,
         image: &MetadataImage,
