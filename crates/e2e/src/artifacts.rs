@@ -4,12 +4,10 @@
 //! Each artifact is a directory named after a hash of its inputs, with a marker once it is complete, so an
 //! interrupted run starts over. A missing tool or registry is an error which names it: nothing is skipped.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -211,11 +209,6 @@ pub fn node_wrapper() -> Result<PathBuf> {
 
 /// The directory that `make` has filled, now or in an earlier run with the same `inputs`.
 pub fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
-    static MAKERS: Mutex<BTreeMap<String, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
-    let mut makers = MAKERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let maker = Arc::clone(makers.entry(name.to_owned()).or_default());
-    drop(makers);
-    let _one_at_a_time = maker.lock().unwrap_or_else(PoisonError::into_inner);
     let mut hash = DefaultHasher::new();
     for input in inputs {
         fs::read(input).with_context(|| format!("read {}", input.display()))?.hash(&mut hash);
@@ -224,6 +217,10 @@ pub fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>
     fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
     let home = home.canonicalize().context("resolve the target directory")?;
     let dir = home.join(format!("{name}-{:016x}", hash.finish()));
+    // Another thread or process may be making the same artifact.
+    let lock =
+        fs::File::create(home.join(format!("{name}.lock"))).and_then(|file| file.lock().map(|()| file));
+    let _lock = lock.with_context(|| format!("lock the artifact `{name}`"))?;
     let complete = dir.join(".complete");
     if complete.is_file() {
         return Ok(dir);
