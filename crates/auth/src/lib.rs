@@ -1,0 +1,9 @@
+//! Who a peer is, what it may do, and how fast: principals, JAAS, SASL mechanisms, ACL decisions and quota rates.
+//!
+//! This crate is pure. Callers supply the time, random bytes and the contents of files.
+
+mod secret;
+mod security_protocol;
+
+pub use secret::Secret;
+pub use security_protocol::SecurityProtocol;

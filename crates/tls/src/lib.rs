@@ -1,0 +1,1 @@
+//! TLS settings from Kafka's `ssl.*` configs.
