@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use crate::disk::Disk;
-use crate::load::Load;
+use crate::load::{Load, Login};
 use crate::network::{CLIENTS, Network, run};
 use crate::node::{Implementation, Node, Place, READY_LIMIT, Roles};
+use crate::security::{ADMIN, Security};
 use crate::wire::{Connection, Metadata, Quorum, Replicas};
 
 /// How the controllers know each other.
@@ -35,6 +36,7 @@ pub struct Shape {
     /// Further lines of every server.properties, in which `{id}` is the node's.
     pub extra: String,
     pub disk: Disk,
+    pub security: Option<Security>,
 }
 
 impl Shape {
@@ -49,6 +51,7 @@ impl Shape {
             release: implementations.contains(&Implementation::Apache43).then_some("4.3"),
             extra: String::new(),
             disk: Disk::Plain,
+            security: None,
         }
     }
 
@@ -151,7 +154,7 @@ impl Cluster {
         let further: Vec<&str> = release.into_iter().flatten().collect();
         let mut nodes = Vec::new();
         for (place, (implementation, roles)) in places.iter().zip(&shape.members) {
-            let node = Node::create(*implementation, place.clone(), &extra)?;
+            let node = Node::create_with(*implementation, place.clone(), shape.security.as_ref(), &extra)?;
             let mut format = further.clone();
             if shape.voters == Voters::Dynamic && roles.controller() {
                 format.extend(["--initial-controllers", initial.as_str()]);
@@ -305,18 +308,13 @@ impl Cluster {
     /// Has a topic created and waits until every broker sees all its replicas in sync.
     pub fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16) -> Result<()> {
         let broker = self.brokers()[0];
-        Connection::open(self.node(broker).address(), Duration::from_secs(20))?.request_topic(
-            name,
-            partitions,
-            replicas,
-            &[],
-        )?;
+        self.node(broker).connect(Duration::from_secs(20))?.request_topic(name, partitions, replicas, &[])?;
         let deadline = Instant::now() + TIMEOUT;
         for id in self.brokers() {
             let seen = |metadata: Metadata| {
                 metadata.partitions.keys().filter(|(topic, _)| topic == name).count() == partitions as usize
             };
-            while !query(self.node(id).address(), Connection::metadata).is_ok_and(seen) {
+            while !self.query(self.node(id).address(), Connection::metadata).is_ok_and(seen) {
                 ensure!(Instant::now() < deadline, "node {id} does not see {name}");
                 pause();
             }
@@ -327,8 +325,8 @@ impl Cluster {
     /// Returns the versions of each API that a broker offers after it has forwarded a request. An Apache Kafka broker
     /// discovers the active controller only then.
     pub fn offered(&self, id: i32) -> Result<BTreeMap<i16, (i16, i16)>> {
-        query(self.node(id).address(), Connection::quorum)?;
-        query(self.node(id).address(), Connection::offered)
+        self.query(self.node(id).address(), Connection::quorum)?;
+        self.query(self.node(id).address(), Connection::offered)
     }
 
     /// Returns the metadata of the first broker that responds.
@@ -337,7 +335,7 @@ impl Cluster {
         let mut last = anyhow::anyhow!("no broker runs");
         loop {
             for id in self.awake(Roles::broker) {
-                match query(self.node(id).address(), Connection::metadata) {
+                match self.query(self.node(id).address(), Connection::metadata) {
                     Ok(metadata) => return Ok(metadata),
                     Err(error) => last = error,
                 }
@@ -351,9 +349,18 @@ impl Cluster {
 
     /// Starts a load over a topic of 3 partitions that is there.
     pub fn load(&self, topic: &str) -> Result<Load> {
+        self.load_as(ADMIN, topic)
+    }
+
+    /// Like [`Cluster::load`]. If the cluster has SASL, the clients log in as this SCRAM user.
+    pub fn load_as(&self, user: &str, topic: &str) -> Result<Load> {
+        let mut login = Login { access: self.node(1).access().clone(), ..Login::default() };
+        if let Ok(installation) = self.node(1).installation() {
+            login.configs = installation.security.librdkafka_configs("SCRAM-SHA-256", user)?;
+        }
         let brokers = self.nodes.iter().filter(|node| node.roles().broker());
         let implementations: Vec<Implementation> = brokers.map(Node::implementation).collect();
-        Load::over(&self.bootstrap(), self.node(1).home(), &implementations, topic)
+        Load::over(&self.bootstrap(), login, self.node(1).home(), &implementations, topic)
     }
 
     /// A partition as the brokers see it.
@@ -394,7 +401,7 @@ impl Cluster {
         loop {
             let controllers = self.awake(Roles::controller);
             let claims = controllers.iter().filter_map(|id| {
-                let quorum = query(self.node(*id).controller(), Connection::quorum).ok()?;
+                let quorum = self.query(self.node(*id).controller(), Connection::quorum).ok()?;
                 (quorum.leader == *id).then_some(quorum)
             });
             if let Some(quorum) = claims.max_by_key(|quorum| quorum.epoch) {
@@ -420,7 +427,8 @@ impl Cluster {
     fn in_sync(&self) -> Result<()> {
         let brokers = self.brokers();
         for id in &brokers {
-            let metadata = query(self.node(*id).address(), Connection::metadata)
+            let metadata = self
+                .query(self.node(*id).address(), Connection::metadata)
                 .with_context(|| format!("query node {id}"))?;
             let seen: Vec<i32> = metadata.brokers.keys().copied().collect();
             ensure!(seen == brokers, "node {id} sees the brokers {seen:?}");
@@ -432,6 +440,10 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    fn query<T>(&self, address: SocketAddr, request: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
+        request(&mut self.node(1).access().connect(address, Duration::from_secs(2))?)
     }
 
     /// Nodes that run and are not paused.
@@ -535,10 +547,6 @@ impl Cluster {
 /// The directory id that a controller is formatted with: voters name each other by it.
 fn directory_id(id: i32) -> String {
     format!("e2eDirectory{id}AAAAAAAAA")
-}
-
-fn query<T>(address: SocketAddr, question: impl Fn(&mut Connection) -> Result<T>) -> Result<T> {
-    question(&mut Connection::open(address, Duration::from_secs(2))?)
 }
 
 /// Sleeps between two polls of other processes, which send no notifications (tidy: thread::sleep).

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
@@ -11,14 +11,39 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
 use crate::node::{Implementation, Node};
-use crate::wire::{Body, Connection, Cursor, Header, request};
+use crate::security::Configs;
+use crate::wire::{Access, Body, Connection, Cursor, Header, request};
 use crate::{artifacts, process};
 
 /// How long a node may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The credentials of a load. The default is for nodes without security.
+#[derive(Clone, Debug, Default)]
+pub struct Login {
+    /// For the raw requests of the audit.
+    pub access: Access,
+    /// For librdkafka.
+    pub configs: Configs,
+}
+
+impl Login {
+    /// Returns the command that runs a program of `clients/python` with these configs.
+    fn python(&self, program: &str) -> Result<Command> {
+        let clients = artifacts::crate_dir().join("clients");
+        let mut python = process::bound(&artifacts::python()?.display().to_string());
+        if !self.configs.is_empty() {
+            let configs = serde_json::Value::from_iter(self.configs.clone());
+            python.arg(clients.join("security/configured.py")).arg(configs.to_string());
+        }
+        python.arg(clients.join("python").join(program));
+        Ok(python)
+    }
+}
+
 /// A running producer and consumer with their ledger.
 pub struct Load {
+    login: Login,
     child: Child,
     bootstrap: String,
     topic: String,
@@ -61,7 +86,7 @@ impl Load {
     /// Creates the topic (3 partitions) on one node, which may run any of these implementations, and starts the load.
     pub fn start(node: &Node, implementations: &[Implementation], topic: &str) -> Result<Load> {
         Connection::open(node.address(), Duration::from_secs(20))?.create_topic(topic, 3, &[])?;
-        Load::over(&node.bootstrap(), node.home(), implementations, topic)
+        Load::over(&node.bootstrap(), Login::default(), node.home(), implementations, topic)
     }
 
     /// Starts the load on an existing topic of 3 partitions, on nodes of these implementations. The ledger is stored in
@@ -71,6 +96,7 @@ impl Load {
     /// batch that is resent as out of order, which is fatal for librdkafka's producer.
     pub fn over(
         bootstrap: &str,
+        login: Login,
         home: &Path,
         implementations: &[Implementation],
         topic: &str,
@@ -84,13 +110,12 @@ impl Load {
         let group = format!("{topic}-group");
         let ledger = home.join(format!("{topic}.ledger"));
         let errors = home.join(format!("{topic}.errors"));
-        let mut command = process::bound(&artifacts::python()?.display().to_string());
-        command.arg(artifacts::crate_dir().join("clients/python/load.py"));
+        let mut command = login.python("load.py")?;
         command.args([bootstrap, topic, &group]).arg(&ledger).arg(in_flight);
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         command.stderr(fs::File::create(&errors).context("create the load's error file")?);
         let child = process::spawn(command)?;
-        Ok(Load { child, bootstrap: bootstrap.into(), topic: topic.into(), group, ledger, errors })
+        Ok(Load { login, child, bootstrap: bootstrap.into(), topic: topic.into(), group, ledger, errors })
     }
 
     /// Waits until this many more records than now are acknowledged.
@@ -154,7 +179,7 @@ impl Load {
 
     /// Checks that no committed offset is behind what had been acknowledged before.
     pub fn check_group(&self, before: &BTreeMap<i32, i64>) -> Result<()> {
-        let now = group_offsets(&self.bootstrap, &self.group, &self.topic, 3)?;
+        let now = group_offsets(&self.login.access, &self.bootstrap, &self.group, &self.topic, 3)?;
         for (partition, offset) in before {
             let found = now.get(partition).copied().unwrap_or(-1);
             ensure!(
@@ -218,7 +243,7 @@ impl Load {
         let acknowledged_at: HashMap<_, _> =
             sent.iter().map(|((partition, offset), number)| ((*number, *partition), *offset)).collect();
         let (mut found, mut last, mut resent) = (HashMap::new(), HashMap::new(), BTreeSet::new());
-        for (partition, offset, value) in read_committed(&self.bootstrap, &self.topic)? {
+        for (partition, offset, value) in read_committed_as(&self.login, &self.bootstrap, &self.topic)? {
             let number: i64 = value.parse().context("a record value is not a number")?;
             if sent.get(&(partition, offset)) != Some(&number) && repeated.get(&number) != Some(&partition) {
                 let stray = format!("{number} at {partition}@{offset} was never acknowledged there");
@@ -256,7 +281,8 @@ impl Load {
     /// Producer id and epoch of the batch that has this offset.
     fn producer_of(&self, partition: i64, offset: i64) -> Result<(i64, i16)> {
         for node in self.bootstrap.split(',') {
-            let mut connection = Connection::open(node.parse().context("parse an address")?, TIMEOUT)?;
+            let mut connection =
+                self.login.access.connect(node.parse().context("parse an address")?, TIMEOUT)?;
             let (error, batches) = connection.fetch(&self.topic, partition as i32, offset)?;
             if error == 0 {
                 let mut header = Cursor(&batches);
@@ -277,8 +303,12 @@ impl Drop for Load {
 
 /// Returns the partition, offset and value of every committed record of a topic, as librdkafka reads them.
 pub fn read_committed(bootstrap: &str, topic: &str) -> Result<Vec<(i64, i64, String)>> {
-    let mut python = process::bound(&artifacts::python()?.display().to_string());
-    python.arg(artifacts::crate_dir().join("clients/python/audit.py")).args([bootstrap, topic]);
+    read_committed_as(&Login::default(), bootstrap, topic)
+}
+
+fn read_committed_as(login: &Login, bootstrap: &str, topic: &str) -> Result<Vec<(i64, i64, String)>> {
+    let mut python = login.python("audit.py")?;
+    python.args([bootstrap, topic]);
     let output = process::output(python, Duration::from_secs(90))?;
     ensure!(output.status.success(), "audit failed: {}", String::from_utf8_lossy(&output.stderr));
     let parse = |line: &str| {
@@ -290,12 +320,18 @@ pub fn read_committed(bootstrap: &str, topic: &str) -> Result<Vec<(i64, i64, Str
 }
 
 /// Committed offsets of a group, by OffsetFetch version 1 from its coordinator, whichever node that is by now.
-fn group_offsets(bootstrap: &str, group: &str, topic: &str, partitions: i32) -> Result<BTreeMap<i32, i64>> {
+fn group_offsets(
+    access: &Access,
+    bootstrap: &str,
+    group: &str,
+    topic: &str,
+    partitions: i32,
+) -> Result<BTreeMap<i32, i64>> {
     let deadline = Instant::now() + Duration::from_secs(40);
     let nodes: Vec<&str> = bootstrap.split(',').collect();
     let mut last = anyhow::anyhow!("no node to query");
     for node in nodes.iter().cycle() {
-        match ask_coordinator(node, group, topic, partitions) {
+        match ask_coordinator(access, node, group, topic, partitions) {
             Ok(Some(offsets)) => return Ok(offsets),
             Ok(None) => {}
             Err(error) => last = error,
@@ -310,12 +346,13 @@ fn group_offsets(bootstrap: &str, group: &str, topic: &str, partitions: i32) -> 
 
 /// `None` while the coordinator is not there, still loads or has moved.
 fn ask_coordinator(
+    access: &Access,
     node: &str,
     group: &str,
     topic: &str,
     partitions: i32,
 ) -> Result<Option<BTreeMap<i32, i64>>> {
-    let mut connection = Connection::open(node.parse().context("parse an address")?, TIMEOUT)?;
+    let mut connection = access.connect(node.parse().context("parse an address")?, TIMEOUT)?;
     // FindCoordinator makes the node load (or create) the offsets topic.
     let response = connection.query(&request(10, 0, 7, Header::Plain, Body::new().string(group)))?;
     let mut cursor = Cursor(&response);
@@ -328,7 +365,7 @@ fn ask_coordinator(
     for partition in 0..partitions {
         body = body.i32(partition);
     }
-    let response = Connection::open(coordinator, TIMEOUT)?.query(&request(9, 1, 8, Header::Plain, body))?;
+    let response = access.connect(coordinator, TIMEOUT)?.query(&request(9, 1, 8, Header::Plain, body))?;
     let mut cursor = Cursor(&response);
     ensure!(cursor.i32()? == 1 && cursor.string()? == topic, "the OffsetFetch response is for another topic");
     let mut offsets = BTreeMap::new();

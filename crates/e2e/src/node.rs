@@ -14,8 +14,9 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::disk::{Disk, Mount};
+use crate::security::{self, ADMIN, Installation, Security};
 use crate::tier::{self, Need};
-use crate::wire::{Connection, api_versions_request};
+use crate::wire::{Access, Connection, api_versions_request};
 use crate::{artifacts, process, tools};
 
 /// Whose program serves the directory.
@@ -93,8 +94,21 @@ pub struct Place {
     pub disk: Disk,
 }
 
+/// How the process of a node is started, apart from its server.properties.
+#[derive(Clone, Debug, Default)]
+pub struct Launcher {
+    /// The words of `KAFKA_OPTS`, which Apache Kafka's scripts pass to the JVM.
+    pub kafka_opts: Vec<String>,
+    pub environment: Vec<(String, String)>,
+    /// A binary of Ottla that replaces the one under test.
+    pub binary: Option<PathBuf>,
+}
+
 /// One node with its directory; killed and removed on drop.
 pub struct Node {
+    pub launcher: Launcher,
+    installation: Option<Installation>,
+    access: Access,
     implementation: Implementation,
     place: Place,
     // Before `home`, which holds it.
@@ -110,6 +124,13 @@ impl Node {
     /// directory. The last line for a config takes effect.
     pub fn start(implementation: Implementation, extra: &str) -> Result<Node> {
         let mut node = Node::formatted(implementation, extra, &[])?;
+        node.launch()?;
+        Ok(node)
+    }
+
+    /// Like [`Node::start`], with security.
+    pub fn start_secured(implementation: Implementation, security: &Security, extra: &str) -> Result<Node> {
+        let mut node = Node::formatted_secured(implementation, security, extra)?;
         node.launch()?;
         Ok(node)
     }
@@ -133,6 +154,25 @@ impl Node {
         extra: &str,
         format: &[&str],
     ) -> Result<Node> {
+        Node::standalone(disk, implementation, None, extra, format)
+    }
+
+    /// Like [`Node::formatted`], with security.
+    pub fn formatted_secured(
+        implementation: Implementation,
+        security: &Security,
+        extra: &str,
+    ) -> Result<Node> {
+        Node::standalone(Disk::Plain, implementation, Some(security), extra, &[])
+    }
+
+    fn standalone(
+        disk: Disk,
+        implementation: Implementation,
+        security: Option<&Security>,
+        extra: &str,
+        format: &[&str],
+    ) -> Result<Node> {
         let [broker, controller] = free_ports()?;
         let place = Place { id: 1, roles: Roles::Combined, broker, controller, namespace: None, disk };
         let extra = format!(
@@ -144,13 +184,23 @@ impl Node {
              share.coordinator.state.topic.min.isr=1\n\
              {extra}"
         );
-        let node = Node::create(implementation, place, &extra)?;
+        let node = Node::create_with(implementation, place, security, &extra)?;
         node.format(&[&["--standalone"], format].concat())?;
         Ok(node)
     }
 
     /// Makes a directory with a server.properties, unformatted.
     pub fn create(implementation: Implementation, place: Place, extra: &str) -> Result<Node> {
+        Node::create_with(implementation, place, None, extra)
+    }
+
+    /// Like [`Node::create`]. With `security`, it also creates the node's key stores and its JAAS file.
+    pub fn create_with(
+        implementation: Implementation,
+        place: Place,
+        security: Option<&Security>,
+        extra: &str,
+    ) -> Result<Node> {
         let home = tempfile::Builder::new()
             .prefix(&format!("ottla-e2e-{}-", std::process::id()))
             .tempdir()
@@ -163,7 +213,22 @@ impl Node {
         };
         fs::create_dir_all(&broken).context("create the directory of a disk")?;
         let mount = Mount::make(place.disk, &broken)?;
-        let node = Node { implementation, place, mount, home, child: None, log_start: 0 };
+        let install = |security: &Security| security.install(home.path(), place.broker, place.controller);
+        let installation = security.map(install).transpose()?;
+        let access = security.map(|security| security.access(ADMIN)).transpose()?.unwrap_or_default();
+        let kafka_opts = installation.iter().flat_map(|it| it.kafka_opts.clone()).collect();
+        let launcher = Launcher { kafka_opts, ..Launcher::default() };
+        let node = Node {
+            launcher,
+            installation,
+            access,
+            implementation,
+            place,
+            mount,
+            home,
+            child: None,
+            log_start: 0,
+        };
         node.configure(extra)?;
         Ok(node)
     }
@@ -171,11 +236,16 @@ impl Node {
     /// Rewrites server.properties, with extra lines as in [`Node::start`].
     pub fn configure(&self, extra: &str) -> Result<()> {
         let Place { id, roles, broker, controller, .. } = &self.place;
-        let (roles, listeners) = match roles {
-            Roles::Combined => {
-                ("broker,controller", format!("PLAINTEXT://{broker},CONTROLLER://{controller}"))
+        let (brokers, secured) = match &self.installation {
+            Some(Installation { listeners, properties, .. }) => {
+                let listeners = listeners.iter().map(|(name, address)| format!("{name}://{address}"));
+                (listeners.collect::<Vec<_>>().join(","), properties.as_str())
             }
-            Roles::Broker => ("broker", format!("PLAINTEXT://{broker}")),
+            None => (format!("PLAINTEXT://{broker}"), ""),
+        };
+        let (roles, listeners) = match roles {
+            Roles::Combined => ("broker,controller", format!("{brokers},CONTROLLER://{controller}")),
+            Roles::Broker => ("broker", brokers),
             Roles::Controller => ("controller", format!("CONTROLLER://{controller}")),
         };
         let properties = format!(
@@ -187,7 +257,7 @@ impl Node {
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
              log.dirs={dirs}\n\
              group.initial.rebalance.delay.ms=0\n\
-             {extra}\n",
+             {secured}{extra}\n",
             extra =
                 extra.replace("{home}", &self.home().display().to_string()).replace("{id}", &id.to_string()),
             dirs = match self.place.disk {
@@ -201,15 +271,17 @@ impl Node {
     /// Formats the directory as a member of the suites' cluster.
     pub fn format(&self, further: &[&str]) -> Result<()> {
         let file = self.properties().display().to_string();
-        let arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], further].concat();
+        let users: Vec<String> =
+            self.installation.iter().flat_map(|it| it.security.format_arguments()).collect();
+        let mut arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], further].concat();
+        arguments.extend(users.iter().map(String::as_str));
         match self.implementation {
             Implementation::Apache | Implementation::Apache43 => {
                 let outcome = tools::runner()?.storage_tool(&arguments)?;
                 ensure!(outcome.status == 0, "kafka-storage failed: {outcome:?}");
             }
             Implementation::Ottla => {
-                let binary = artifacts::ottla_binary()?;
-                let mut command = process::bound(&binary.display().to_string());
+                let mut command = process::bound(&self.binary()?);
                 command.args(arguments);
                 let output = process::output(command, Duration::from_secs(20))?;
                 ensure!(
@@ -221,6 +293,11 @@ impl Node {
             }
         }
         Ok(())
+    }
+
+    fn binary(&self) -> Result<String> {
+        let path = self.launcher.binary.clone().map_or_else(artifacts::ottla_binary, Ok)?;
+        Ok(path.display().to_string())
     }
 
     /// Starts the process on the existing directory and waits until it responds.
@@ -279,6 +356,7 @@ impl Node {
                 ];
                 words.extend(jvm.map(String::from));
                 words.push(classes()?);
+                words.extend(self.launcher.kafka_opts.iter().cloned());
                 words.push(format!("-Dlog4j2.configurationFile={}", tools::log4j_file()?.display()));
                 words.extend([
                     "-cp".into(),
@@ -287,7 +365,7 @@ impl Node {
                 ]);
             }
             Implementation::Ottla => {
-                words.extend([artifacts::ottla_binary()?.display().to_string(), "server".into()]);
+                words.extend([self.binary()?, "server".into()]);
                 if let Ok(threads) = std::env::var("E2E_THREADS") {
                     words.extend(["--override".into(), format!("num.request.threads={threads}")]);
                 }
@@ -295,6 +373,7 @@ impl Node {
         }
         let mut command = process::bound(&words[0]);
         command.args(&words[1..]).arg(self.properties());
+        command.env("KAFKA_OPTS", self.launcher.kafka_opts.join(" ")).envs(self.launcher.environment.clone());
         command.current_dir(self.home.path()).stdin(std::process::Stdio::null());
         command.stdout(log.try_clone().context("share the node's log")?).stderr(log);
         self.child = Some(process::spawn(command)?);
@@ -333,7 +412,7 @@ impl Node {
     /// once it is unfenced.
     pub fn responds(&self) -> bool {
         let address = if self.place.roles.broker() { self.place.broker } else { self.place.controller };
-        let Ok(mut connection) = Connection::open(address, Duration::from_secs(5)) else { return false };
+        let Ok(mut connection) = self.access.connect(address, Duration::from_secs(5)) else { return false };
         matches!(connection.call(&api_versions_request()), Ok(Some(_)))
             && (!self.place.roles.broker()
                 || connection.metadata().is_ok_and(|metadata| metadata.brokers.contains_key(&self.place.id)))
@@ -427,6 +506,34 @@ impl Node {
     /// The broker listener as `host:port`.
     pub fn bootstrap(&self) -> String {
         self.place.broker.to_string()
+    }
+
+    /// Returns the credentials of the super user, which every listener of [`Security::protocol`] accepts.
+    pub fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// Connects to the broker listener as the super user.
+    pub fn connect(&self, timeout: Duration) -> Result<Connection> {
+        self.access.connect(self.place.broker, timeout)
+    }
+
+    /// Returns the listeners and the files of a secured node.
+    pub fn installation(&self) -> Result<&Installation> {
+        self.installation.as_ref().context("the node is not secured")
+    }
+
+    /// Returns the address of a secured node's broker listener.
+    pub fn listener(&self, name: &str) -> Result<SocketAddr> {
+        self.installation()?.listeners.get(name).copied().with_context(|| format!("find the listener {name}"))
+    }
+
+    /// Writes a user's client configs to a file for `--command-config`, and returns its path.
+    pub fn client_file(&self, user: &str) -> Result<PathBuf> {
+        let path = self.home().join(format!("{user}.properties"));
+        let configs = self.installation()?.security.client_configs(user)?;
+        fs::write(&path, security::properties(&configs)).context("write a client's properties")?;
+        Ok(path)
     }
 
     /// The controller listener's address.

@@ -53,6 +53,8 @@ pub fn class_of(script: &str) -> Option<&'static str> {
     Some(match script {
         "kafka-topics" => "org.apache.kafka.tools.TopicCommand",
         "kafka-configs" => "kafka.admin.ConfigCommand",
+        "kafka-acls" => "org.apache.kafka.tools.AclCommand",
+        "kafka-delegation-tokens" => "org.apache.kafka.tools.DelegationTokenCommand",
         "kafka-console-producer" => "org.apache.kafka.tools.ConsoleProducer",
         "kafka-console-consumer" => "org.apache.kafka.tools.consumer.ConsoleConsumer",
         "kafka-consumer-groups" => "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",

@@ -4,8 +4,9 @@
 //! name says compact.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -95,9 +96,36 @@ pub enum Reply {
     Silence,
 }
 
+/// The credentials with which a connection is opened. The default is plaintext without a login.
+#[derive(Clone, Debug, Default)]
+pub struct Access {
+    pub tls: Option<Arc<rustls::ClientConfig>>,
+    /// The user and the password for PLAIN.
+    pub plain: Option<(String, String)>,
+}
+
+impl Access {
+    /// Connects, and completes the TLS handshake and the login. Reads fail after `timeout`.
+    pub fn connect(&self, address: SocketAddr, timeout: Duration) -> Result<Connection> {
+        let mut connection = Connection::open(address, timeout)?;
+        if let Some(config) = &self.tls {
+            let mut tls = rustls::ClientConnection::new(Arc::clone(config), address.ip().into())?;
+            while tls.is_handshaking() {
+                tls.complete_io(&mut connection.stream).context("complete the TLS handshake")?;
+            }
+            connection.tls = Some(Box::new(tls));
+        }
+        if let Some((user, password)) = &self.plain {
+            connection.log_in(user, password)?;
+        }
+        Ok(connection)
+    }
+}
+
 /// A connection on which frames are written and read one by one.
 pub struct Connection {
     pub stream: TcpStream,
+    tls: Option<Box<rustls::ClientConnection>>,
 }
 
 impl Connection {
@@ -107,18 +135,50 @@ impl Connection {
         stream.set_read_timeout(Some(timeout)).context("set a read timeout")?;
         stream.set_write_timeout(Some(Duration::from_secs(10))).context("set a write timeout")?;
         stream.set_nodelay(true).context("set nodelay")?;
-        Ok(Connection { stream })
+        Ok(Connection { stream, tls: None })
+    }
+
+    /// Logs in with PLAIN, by version 1 of SaslHandshake and SaslAuthenticate.
+    pub fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
+        let response = self.query(&request(17, 1, 10, Header::Plain, Body::new().string("PLAIN")))?;
+        let error = Cursor(&response).i16()?;
+        ensure!(error == 0, "SaslHandshake: error {error}");
+        let token = Body::new().bytes(format!("\0{user}\0{password}").as_bytes());
+        let response = self.query(&request(36, 1, 11, Header::Plain, token))?;
+        let mut cursor = Cursor(&response);
+        let (error, message) = (cursor.i16()?, cursor.string()?);
+        ensure!(error == 0, "SaslAuthenticate as {user}: error {error}: {message}");
+        Ok(())
+    }
+
+    /// Returns the certificate chain that the node presented, in DER.
+    pub fn certificates(&self) -> Vec<Vec<u8>> {
+        let chain = self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default();
+        chain.iter().map(|certificate| certificate.to_vec()).collect()
     }
 
     /// Sends bytes unchanged. A closed connection is not an error here; the next read reports it.
     pub fn send(&mut self, bytes: &[u8]) {
-        let _ = self.stream.write_all(bytes);
+        let _ = match &mut self.tls {
+            Some(tls) => {
+                let mut stream = rustls::Stream::new(&mut **tls, &mut self.stream);
+                stream.write_all(bytes).and_then(|()| stream.flush())
+            }
+            None => self.stream.write_all(bytes),
+        };
+    }
+
+    fn read_exact(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read_exact(buffer),
+            None => self.stream.read_exact(buffer),
+        }
     }
 
     /// Reads one frame.
     pub fn read(&mut self) -> Reply {
         let mut length = [0; 4];
-        match self.stream.read_exact(&mut length) {
+        match self.read_exact(&mut length) {
             Ok(()) => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 return Reply::Silence;
@@ -130,7 +190,7 @@ impl Connection {
             return Reply::Closed;
         }
         let mut payload = vec![0; length];
-        match self.stream.read_exact(&mut payload) {
+        match self.read_exact(&mut payload) {
             Ok(()) => Reply::Frame(payload),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 Reply::Silence
@@ -322,7 +382,12 @@ impl Connection {
 /// Waits until all reachable brokers have applied the metadata that is committed now. An Apache Kafka broker applies a
 /// change after the controller has responded, and only after it has created the logs of the previous change.
 pub fn await_applied(bootstrap: &str) -> Result<()> {
-    let open = |address: &str| Connection::open(address.parse().ok()?, Duration::from_secs(20)).ok();
+    await_applied_as(&Access::default(), bootstrap)
+}
+
+/// Like [`await_applied`], on secured brokers.
+pub fn await_applied_as(access: &Access, bootstrap: &str) -> Result<()> {
+    let open = |address: &str| access.connect(address.parse().ok()?, Duration::from_secs(20)).ok();
     let mut brokers: Vec<_> = bootstrap.split(',').filter_map(open).collect();
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut committed = None;
@@ -345,8 +410,13 @@ pub fn await_applied(bootstrap: &str) -> Result<()> {
 
 /// Makes a single broker create `__consumer_offsets`, and waits until it has loaded all partitions of that topic.
 pub fn await_coordinators(address: SocketAddr) -> Result<()> {
+    await_coordinators_as(&Access::default(), address)
+}
+
+/// Like [`await_coordinators`], on a secured broker.
+pub fn await_coordinators_as(access: &Access, address: SocketAddr) -> Result<()> {
     const UNKNOWN_MEMBER_ID: i16 = 25;
-    let mut connection = Connection::open(address, Duration::from_secs(20))?;
+    let mut connection = access.connect(address, Duration::from_secs(20))?;
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut await_code = |key: i16, body: Body, expected: i16| {
         let payload = request(key, 0, 1, Header::Plain, body);
