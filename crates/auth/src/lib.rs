@@ -2,6 +2,7 @@
 //!
 //! This crate is pure. Callers supply the time, random bytes and the contents of files.
 
+pub mod acl;
 pub mod quota;
 mod secret;
 mod security_protocol;

@@ -1,0 +1,270 @@
+//! The index that decides requests.
+//!
+//! ACLs are found by resource type, principal, pattern and host, in that order. A decision therefore visits only ACLs
+//! that apply to the requester and the resource, however many others there are. It takes no lock and does not allocate.
+
+use core::net::IpAddr;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use super::binding::AclBinding;
+use super::hosts::Hosts;
+use super::name_map::NameMap;
+use super::patterns::Patterns;
+use super::vocabulary::{Operation, ResourceType, WILDCARD};
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Requester<'a> {
+    /// `User`, unless a custom principal builder of Apache Kafka has created the principal.
+    pub principal_type: &'a str,
+    pub principal_name: &'a str,
+    pub address: IpAddr,
+}
+
+impl<'a> Requester<'a> {
+    /// Returns the requester for a principal such as `User:alice`, or `None` if it has no colon.
+    pub fn parse(principal: &'a str, address: IpAddr) -> Option<Self> {
+        let (principal_type, principal_name) = principal.split_once(':')?;
+        Some(Self { principal_type, principal_name, address })
+    }
+}
+
+/// The configs of the authorizer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// `super.users`: the principals, as `Type:name`, that may do everything.
+    pub super_users: Vec<String>,
+    /// `allow.everyone.if.no.acl.found`: whether a resource that no ACL matches is open to every principal.
+    pub allow_everyone_if_no_acl_found: bool,
+}
+
+/// Parses the value of `super.users`. Semicolons separate the principals, because their names may contain commas.
+pub fn parse_super_users(text: &str) -> Result<Vec<String>, String> {
+    let principals = text.split(';').map(str::trim).filter(|principal| !principal.is_empty());
+    let check = |principal: &str| match principal.contains(':') {
+        true => Ok(principal.to_owned()),
+        false => Err(format!("expected a string in format principalType:principalName but got {principal}")),
+    };
+    principals.map(check).collect()
+}
+
+/// The outcome of [`AclIndex::decide`], with the rule that caused it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision<'a> {
+    /// Allowed, because the principal is in `super.users`.
+    SuperUser,
+    /// Allowed or denied, as the permission type of this ACL says. An ACL that denies takes precedence.
+    Acl(&'a AclBinding),
+    /// Allowed, because the resource has no ACL and `allow.everyone.if.no.acl.found` is true.
+    NoAclAllowed,
+    /// Denied, because the resource has no ACL.
+    NoAclDenied,
+    /// Denied, because none of the resource's ACLs applies to the request.
+    NoMatchingAcl,
+}
+
+impl Decision<'_> {
+    pub fn is_allowed(self) -> bool {
+        match self {
+            Self::SuperUser | Self::NoAclAllowed => true,
+            Self::Acl(binding) => binding.allows(),
+            Self::NoAclDenied | Self::NoMatchingAcl => false,
+        }
+    }
+}
+
+/// Formats the reason for the decision.
+impl fmt::Display for Decision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Acl(binding) => return write!(f, "ACL {binding}"),
+            Self::SuperUser => "the principal is a super user",
+            Self::NoAclAllowed => "the resource has no ACL, and allow.everyone.if.no.acl.found is true",
+            Self::NoAclDenied => "the resource has no ACL",
+            Self::NoMatchingAcl => "no ACL of the resource allows it",
+        })
+    }
+}
+
+/// A set of ACLs and the authorizer's configs. A clone is cheap, and is not affected by changes to the original.
+#[derive(Clone, Debug)]
+pub struct AclIndex {
+    policy: Arc<Policy>,
+    /// By the id of the resource type.
+    types: [Arc<TypeAcls>; ResourceType::VALUES.len() + 1],
+}
+
+/// The ACLs of one resource type.
+#[derive(Clone, Debug, Default)]
+struct TypeAcls {
+    /// By the type of the principal, and then by its name.
+    principals: BTreeMap<Box<str>, NameMap<Arc<Patterns<Rules>>>>,
+    /// The number of ACLs of each pattern, for any principal.
+    resources: Patterns<usize>,
+}
+
+/// The ACLs of one principal for one pattern, sorted by their hosts.
+#[derive(Clone, Debug, Default)]
+struct Rules(Arc<Vec<(Hosts, AclBinding)>>);
+
+impl AclIndex {
+    /// Returns an index without ACLs.
+    pub fn new(policy: &Policy) -> Self {
+        Self { policy: Arc::new(policy.clone()), types: Default::default() }
+    }
+
+    /// Adds an ACL. One that is added twice must also be removed twice.
+    pub fn insert(&mut self, binding: AclBinding) {
+        let acls = Arc::make_mut(&mut self.types[binding.resource_type as usize]);
+        acls.resources.update(&binding, |count| {
+            *count += 1;
+            true
+        });
+        acls.update_rules(&binding, |rules, rule| {
+            rules.insert(rules.partition_point(|known| *known < rule), rule);
+        });
+    }
+
+    /// Removes an ACL that was added.
+    pub fn remove(&mut self, binding: &AclBinding) {
+        let acls = Arc::make_mut(&mut self.types[binding.resource_type as usize]);
+        let mut was_added = true;
+        acls.update_rules(binding, |rules, rule| {
+            was_added = rules.binary_search(&rule).map(|position| rules.remove(position)).is_ok();
+        });
+        acls.resources.update(binding, |count| {
+            *count = count.saturating_sub(was_added.into());
+            *count > 0
+        });
+    }
+
+    pub fn is_super_user(&self, requester: &Requester<'_>) -> bool {
+        self.policy.super_users.iter().any(|principal| {
+            let rest = principal.strip_suffix(requester.principal_name);
+            rest.and_then(|rest| rest.strip_suffix(':')) == Some(requester.principal_type)
+        })
+    }
+
+    /// Decides whether `requester` may perform `operation` on the resource `name`.
+    pub fn decide(
+        &self,
+        requester: &Requester<'_>,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> Decision<'_> {
+        if self.is_super_user(requester) {
+            return Decision::SuperUser;
+        }
+        let acls = &self.types[resource_type as usize];
+        let mut allowing = None;
+        for patterns in acls.of(requester) {
+            for rules in patterns.matching(name) {
+                for binding in rules.of_host(requester.address).filter(|binding| binding.covers(operation)) {
+                    if !binding.allows() {
+                        return Decision::Acl(binding);
+                    }
+                    allowing.get_or_insert(binding);
+                }
+            }
+        }
+        match allowing {
+            Some(binding) => Decision::Acl(binding),
+            None if acls.resources.matching(name).next().is_some() => Decision::NoMatchingAcl,
+            None if self.policy.allow_everyone_if_no_acl_found => Decision::NoAclAllowed,
+            None => Decision::NoAclDenied,
+        }
+    }
+
+    /// Returns whether `requester` may perform `operation` on some resource of the type, existing or not. As in Apache
+    /// Kafka, implied operations do not count. The time is proportional to the requester's own ACLs.
+    pub fn allows_any(
+        &self,
+        requester: &Requester<'_>,
+        operation: Operation,
+        resource_type: ResourceType,
+    ) -> bool {
+        // Apache Kafka probes this name, which covers super users and `allow.everyone.if.no.acl.found`.
+        if self.decide(requester, operation, resource_type, "hardcode").is_allowed() {
+            return true;
+        }
+        let own = || self.types[resource_type as usize].of(requester);
+        let applies = |binding: &&AclBinding| [operation, Operation::All].contains(&binding.operation);
+        let allows = |rules: &Rules| rules.of_host(requester.address).filter(applies).any(AclBinding::allows);
+        let denies =
+            |rules: &Rules| !rules.of_host(requester.address).filter(applies).all(AclBinding::allows);
+        let is_open_name = |name: &str| !own().any(|patterns| patterns.matching(name).any(denies));
+        let is_open_prefix = |prefix: &str| !own().any(|patterns| patterns.prefixes_of(prefix).any(denies));
+        own().any(|patterns| {
+            patterns.prefixes().any(|(prefix, rules)| allows(rules) && is_open_prefix(prefix))
+                || patterns.literals().any(|(name, rules)| allows(rules) && is_open_name(name))
+        })
+    }
+
+    /// Returns the operations that `requester` may perform on a resource, with one bit per operation id.
+    pub fn authorized_operations(
+        &self,
+        requester: &Requester<'_>,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> i32 {
+        resource_type
+            .operations_mask(|operation| self.decide(requester, operation, resource_type, name).is_allowed())
+    }
+}
+
+impl Extend<AclBinding> for AclIndex {
+    fn extend<I: IntoIterator<Item = AclBinding>>(&mut self, bindings: I) {
+        bindings.into_iter().for_each(|binding| self.insert(binding));
+    }
+}
+
+impl TypeAcls {
+    /// Returns the ACLs of the requester's principal and those of `User:*`.
+    fn of(&self, requester: &Requester<'_>) -> impl Iterator<Item = &Patterns<Rules>> + use<'_> {
+        let of = |kind: &str, name: &str| self.principals.get(kind)?.get(name.as_bytes());
+        let own = of(requester.principal_type, requester.principal_name);
+        own.into_iter().chain(of("User", WILDCARD)).map(|patterns| &**patterns)
+    }
+
+    /// Passes the rules that `binding` belongs to, and its own rule, to `change`. Does nothing if its principal or
+    /// host can match no request.
+    fn update_rules(
+        &mut self,
+        binding: &AclBinding,
+        change: impl FnOnce(&mut Vec<(Hosts, AclBinding)>, (Hosts, AclBinding)),
+    ) {
+        let Some((kind, name)) = binding.principal.split_once(':') else { return };
+        let Some(hosts) = Hosts::parse(&binding.host) else { return };
+        let names = self.principals.entry(kind.into()).or_default();
+        names.update(name.into(), |patterns| {
+            Arc::make_mut(patterns).update(binding, |Rules(rules)| {
+                change(Arc::make_mut(rules), (hosts, binding.clone()));
+                !rules.is_empty()
+            });
+            !patterns.is_empty()
+        });
+        if names.is_empty() {
+            self.principals.remove(kind);
+        }
+    }
+}
+
+impl Rules {
+    /// Returns the ACLs whose hosts contain `address`, with one binary search per size of range.
+    fn of_host(&self, address: IpAddr) -> impl Iterator<Item = &AclBinding> {
+        let mut rest = &self.0[..];
+        let by_shape = std::iter::from_fn(move || {
+            let first = rest.first()?.0;
+            let same_shape;
+            (same_shape, rest) =
+                rest.split_at(rest.partition_point(|(hosts, _)| hosts.shape() == first.shape()));
+            let wanted = first.around(address);
+            let start = same_shape.partition_point(|(hosts, _)| *hosts < wanted);
+            Some(same_shape[start..].iter().take_while(move |(hosts, _)| *hosts == wanted))
+        });
+        by_shape.flatten().map(|(_, binding)| binding)
+    }
+}
