@@ -99,6 +99,8 @@ pub struct Raft {
     leader_endpoints: Arc<[Endpoint]>,
     state: State,
     high_watermark: Option<Offset>,
+    /// Whether `high_watermark` has ever been that of a leader, and not just the end of a lagging log.
+    has_caught_up: bool,
     /// A snapshot whose bytes have all arrived.
     installing: bool,
     /// The current fetch. An earlier one may still be in flight, but its response is ignored.
@@ -148,6 +150,7 @@ impl Raft {
             leader_endpoints: Arc::new([]),
             state: State::Unattached { election_at: Millis::MAX },
             high_watermark: None,
+            has_caught_up: false,
             installing: false,
             fetch: None,
             peers: Peers::default(),
@@ -238,6 +241,11 @@ impl Raft {
     /// Everything below is committed. Never goes back; `None` until something is known to be.
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
+    }
+
+    /// Returns whether this node has at some time since its start had every record that a leader knew to be committed.
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up
     }
 
     /// First offset of this leader's epoch.
@@ -641,6 +649,7 @@ impl Raft {
     fn advance(&mut self, now: Millis) {
         let State::Leader(leader) = &mut self.state else { return };
         let Some(moved) = leader.advance() else { return };
+        self.has_caught_up = true;
         self.committed(moved);
         self.wake_fetches(now);
         self.change_committed(now, moved);

@@ -190,6 +190,7 @@ impl Raft {
                 self.take(&batches);
                 let high_watermark = fetched.high_watermark.min(self.log.end.offset);
                 if high_watermark > Offset::ZERO {
+                    self.has_caught_up |= high_watermark == fetched.high_watermark;
                     self.committed(high_watermark);
                 }
             }

@@ -178,3 +178,23 @@ fn ask(world: &mut World, to: i32, request: Request, out: &mut Vec<String>) {
     out.push(line);
     out.extend(message);
 }
+
+#[test]
+fn restarted_follower_has_caught_up_only_at_the_high_watermark_of_the_leader() {
+    let mut world = World::new(1);
+    let backlog = ["propose leader 1"; 30];
+    for command in ["nodes 3", "run 3000", "crash 3"].into_iter().chain(backlog).chain(["run 500", "start 3"])
+    {
+        execute(&mut world, command, &mut Vec::new());
+    }
+    let committed = world.nodes[&1].raft.high_watermark();
+    assert!(world.nodes[&1].raft.has_caught_up());
+    let mut lagged = false;
+    for _ in 0..3000 {
+        world.run_until(world.now + 1);
+        let raft = &world.nodes[&3].raft;
+        assert_eq!(raft.has_caught_up(), raft.high_watermark() == committed);
+        lagged |= raft.high_watermark().is_some() && !raft.has_caught_up();
+    }
+    assert!(lagged && world.nodes[&3].raft.has_caught_up());
+}
