@@ -4,25 +4,21 @@
 //! a frame that does not fit is received straight into a buffer of its own.
 
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use rustix::net::{SendAncillaryBuffer, send, sendmsg};
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncReadExt, Interest, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::sync::futures::OwnedNotified;
 
 use crate::budget::Budget;
 use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer};
-use crate::network::{Pipe, Stream};
-use crate::outgoing::{FileRange, Outgoing, Segment};
-use crate::page_in::PageIn;
-use crate::platform::{self, COPY_BUFFER_BYTES, More};
-use crate::stalls::Stalls;
+use crate::network::Stream;
+use crate::outgoing::Outgoing;
+use crate::sender::Sender;
 
 const LENGTH_BYTES: usize = 4;
 /// An unfinished frame of at most this size does not keep a receive chunk from being used by others.
@@ -34,15 +30,6 @@ const LARGE_BEGUN_BYTES: usize = CHUNK_BYTES / 4;
 const LARGE_HEAD_BYTES: usize = 4 * 1024;
 /// While others wait for the budget, at least one part in this many of a large frame must arrive between two checks.
 const PROGRESS_PART: usize = 32;
-/// The most segments in one send.
-const SLICES_MAX: usize = 64;
-/// The segments of a typical response. Initializing a larger array is a noticeable part of the cost of a small send.
-const SLICES_USUAL: usize = 8;
-/// The most bytes in one `sendfile`, so that a long response does not monopolize its thread.
-const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
-/// File ranges up to this size are copied and sent with their neighbours. With `sendfile`, each range and the bytes
-/// between ranges would need a send of their own, and each send would wake the peer.
-const SHORT_RANGE_BYTES: u64 = 32 * 1024;
 
 /// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
@@ -90,12 +77,7 @@ pub struct Connection {
     released: Option<Pin<Box<OwnedNotified>>>,
     /// Whether the last frame was large, in which case the next one probably is too.
     after_large: bool,
-    outgoing: Outgoing,
-    /// Whether the kernel is holding back partial packets (`TCP_CORK`).
-    corked: bool,
-    page_in: PageIn,
-    /// Detects slow reads of file ranges on systems that cannot tell what is in the page cache.
-    stalls: Stalls,
+    sender: Sender,
 }
 
 /// A frame being received into a buffer of its own.
@@ -124,10 +106,7 @@ impl Connection {
             large: None,
             released: None,
             after_large: false,
-            outgoing: Outgoing::default(),
-            corked: false,
-            page_in: PageIn::default(),
-            stalls: Stalls::default(),
+            sender: Sender::default(),
         }
     }
 
@@ -285,7 +264,7 @@ impl Connection {
 
     /// Returns the send queue. The next flush sends its contents.
     pub fn outgoing(&mut self) -> &mut Outgoing {
-        &mut self.outgoing
+        &mut self.sender.outgoing
     }
 
     /// Sends all queued segments.
@@ -295,148 +274,8 @@ impl Connection {
 
     /// Sends as much as the socket accepts. Ready when the queue is empty.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(front) = self.outgoing.front() {
-            let stream = match &self.stream {
-                Stream::Tcp(stream) => stream,
-                Stream::Pipe(pipe) => match ready!(write_to_pipe(&**pipe, front, cx))? {
-                    0 => return Poll::Ready(Err(truncated_file())),
-                    count => {
-                        self.outgoing.advance(count as u64);
-                        continue;
-                    }
-                },
-            };
-            ready!(self.page_in.poll_loaded(cx));
-            let sent = match front {
-                Segment::File(range) if range.len > SHORT_RANGE_BYTES => {
-                    // Send the response's trailing bytes with the end of the range, so the peer wakes only once.
-                    if !self.corked && self.outgoing.count() > 1 {
-                        platform::set_cork(stream, true)?;
-                        self.corked = true;
-                    }
-                    self.page_in.cached_bytes(range).map(|cached| {
-                        let count = cached.min(SENDFILE_BYTES_MAX) as usize;
-                        self.stalls.call(|| platform::send_file(stream, range, count, &self.pool))
-                    })
-                }
-                _ if self.outgoing.count() <= SLICES_USUAL => self.send_leading::<SLICES_USUAL>(stream),
-                _ => self.send_leading::<SLICES_MAX>(stream),
-            };
-            let Some(sent) = sent else {
-                if let Segment::File(range) = front {
-                    self.page_in.load(range);
-                }
-                continue;
-            };
-            match sent {
-                Ok(0) => return Poll::Ready(Err(truncated_file())),
-                Ok(count) => {
-                    self.outgoing.advance(count as u64);
-                    self.page_in.advance(count as u64);
-                    // Yield, or a peer that reads as fast as the disk delivers would monopolize the thread.
-                    if count as u64 >= SENDFILE_BYTES_MAX && !self.outgoing.is_empty() {
-                        cx.waker().wake_by_ref();
-                        return Poll::Pending;
-                    }
-                }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    ready!(stream.poll_write_ready(cx))?;
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
-        if let (true, Stream::Tcp(stream)) = (self.corked, &self.stream) {
-            platform::set_cork(stream, false)?;
-            self.corked = false;
-        }
-        Poll::Ready(Ok(()))
+        self.sender.poll_flush(&self.stream, &self.pool, cx)
     }
-
-    /// Sends up to `N` segments before the next long file range with one system call. If more segments follow, the
-    /// kernel waits for them, so that a small header does not become a packet of its own. Returns `None` if the first
-    /// segment is a file range that is not in the page cache.
-    fn send_leading<const N: usize>(&self, stream: &TcpStream) -> Option<io::Result<usize>> {
-        let mut copies = None;
-        let mut lens = [0; N];
-        let (mut count, mut copied) = (0, 0);
-        for (segment, len) in self.outgoing.segments().zip(&mut lens) {
-            *len = match segment {
-                Segment::Bytes(bytes) => bytes.len(),
-                Segment::File(range) if range.len > SHORT_RANGE_BYTES => break,
-                Segment::File(range) => {
-                    let end = copied + range.len as usize;
-                    if end > COPY_BUFFER_BYTES {
-                        break;
-                    }
-                    let copies = copies.get_or_insert_with(|| self.pool.large(COPY_BUFFER_BYTES));
-                    let room = &mut copies.bytes[copied..end];
-                    let read = match self.read_short(range, room, count == 0 && self.page_in.is_checked()) {
-                        Some(Ok(read)) => read,
-                        failed_or_cold if count == 0 => return failed_or_cold,
-                        _ => break,
-                    };
-                    copied += read;
-                    read
-                }
-            };
-            count += 1;
-            // Stop after a short read. A truncated file is detected when the rest of the range reaches the front.
-            if matches!(segment, Segment::File(range) if range.len > *len as u64) {
-                break;
-            }
-        }
-        let mut rest = copies.as_ref().map_or(&[][..], |copies| &copies.bytes);
-        let mut slices = [IoSlice::new(&[]); N];
-        for ((segment, len), slice) in self.outgoing.segments().zip(lens).zip(&mut slices[..count]) {
-            *slice = match segment {
-                Segment::Bytes(bytes) => IoSlice::new(bytes),
-                Segment::File(_) => {
-                    let (copy, after) = rest.split_at(len);
-                    rest = after;
-                    IoSlice::new(copy)
-                }
-            };
-        }
-        let more = if count < self.outgoing.count() { More::Follows } else { More::None };
-        let flags = platform::send_flags(more);
-        Some(stream.try_io(Interest::WRITABLE, || {
-            Ok(match &slices[..count] {
-                [slice] => send(stream, slice, flags)?,
-                slices => sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), flags)?,
-            })
-        }))
-    }
-
-    /// Reads a short range. Returns `None` if it is not in the page cache and has not just been loaded.
-    fn read_short(&self, range: &FileRange, room: &mut [u8], is_loaded: bool) -> Option<io::Result<usize>> {
-        match range.file.read_cached_at(room, range.position) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_loaded => None,
-            Err(_) => Some(self.stalls.call(|| range.file.read_at(room, range.position))),
-            read => Some(read),
-        }
-    }
-}
-
-/// Reads the start of a file range for a pipe, which cannot send from a file.
-fn copy_of(range: &FileRange) -> io::Result<Vec<u8>> {
-    let mut copy = vec![0; range.len.min(COPY_BUFFER_BYTES as u64) as usize];
-    let read = range.file.read_at(&mut copy, range.position)?;
-    copy.truncate(read);
-    Ok(copy)
-}
-
-/// Writes the first queued segment to a pipe.
-fn write_to_pipe(pipe: &dyn Pipe, front: &Segment, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-    match front {
-        Segment::Bytes(bytes) => pipe.poll_write(cx, bytes),
-        Segment::File(range) => pipe.poll_write(cx, &copy_of(range)?),
-    }
-}
-
-/// Returns the error for a file that ends before the range announced to the peer. The frame cannot be completed.
-fn truncated_file() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "the file ends before the end of the range being sent")
 }
 
 #[cfg(test)]
@@ -446,6 +285,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::outgoing::FileRange;
 
     async fn connected() -> (std::net::TcpStream, Connection, Arc<BufferPool>, Arc<Budget>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

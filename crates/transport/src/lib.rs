@@ -15,6 +15,7 @@ mod network;
 mod outgoing;
 mod page_in;
 mod platform;
+mod sender;
 mod stalls;
 
 pub use budget::{Budget, Charge};
