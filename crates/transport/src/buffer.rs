@@ -10,6 +10,9 @@ use crate::budget::Charge;
 
 /// Size of the buffer that small frames are received into, many at a time.
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024;
+/// The least room for a receive before the peer has authenticated, when buffers grow on the heap instead of coming from
+/// the pool.
+pub(crate) const SMALL_RECEIVE_BYTES: usize = 2 * 1024;
 /// Pooled large buffers have power-of-two sizes between these bounds. Larger buffers are not reused.
 const POOLED_BYTES_MIN: usize = 128 * 1024;
 const POOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -41,8 +44,27 @@ impl BufferPool {
         })
     }
 
-    pub(crate) fn chunk(&self) -> BytesMut {
+    fn chunk(&self) -> BytesMut {
         self.chunks.lock().pop().unwrap_or_else(|| BytesMut::with_capacity(CHUNK_BYTES))
+    }
+
+    /// Moves the contents of `buffer` to the start of a chunk from the pool.
+    pub(crate) fn renew(&self, buffer: &mut BytesMut) {
+        let mut chunk = self.chunk();
+        chunk.extend_from_slice(buffer);
+        self.give_back(std::mem::replace(buffer, chunk));
+    }
+
+    /// Takes a chunk back, and leaves its contents in an allocation of their own size.
+    pub(crate) fn release(&self, chunk: &mut BytesMut) {
+        let contents = BytesMut::from(&chunk[..]);
+        self.give_back(std::mem::replace(chunk, contents));
+    }
+
+    /// Returns the number of unused chunks and of unused large buffers.
+    #[cfg(test)]
+    pub(crate) fn unused(&self) -> (usize, usize) {
+        (self.chunks.lock().len(), self.large.lock().buffers.len())
     }
 
     /// Takes a chunk back if no frame in it is still in use.

@@ -1,7 +1,8 @@
 //! One socket as a stream of incoming frames and a queue of outgoing segments.
 //!
 //! A frame is a big-endian `i32` length and that many bytes. Small frames are sliced out of a receive chunk;
-//! a frame that does not fit is received straight into a buffer of its own.
+//! a frame that does not fit is received straight into a buffer of its own. With TLS, the same buffers are filled with
+//! decrypted bytes.
 
 use std::future::poll_fn;
 use std::io;
@@ -10,15 +11,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ServerConfig};
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 use tokio::sync::futures::OwnedNotified;
 
 use crate::budget::Budget;
-use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer};
+use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer, SMALL_RECEIVE_BYTES};
 use crate::network::Stream;
 use crate::outgoing::Outgoing;
 use crate::sender::Sender;
+use crate::tls::{HandshakeError, Session, Tls};
 
 const LENGTH_BYTES: usize = 4;
 /// An unfinished frame of at most this size does not keep a receive chunk from being used by others.
@@ -49,6 +52,13 @@ pub enum FrameError {
     TooLarge { len: usize, limit: usize },
 }
 
+impl FrameError {
+    /// Returns whether the length is really the start of a TLS handshake or alert record.
+    pub fn is_tls(&self) -> bool {
+        matches!(self, Self::TooLarge { len, .. } if matches!((*len as u32).to_be_bytes(), [0x15 | 0x16, 3, ..]))
+    }
+}
+
 impl From<FrameError> for io::Error {
     fn from(error: FrameError) -> Self {
         io::Error::new(io::ErrorKind::InvalidData, error)
@@ -67,7 +77,10 @@ pub enum Received {
 #[derive(Debug)]
 pub struct Connection {
     stream: Stream,
+    tls: Option<Box<Tls>>,
     limits: ConnectionLimits,
+    /// The frame limit of a peer that has not authenticated yet.
+    restricted_bytes_max: Option<usize>,
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
     /// Received and not yet taken; starts at a frame boundary.
@@ -99,7 +112,9 @@ impl Connection {
     ) -> Self {
         Self {
             stream: stream.into(),
+            tls: None,
             limits,
+            restricted_bytes_max: None,
             pool,
             budget,
             chunk: BytesMut::new(),
@@ -107,6 +122,61 @@ impl Connection {
             released: None,
             after_large: false,
             sender: Sender::default(),
+        }
+    }
+
+    /// Performs the server's side of a TLS handshake. Call it before anything is sent or received, with a timeout.
+    pub async fn accept_tls(&mut self, config: Arc<ServerConfig>) -> Result<(), HandshakeError> {
+        let tls = Tls::new(Session::server(config)?, Arc::clone(&self.pool));
+        self.start_tls(tls).await
+    }
+
+    /// Performs the client's side of a TLS handshake. Call it before anything is sent or received, with a timeout.
+    ///
+    /// In TLS 1.3, a server's rejection of the client's certificate is reported only by the first receive.
+    pub async fn connect_tls(
+        &mut self,
+        config: Arc<ClientConfig>,
+        name: ServerName<'static>,
+    ) -> Result<(), HandshakeError> {
+        let tls = Tls::new(Session::client(config, name)?, Arc::clone(&self.pool));
+        self.start_tls(tls).await
+    }
+
+    async fn start_tls(&mut self, tls: Box<Tls>) -> Result<(), HandshakeError> {
+        // Stored first, so that no plaintext is sent after a handshake that has failed or was cancelled.
+        let tls = self.tls.insert(tls);
+        tls.handshake(&mut self.stream).await?;
+        tls.receives_into_pool = self.restricted_bytes_max.is_none();
+        Ok(())
+    }
+
+    /// Returns whether the connection uses TLS.
+    pub fn is_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Returns the verified certificate chain of the peer, its own certificate first, if it has sent one.
+    pub fn peer_certificates(&self) -> Option<&[CertificateDer<'static>]> {
+        self.tls.as_ref()?.peer_certificates()
+    }
+
+    /// Lowers the frame limit for a peer that has not authenticated yet. Until [`Self::lift_restriction`], the receive
+    /// buffer grows only with the bytes that arrive, and uses neither the pool nor the budget.
+    pub fn restrict(&mut self, frame_bytes_max: usize) {
+        self.set_restriction(Some(frame_bytes_max));
+    }
+
+    /// Returns to the limits with which the connection was created.
+    pub fn lift_restriction(&mut self) {
+        self.set_restriction(None);
+    }
+
+    fn set_restriction(&mut self, frame_bytes_max: Option<usize>) {
+        self.restricted_bytes_max = frame_bytes_max;
+        self.chunk = BytesMut::from(&self.chunk[..]);
+        if let Some(tls) = &mut self.tls {
+            tls.receives_into_pool = frame_bytes_max.is_none();
         }
     }
 
@@ -133,8 +203,9 @@ impl Connection {
         let Some(length) = self.chunk.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
         let length = i32::from_be_bytes(*length);
         let len = usize::try_from(length).map_err(|_| FrameError::Negative(length))?;
-        if len > self.limits.frame_bytes_max {
-            return Err(FrameError::TooLarge { len, limit: self.limits.frame_bytes_max });
+        let limit = self.restricted_bytes_max.unwrap_or(self.limits.frame_bytes_max);
+        if len > limit {
+            return Err(FrameError::TooLarge { len, limit });
         }
         Ok(Some(len))
     }
@@ -183,7 +254,7 @@ impl Connection {
         let begun = if self.after_large { LARGE_HEAD_BYTES } else { LARGE_BEGUN_BYTES };
         if LENGTH_BYTES + len > CHUNK_BYTES && self.chunk.len() >= begun {
             let charge = ready!(self.budget.poll_charge(len, &mut self.released, cx));
-            let mut buffer = self.pool.large(len.min(self.limits.large_first_bytes));
+            let mut buffer = self.pool.large(len.min(self.limits.large_first_bytes.max(self.chunk.len())));
             buffer.charge = Some(charge);
             let head = self.chunk.split_off(LENGTH_BYTES);
             buffer.bytes[..head.len()].copy_from_slice(&head);
@@ -200,29 +271,28 @@ impl Connection {
         if self.complete_len()?.is_some() {
             return Poll::Ready(Ok(Received::Bytes));
         }
-        ready!(self.poll_make_room(cx))?;
-        // Wait for readability before taking a buffer, so that an idle connection holds none.
-        if self.large.is_none() && self.chunk.capacity() < CHUNK_BYTES / 2 {
-            match self.stream.poll_read_ready(cx) {
-                Poll::Pending => {
+        if self.restricted_bytes_max.is_some() && self.large.is_none() {
+            self.chunk.reserve(SMALL_RECEIVE_BYTES);
+        } else {
+            ready!(self.poll_make_room(cx))?;
+            // Wait for readability before taking a buffer, so that an idle connection holds none.
+            if self.large.is_none() && self.chunk.capacity() < CHUNK_BYTES / 2 {
+                let readable = match &mut self.tls {
+                    None => self.stream.poll_read_ready(cx),
+                    Some(tls) => tls.poll_read_ready(&self.stream, cx),
+                };
+                if readable?.is_pending() {
                     self.shrink();
                     return Poll::Pending;
                 }
-                Poll::Ready(ready) => ready?,
+                self.pool.renew(&mut self.chunk);
             }
-            let mut chunk = self.pool.chunk();
-            chunk.extend_from_slice(&self.chunk);
-            self.pool.give_back(std::mem::replace(&mut self.chunk, chunk));
         }
         let count = match &mut self.large {
             Some(large) => {
                 let end = large.len.min(large.buffer.bytes.len());
-                let mut room = ReadBuf::new(&mut large.buffer.bytes[large.filled..end]);
-                match Pin::new(&mut self.stream).poll_read(cx, &mut room) {
-                    Poll::Pending => return Poll::Pending,
-                    Poll::Ready(result) => result?,
-                }
-                let count = room.filled().len();
+                let mut room = &mut large.buffer.bytes[large.filled..end];
+                let count = ready!(poll_read(&mut self.stream, self.tls.as_deref_mut(), cx, &mut room))?;
                 large.filled += count;
                 count
             }
@@ -231,9 +301,8 @@ impl Connection {
                     true => LARGE_HEAD_BYTES.saturating_sub(self.chunk.len()).max(LENGTH_BYTES),
                     false => usize::MAX,
                 };
-                let mut chunk = (&mut self.chunk).limit(room);
-                let receive = std::pin::pin!(self.stream.read_buf(&mut chunk));
-                match std::future::Future::poll(receive, cx) {
+                let mut room = (&mut self.chunk).limit(room);
+                match poll_read(&mut self.stream, self.tls.as_deref_mut(), cx, &mut room) {
                     Poll::Ready(count) => count?,
                     Poll::Pending => {
                         self.shrink();
@@ -256,9 +325,12 @@ impl Connection {
 
     /// Returns the chunk to the pool if it holds little or nothing of a frame.
     fn shrink(&mut self) {
-        if self.chunk.capacity() >= CHUNK_BYTES / 2 && self.chunk.len() <= SMALL_PARTIAL_BYTES {
-            let partial = BytesMut::from(&self.chunk[..]);
-            self.pool.give_back(std::mem::replace(&mut self.chunk, partial));
+        // A chunk that is more than half used up shows its size only once its frames are dropped.
+        if self.restricted_bytes_max.is_none()
+            && self.chunk.len() <= SMALL_PARTIAL_BYTES
+            && (self.chunk.capacity() >= CHUNK_BYTES / 2 || self.chunk.try_reclaim(CHUNK_BYTES / 2))
+        {
+            self.pool.release(&mut self.chunk);
         }
     }
 
@@ -274,7 +346,31 @@ impl Connection {
 
     /// Sends as much as the socket accepts. Ready when the queue is empty.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.sender.poll_flush(&self.stream, &self.pool, cx)
+        match &mut self.tls {
+            None => self.sender.poll_flush(&self.stream, &self.pool, cx),
+            Some(tls) => tls.poll_flush(&self.stream, &mut self.sender, cx),
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some(tls) = &mut self.tls {
+            tls.close(&self.stream);
+        }
+    }
+}
+
+/// Receives once into `room`, through TLS if the connection uses it. Returns 0 at the end of the stream.
+fn poll_read(
+    stream: &mut Stream,
+    tls: Option<&mut Tls>,
+    cx: &mut Context<'_>,
+    room: &mut impl BufMut,
+) -> Poll<io::Result<usize>> {
+    match tls {
+        None => stream.poll_read_buf(cx, room),
+        Some(tls) => tls.poll_read(stream, cx, room),
     }
 }
 
@@ -390,6 +486,23 @@ mod tests {
             assert_eq!(connection.next_frame(), Err(expected));
             assert_eq!(budget.used_bytes(), 0);
         }
+    }
+
+    #[tokio::test]
+    async fn restricted_connection_uses_no_pool_or_budget_and_keeps_its_bytes_when_lifted() {
+        let (mut peer, mut connection, pool, budget) = connected().await;
+        connection.restrict(512 * 1024);
+        let frames = [framed(&[1; 512 * 1024]), framed(&[2; 600_000])].concat();
+        let sender = std::thread::spawn(move || peer.write_all(&frames));
+        let first = next_frame(&mut connection).await.unwrap().unwrap();
+        assert_eq!((first.len(), budget.used_bytes()), (512 * 1024, 0));
+        drop(first);
+        let error = next_frame(&mut connection).await.unwrap_err();
+        assert_eq!(error.to_string(), "frame length 600000 is above the limit of 524288 bytes");
+        assert_eq!(pool.unused(), (0, 0));
+        connection.lift_restriction();
+        assert!(next_frame(&mut connection).await.unwrap().unwrap() == vec![2; 600_000]);
+        sender.join().unwrap().unwrap();
     }
 
     #[tokio::test]

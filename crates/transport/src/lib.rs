@@ -1,11 +1,12 @@
-//! Sockets, framing, byte budgets and zero-copy sends. This crate does not interpret frames.
+//! Sockets, TLS, framing, byte budgets and zero-copy sends. This crate does not interpret frames.
 //!
 //! A [`Connection`] turns a socket into complete frames, and a send queue into as few system calls as possible. One
 //! receive may yield many frames, and one send carries all responses that are ready. On Linux, file ranges go from the
-//! page cache to the socket without passing through user space; other systems copy them.
+//! page cache to the socket without passing through user space; other systems, and TLS connections, copy them.
 //!
-//! Invariants: an idle connection holds a few hundred bytes. A partly received frame holds at most twice the bytes
-//! received so far (or [`ConnectionLimits::large_first_bytes`]) and is charged to the [`Budget`].
+//! Invariants: an idle connection holds a few hundred bytes, or a few KiB with TLS. A partly received frame holds at
+//! most twice the bytes received so far (or [`ConnectionLimits::large_first_bytes`]) and is charged to the
+//! [`Budget`].
 
 mod budget;
 mod buffer;
@@ -17,6 +18,7 @@ mod page_in;
 mod platform;
 mod sender;
 mod stalls;
+mod tls;
 
 pub use budget::{Budget, Charge};
 pub use buffer::BufferPool;
@@ -25,3 +27,4 @@ pub use listener::{Admission, Admitted, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment, SendFromFd};
 pub use stalls::Stalls;
+pub use tls::HandshakeError;

@@ -3,16 +3,17 @@
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, ReadBuf};
+use bytes::BufMut;
+use tokio::io::{AsyncRead, AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::listener::{ListenError, TcpPort};
-use crate::platform;
+use crate::platform::{self, More};
 
 /// The boxed future of an object-safe trait. It is allocated once per connection, so its cost is negligible.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -139,6 +140,38 @@ impl Stream {
         match self {
             Self::Tcp(stream) => stream.poll_read_ready(cx),
             Self::Pipe(pipe) => pipe.poll_read_ready(cx),
+        }
+    }
+
+    /// Receives once into `room`. Returns the number of bytes, which is 0 at the end of the stream.
+    pub(crate) fn poll_read_buf(
+        &mut self,
+        cx: &mut Context<'_>,
+        room: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
+        pin!(self.read_buf(room)).poll(cx)
+    }
+
+    /// Sends some of `bytes` and returns how many were accepted.
+    pub(crate) fn poll_write(
+        &self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+        more: More,
+    ) -> Poll<io::Result<usize>> {
+        let stream = match self {
+            Self::Tcp(stream) => stream,
+            Self::Pipe(pipe) => return pipe.poll_write(cx, bytes),
+        };
+        let flags = platform::send_flags(more);
+        loop {
+            match stream.try_io(Interest::WRITABLE, || Ok(rustix::net::send(stream, bytes, flags)?)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    ready!(stream.poll_write_ready(cx))?
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                sent => return Poll::Ready(sent),
+            }
         }
     }
 }

@@ -53,6 +53,15 @@ pub enum Segment {
     File(FileRange),
 }
 
+impl Segment {
+    pub(crate) fn len(&self) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes.len() as u64,
+            Self::File(range) => range.len,
+        }
+    }
+}
+
 /// The segments waiting to be sent, in order.
 #[derive(Debug, Default)]
 pub struct Outgoing {
@@ -75,7 +84,7 @@ impl Outgoing {
         }
     }
 
-    /// Returns the number of bytes still to be sent.
+    /// Returns the number of bytes still to be sent. With TLS, bytes count until all of their ciphertext is sent.
     pub fn len(&self) -> u64 {
         self.len
     }

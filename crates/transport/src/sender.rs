@@ -20,7 +20,7 @@ const SLICES_MAX: usize = 64;
 /// The segments of a typical response. Initializing a larger array is a noticeable part of the cost of a small send.
 const SLICES_USUAL: usize = 8;
 /// The most bytes in one `sendfile`, so that a long response does not monopolize its thread.
-const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
+pub(crate) const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// File ranges up to this size are copied and sent with their neighbours. With `sendfile`, each range and the bytes
 /// between ranges would need a send of their own, and each send would wake the peer.
 const SHORT_RANGE_BYTES: u64 = 32 * 1024;
@@ -72,16 +72,13 @@ impl Sender {
                 _ => self.send_leading::<SLICES_MAX>(stream, pool),
             };
             let Some(sent) = sent else {
-                if let Segment::File(range) = front {
-                    self.page_in.load(range);
-                }
+                self.load_front();
                 continue;
             };
             match sent {
                 Ok(0) => return Poll::Ready(Err(truncated_file())),
                 Ok(count) => {
-                    self.outgoing.advance(count as u64);
-                    self.page_in.advance(count as u64);
+                    self.advance(count);
                     // Yield, or a peer that reads as fast as the disk delivers would monopolize the thread.
                     if count as u64 >= SENDFILE_BYTES_MAX && !self.outgoing.is_empty() {
                         cx.waker().wake_by_ref();
@@ -124,7 +121,7 @@ impl Sender {
                     }
                     let copies = copies.get_or_insert_with(|| pool.large(COPY_BUFFER_BYTES));
                     let room = &mut copies.bytes[copied..end];
-                    let read = match self.read_short(range, room, count == 0 && self.page_in.is_checked()) {
+                    let read = match self.read_range(range, room, count == 0 && self.page_in.is_checked()) {
                         Some(Ok(read)) => read,
                         failed_or_cold if count == 0 => return failed_or_cold,
                         _ => break,
@@ -161,8 +158,61 @@ impl Sender {
         }))
     }
 
-    /// Reads a short range. Returns `None` if it is not in the page cache and has not just been loaded.
-    fn read_short(&self, range: &FileRange, room: &mut [u8], is_loaded: bool) -> Option<io::Result<usize>> {
+    /// Copies the first bytes of the queue into `buffer` without removing them, and returns their number. Waits while a
+    /// file range at the front is loaded into the page cache. The queue must not be empty.
+    pub fn poll_copy(&mut self, buffer: &mut [u8], cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        loop {
+            ready!(self.page_in.poll_loaded(cx));
+            match self.copy_leading(buffer) {
+                None => self.load_front(),
+                Some(Ok(0)) => return Poll::Ready(Err(truncated_file())),
+                Some(copied) => return Poll::Ready(copied),
+            }
+        }
+    }
+
+    /// Returns `None` if the first segment is a file range that is not in the page cache.
+    fn copy_leading(&self, buffer: &mut [u8]) -> Option<io::Result<usize>> {
+        let mut filled = 0;
+        for segment in self.outgoing.segments() {
+            let wanted = segment.len().min((buffer.len() - filled) as u64) as usize;
+            let room = &mut buffer[filled..filled + wanted];
+            let copied = match segment {
+                Segment::Bytes(bytes) => {
+                    room.copy_from_slice(&bytes[..wanted]);
+                    wanted
+                }
+                Segment::File(range) => {
+                    match self.read_range(range, room, filled == 0 && self.page_in.is_checked()) {
+                        Some(Ok(read)) => read,
+                        failed_or_cold if filled == 0 => return failed_or_cold,
+                        _ => break,
+                    }
+                }
+            };
+            filled += copied;
+            if (copied as u64) < segment.len() || filled == buffer.len() {
+                break;
+            }
+        }
+        Some(Ok(filled))
+    }
+
+    /// Removes the first `count` bytes, which have been sent.
+    pub fn advance(&mut self, count: usize) {
+        self.outgoing.advance(count as u64);
+        self.page_in.advance(count as u64);
+    }
+
+    /// Starts to load the file range at the front of the queue into the page cache.
+    fn load_front(&mut self) {
+        if let Some(Segment::File(range)) = self.outgoing.front() {
+            self.page_in.load(range);
+        }
+    }
+
+    /// Reads the start of a range. Returns `None` if it is not in the page cache and has not just been loaded.
+    fn read_range(&self, range: &FileRange, room: &mut [u8], is_loaded: bool) -> Option<io::Result<usize>> {
         match range.file.read_cached_at(room, range.position) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && !is_loaded => None,
             Err(_) => Some(self.stalls.call(|| range.file.read_at(room, range.position))),
