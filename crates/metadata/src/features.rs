@@ -179,6 +179,11 @@ impl MetadataVersion {
         self.0 >= 30
     }
 
+    /// Returns whether the host of an ACL may be a range of addresses.
+    pub fn supports_cidr_acls(self) -> bool {
+        self.0 >= 32
+    }
+
     pub fn supports_unregister_controller(self) -> bool {
         self.0 >= 33
     }

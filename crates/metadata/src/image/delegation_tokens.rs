@@ -23,6 +23,21 @@ pub struct DelegationToken {
     pub expires: Millis,
 }
 
+impl DelegationToken {
+    /// Returns the record that stores this token under `id`.
+    pub fn record(&self, id: &str) -> DelegationTokenRecord {
+        DelegationTokenRecord {
+            owner: self.owner.as_ref().into(),
+            requester: self.requester.as_ref().into(),
+            renewers: self.renewers.iter().map(|renewer| renewer.as_ref().into()).collect(),
+            issue_timestamp: self.issued.0,
+            max_timestamp: self.max.0,
+            expiration_timestamp: self.expires.0,
+            token_id: id.into(),
+        }
+    }
+}
+
 impl DelegationTokensImage {
     pub fn get(&self, id: &str) -> Option<&Arc<DelegationToken>> {
         self.tokens.get(id)
@@ -50,17 +65,6 @@ impl DelegationTokensImage {
     }
 
     pub(super) fn write(&self, records: &mut Vec<MetadataRecord>) {
-        for (id, token) in &self.tokens {
-            let record = DelegationTokenRecord {
-                owner: token.owner.as_ref().into(),
-                requester: token.requester.as_ref().into(),
-                renewers: token.renewers.iter().map(|renewer| renewer.as_ref().into()).collect(),
-                issue_timestamp: token.issued.0,
-                max_timestamp: token.max.0,
-                expiration_timestamp: token.expires.0,
-                token_id: id.as_ref().into(),
-            };
-            records.push(record.into());
-        }
+        records.extend(self.iter().map(|(id, token)| MetadataRecord::from(token.record(id))));
     }
 }
