@@ -1,1 +1,41 @@
 //! TLS settings from Kafka's `ssl.*` configs.
+//!
+//! [`TlsSettings`] parses the configs without I/O. [`ServerTls`] and [`ClientTls`] read the stores that they name, hold
+//! the current rustls config, and replace it when the configs or the files change. Certificates are verified by the
+//! rules of Java's PKIX trust manager, because the certificates of existing clusters were made for it. [`explain`]
+//! turns a failed handshake into a message for the operator.
+
+mod algorithms;
+mod ber;
+mod certificate;
+mod client;
+mod credentials;
+mod error;
+mod failure;
+mod generate;
+mod host;
+mod key_exchange;
+mod keys;
+mod name;
+mod reload;
+mod server;
+mod settings;
+mod source;
+mod store;
+mod surrogate;
+mod trust;
+mod update;
+mod verifier;
+
+pub use algorithms::provider;
+pub use certificate::{CertificateInfo, subject_name};
+pub use client::{ClientTls, server_name};
+pub use error::TlsError;
+pub use failure::{Failure, Side, explain, explain_io};
+pub use generate::{CertificateAuthority, GenerateError, Identity};
+pub use reload::Reload;
+pub use rustls;
+pub use server::ServerTls;
+pub use settings::{ClientAuth, KAFKA_CONFIGS, LIBRDKAFKA_CONFIGS, RECONFIGURABLE_CONFIGS, TlsSettings};
+pub use store::{StoreContents, inspect_store};
+pub use update::ListenerUse;

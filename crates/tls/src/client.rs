@@ -1,0 +1,70 @@
+//! The TLS config of outbound connections.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection};
+
+use crate::algorithms::CIPHER_SUITES;
+use crate::credentials::Credentials;
+use crate::error::TlsError;
+use crate::reload::{Reload, Reloadable};
+use crate::settings::TlsSettings;
+use crate::update::ListenerUse;
+
+/// The current TLS config of a client. Loading, reloading and updating block on files.
+#[derive(Debug)]
+pub struct ClientTls(Reloadable<ClientConfig>);
+
+impl ClientTls {
+    /// Reads the stores, or the CAs of the operating system if no trust store is set.
+    pub fn load(settings: TlsSettings) -> Result<Self, TlsError> {
+        Reloadable::load(settings, None, Credentials::client_config).map(Self)
+    }
+
+    /// Reads the stores for a node's connections to other nodes.
+    ///
+    /// Updates and reloads are checked as those of the listener with these settings are, so a key store that the
+    /// listener rejects does not change the node's principal either.
+    pub fn load_for_node(settings: TlsSettings, usage: ListenerUse) -> Result<Self, TlsError> {
+        Reloadable::load(settings, Some(usage), Credentials::client_config).map(Self)
+    }
+
+    /// Returns the config for a new connection.
+    pub fn config(&self) -> Arc<ClientConfig> {
+        self.0.config()
+    }
+
+    /// Starts a handshake with `host`.
+    pub fn connect(&self, host: &str) -> Result<ClientConnection, TlsError> {
+        ClientConnection::new(self.config(), server_name(host)?)
+            .map_err(|error| TlsError::new(CIPHER_SUITES, format!("cannot start a handshake: {error}")))
+    }
+
+    /// Reads the stores again if one of their files has changed. Otherwise this costs one `stat` per file.
+    pub fn reload_if_changed(&self) -> Reload {
+        self.0.reload_if_changed(Instant::now())
+    }
+
+    /// Replaces the settings and reads the stores again. On an error nothing changes.
+    pub fn update(&self, settings: TlsSettings) -> Result<(), TlsError> {
+        self.0.update(settings)
+    }
+}
+
+/// Converts a DNS name or an IP address to the name that a certificate must match. An IPv6 address may have brackets
+/// and a zone.
+pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
+    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let bare = bare
+        .split_once('%')
+        .filter(|(address, _)| address.contains(':'))
+        .map_or(bare, |(address, _)| address);
+    ServerName::try_from(bare.to_owned()).map_err(|_| {
+        TlsError::new(
+            "security.protocol",
+            format!("TLS needs a DNS name or an IP address, and {host:?} is neither"),
+        )
+    })
+}

@@ -1,0 +1,126 @@
+//! The stores of one set of settings, read into memory, and the rustls configs that are built from them.
+//!
+//! Each config has its own session cache, so no session is resumed after its trust store or key store was replaced.
+
+use std::sync::{Arc, OnceLock};
+
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache};
+use rustls::{ClientConfig, ServerConfig};
+
+use crate::algorithms::{CIPHER_SUITES, provider};
+use crate::error::TlsError;
+use crate::key_exchange;
+use crate::keys::Keys;
+use crate::settings::{ClientAuth, KEY_STORE_LOCATION, TlsSettings};
+use crate::trust::Trust;
+use crate::verifier::{ClientVerifier, ServerVerifier};
+
+/// The most sessions that a listener keeps for resumption.
+const SESSIONS_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub struct Credentials {
+    pub settings: TlsSettings,
+    pub keys: Option<Arc<Keys>>,
+    /// Without a trust store, the CAs of the operating system are read when they are first needed.
+    trust: OnceLock<Result<Arc<Trust>, TlsError>>,
+}
+
+impl Credentials {
+    /// Reads the stores.
+    pub fn load(settings: TlsSettings) -> Result<Self, TlsError> {
+        let keys = settings.key_store.as_ref().map(Keys::load).transpose()?.map(Arc::new);
+        let trust = settings.trust_store.as_ref().map(Trust::load).transpose()?;
+        let trust = trust.map_or_else(OnceLock::new, |trust| trust.map(Arc::new).into());
+        Ok(Self { settings, keys, trust })
+    }
+
+    /// Logs what Kafka accepts too, but the operator should know.
+    pub fn log_warnings(&self) {
+        let settings = &self.settings;
+        if !settings.algorithms.ignored.is_empty() {
+            let ignored = settings.algorithms.ignored.join(", ");
+            tracing::warn!(
+                "ignoring unsupported values in ssl.enabled.protocols or ssl.cipher.suites: {ignored}"
+            );
+        }
+        if let (Some(keys), Some(store)) = (&self.keys, &settings.key_store) {
+            let source = store.chain.as_ref().unwrap_or(&store.source);
+            for problem in keys.validity_problems(UnixTime::now()) {
+                tracing::warn!("{}: {problem}; peers will reject it", source.name());
+            }
+        }
+        if settings.client_auth != ClientAuth::None && settings.trust_store.is_none() {
+            tracing::warn!(
+                "ssl.client.auth is set without a trust store: any public CA can issue client certificates"
+            );
+        }
+    }
+
+    fn trust(&self) -> Result<Arc<Trust>, TlsError> {
+        self.trust.get_or_init(|| Trust::system().map(Arc::new)).clone()
+    }
+
+    fn provider(&self) -> CryptoProvider {
+        CryptoProvider {
+            cipher_suites: self.settings.algorithms.suites(),
+            ..CryptoProvider::clone(&provider())
+        }
+    }
+
+    pub fn server_config(&self) -> Result<ServerConfig, TlsError> {
+        let keys = self.keys.clone().ok_or_else(|| {
+            let message = "must be set for a TLS listener, unless ssl.keystore.key and ssl.keystore.certificate.chain are";
+            TlsError::new(KEY_STORE_LOCATION, message)
+        })?;
+        let provider = CryptoProvider { kx_groups: key_exchange::server_groups(), ..self.provider() };
+        let builder = ServerConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&self.settings.algorithms.versions())
+            .map_err(|error| TlsError::new(CIPHER_SUITES, error.to_string()))?;
+        let mut config = match self.settings.client_auth {
+            ClientAuth::None => {
+                let mut config = builder.with_no_client_auth().with_cert_resolver(keys);
+                config.session_storage = ServerSessionMemoryCache::new(SESSIONS_MAX);
+                config.send_tls13_tickets = 1;
+                config
+            }
+            client_auth => {
+                let verifier = Arc::new(ClientVerifier { trust: self.trust()?, client_auth });
+                let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(keys);
+                // Each resumed session yields a new ticket, so a client could stay logged in after its certificate expired.
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+                config
+            }
+        };
+        config.ignore_client_order = true;
+        Ok(config)
+    }
+
+    pub fn client_config(&self) -> Result<ClientConfig, TlsError> {
+        self.client_config_with(match (self.settings.verifies_server, self.settings.verifies_host) {
+            (true, true) => ServerVerifier::ChainAndHost(self.trust()?),
+            (true, false) => ServerVerifier::Chain(self.trust()?),
+            (false, _) => ServerVerifier::Nothing,
+        })
+    }
+
+    /// Returns the config of a client that accepts a trusted certificate for any host.
+    pub fn client_config_for_any_host(&self) -> Result<ClientConfig, TlsError> {
+        self.client_config_with(ServerVerifier::Chain(self.trust()?))
+    }
+
+    fn client_config_with(&self, verifier: ServerVerifier) -> Result<ClientConfig, TlsError> {
+        let builder = ClientConfig::builder_with_provider(Arc::new(self.provider()))
+            .with_protocol_versions(&self.settings.algorithms.client_versions()?)
+            .map_err(|error| TlsError::new(CIPHER_SUITES, error.to_string()))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        Ok(match self.keys.clone() {
+            Some(keys) => builder.with_client_cert_resolver(keys),
+            None => builder.with_no_client_auth(),
+        })
+    }
+}

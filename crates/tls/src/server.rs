@@ -1,0 +1,57 @@
+//! The TLS config of a listener.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use rustls::ServerConfig;
+
+use crate::certificate::CertificateInfo;
+use crate::credentials::Credentials;
+use crate::error::TlsError;
+use crate::reload::{Reload, Reloadable};
+use crate::settings::TlsSettings;
+use crate::update::ListenerUse;
+
+/// The current TLS config of a listener. All methods but [`config`](Self::config) may block on files.
+#[derive(Debug)]
+pub struct ServerTls(Reloadable<ServerConfig>);
+
+impl ServerTls {
+    /// Reads the stores. For the inter-broker listener, also checks that a handshake between two brokers with these
+    /// settings succeeds. Otherwise a certificate that has expired is only a warning, as Kafka starts with it.
+    pub fn load(settings: TlsSettings, usage: ListenerUse) -> Result<Self, TlsError> {
+        Reloadable::load(settings, Some(usage), Credentials::server_config).map(Self)
+    }
+
+    /// Returns the config for a new connection.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        self.0.config()
+    }
+
+    /// Reads the stores again if one of their files has changed, with the checks of [`update`](Self::update).
+    pub fn reload_if_changed(&self) -> Reload {
+        self.0.reload_if_changed(Instant::now())
+    }
+
+    /// Reads the stores that `settings` names and checks them as [`update`](Self::update) does, but changes nothing.
+    pub fn validate_update(&self, settings: TlsSettings) -> Result<(), TlsError> {
+        self.0.validate_update(settings)
+    }
+
+    /// Replaces the stores with those that `settings` names, even if the paths are the same. As in Kafka, the other
+    /// settings keep their values.
+    ///
+    /// Fails and changes nothing if a store cannot be read, if the subject changes or an alternative name is lost
+    /// (unless `ssl.allow.dn.changes` or `ssl.allow.san.changes` permits it), or if brokers with the old and the new
+    /// stores could not connect to each other on the inter-broker listener.
+    pub fn update(&self, settings: TlsSettings) -> Result<(), TlsError> {
+        self.0.update(settings)
+    }
+
+    /// Returns the certificate of the first key.
+    pub fn certificate(&self) -> CertificateInfo {
+        let credentials = self.0.credentials();
+        let first = credentials.keys.as_ref().and_then(|keys| keys.certificates().next());
+        first.expect("a server config has a key").info()
+    }
+}

@@ -1,0 +1,111 @@
+//! Connects the trust store and the host name check to rustls, for either side of a handshake.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+
+use crate::algorithms::provider;
+use crate::certificate::{Certificate, Purpose};
+use crate::host::{self, Match};
+use crate::settings::ClientAuth;
+use crate::surrogate::Surrogate;
+use crate::trust::Trust;
+
+/// What a client checks of a server's certificate. The server must always prove that it has the certificate's key.
+#[derive(Debug)]
+pub enum ServerVerifier {
+    ChainAndHost(Arc<Trust>),
+    Chain(Arc<Trust>),
+    Nothing,
+}
+
+/// What a server checks of a client's certificate.
+#[derive(Debug)]
+pub struct ClientVerifier {
+    pub trust: Arc<Trust>,
+    pub client_auth: ClientAuth,
+}
+
+fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, CertificateError> {
+    Certificate::parse(der).map_err(|_| CertificateError::BadEncoding)
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    provider().signature_verification_algorithms
+}
+
+/// Defines the methods that both verifier traits have.
+macro_rules! handshake_signature_methods {
+    () => {
+        handshake_signature_methods!(verify_tls12_signature);
+        handshake_signature_methods!(verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            algorithms().supported_schemes()
+        }
+    };
+    ($verify:ident) => {
+        fn $verify(
+            &self,
+            message: &[u8],
+            der: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            $verify(message, &Surrogate::of_key(&parse(der)?).der, signature, &algorithms())
+        }
+    };
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let leaf = parse(der)?;
+        match self {
+            Self::ChainAndHost(trust) => {
+                let matched = host::check(&leaf, server_name);
+                let common_name_host =
+                    if let Ok(Match::CommonName(host)) = matched { Some(host) } else { None };
+                // The names of an untrusted certificate mean nothing, so a bad chain is reported first.
+                trust.verify((der, &leaf), others, Purpose::Server, common_name_host, now)?;
+                matched?;
+            }
+            Self::Chain(trust) => trust.verify((der, &leaf), others, Purpose::Server, None, now)?,
+            Self::Nothing => {}
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    handshake_signature_methods!();
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.client_auth == ClientAuth::Required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.trust.hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.verify((der, &parse(der)?), others, Purpose::Client, None, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    handshake_signature_methods!();
+}
