@@ -60,7 +60,7 @@ pub enum AltName<'a> {
     Other(u8, &'a [u8]),
 }
 
-/// What a certificate is used for.
+/// The side of a handshake that a certificate identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Server,

@@ -37,7 +37,7 @@ impl Credentials {
         Ok(Self { settings, keys, trust })
     }
 
-    /// Logs what Kafka accepts too, but the operator should know.
+    /// Warns about settings that are accepted, as in Kafka, but are probably mistakes.
     pub fn log_warnings(&self) {
         let settings = &self.settings;
         if !settings.algorithms.ignored.is_empty() {
@@ -72,7 +72,7 @@ impl Credentials {
 
     pub fn server_config(&self) -> Result<ServerConfig, TlsError> {
         let keys = self.keys.clone().ok_or_else(|| {
-            let message = "must be set for a TLS listener, unless ssl.keystore.key and ssl.keystore.certificate.chain are";
+            let message = "must be set for a TLS listener, unless ssl.keystore.key is";
             TlsError::new(KEY_STORE_LOCATION, message)
         })?;
         let provider = CryptoProvider { kx_groups: key_exchange::server_groups(), ..self.provider() };
@@ -89,7 +89,7 @@ impl Credentials {
             client_auth => {
                 let verifier = Arc::new(ClientVerifier { trust: self.trust()?, client_auth });
                 let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(keys);
-                // Each resumed session yields a new ticket, so a client could stay logged in after its certificate expired.
+                // Each resumption yields a new ticket, so a client could keep logging in with an expired certificate.
                 config.session_storage = Arc::new(NoServerSessionStorage {});
                 config.send_tls13_tickets = 0;
                 config

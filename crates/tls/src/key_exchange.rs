@@ -1,9 +1,9 @@
-//! The key exchange groups, with P-384 as a server's last resort.
+//! The key exchange groups. A server uses P-384 only if the client prefers it.
 //!
-//! A rustls server prefers P-384 to X25519 and P-256, whatever the order of its groups. Java and OpenSSL offer P-384
-//! but send no key share for it, so each of their handshakes would take another round trip and a much slower exchange.
-//! Clients that are restricted to P-384 still need it. rustls passes the ClientHello to the certificate resolver just
-//! before it chooses a group, within one call, so the resolver notes in a thread-local whether P-384 is needed.
+//! A rustls server prefers P-384 to X25519 and P-256, whatever the order of its groups. Java offers P-384 after those
+//! and sends no key share for it, so each of its handshakes would take another round trip and a much slower exchange.
+//! Other clients send a share only for P-384, or support nothing else. rustls passes the ClientHello to the certificate
+//! resolver just before it chooses a group, within one call, so the resolver notes the preference in a thread-local.
 
 use std::cell::Cell;
 
@@ -12,7 +12,7 @@ use rustls::crypto::{ActiveKeyExchange, SupportedKxGroup};
 use rustls::{Error, NamedGroup, ProtocolVersion};
 
 thread_local! {
-    static OFFERS_FASTER_GROUP: Cell<bool> = const { Cell::new(false) };
+    static CLIENT_PREFERS_P384: Cell<bool> = const { Cell::new(true) };
 }
 
 pub fn client_groups() -> Vec<&'static dyn SupportedKxGroup> {
@@ -20,18 +20,20 @@ pub fn client_groups() -> Vec<&'static dyn SupportedKxGroup> {
 }
 
 pub fn server_groups() -> Vec<&'static dyn SupportedKxGroup> {
-    vec![X25519MLKEM768, X25519, SECP256R1, &LastResortP384]
+    vec![X25519MLKEM768, X25519, SECP256R1, &P384IfPreferred]
 }
 
 /// Records the groups of the ClientHello that this thread is processing.
 pub fn note_offered(groups: &[NamedGroup]) {
-    OFFERS_FASTER_GROUP.set(groups.contains(&NamedGroup::X25519) || groups.contains(&NamedGroup::secp256r1));
+    let curves = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
+    CLIENT_PREFERS_P384
+        .set(groups.iter().find(|group| curves.contains(group)) == Some(&NamedGroup::secp384r1));
 }
 
 #[derive(Debug)]
-struct LastResortP384;
+struct P384IfPreferred;
 
-impl SupportedKxGroup for LastResortP384 {
+impl SupportedKxGroup for P384IfPreferred {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         SECP384R1.start()
     }
@@ -41,6 +43,6 @@ impl SupportedKxGroup for LastResortP384 {
     }
 
     fn usable_for_version(&self, _version: ProtocolVersion) -> bool {
-        !OFFERS_FASTER_GROUP.get()
+        CLIENT_PREFERS_P384.get()
     }
 }

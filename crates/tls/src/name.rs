@@ -1,4 +1,4 @@
-//! Distinguished names as the text of Java's `X500Principal.getName()`, against which ACLs and mapping rules are written.
+//! Distinguished names as Java's `X500Principal.getName()` prints them. ACLs and mapping rules match this text.
 
 use crate::ber::{self, Element, Malformed, Reader};
 

@@ -152,7 +152,7 @@ impl Key {
     }
 }
 
-/// What [`inspect_store`] found.
+/// The result of [`inspect_store`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct StoreContents {
     /// The number of private keys, all of which were decrypted.

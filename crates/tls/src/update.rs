@@ -13,7 +13,7 @@ use crate::failure::{Failure, Side, explain};
 use crate::settings::{KEY_STORE_LOCATION, TRUST_STORE_LOCATION};
 use crate::source::Source;
 
-/// Who connects to a listener.
+/// The kind of peers that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerUse {
     /// Any listener but the inter-broker one. As in Kafka, this includes controller listeners.

@@ -15,7 +15,7 @@ use crate::settings::ClientAuth;
 use crate::surrogate::Surrogate;
 use crate::trust::Trust;
 
-/// What a client checks of a server's certificate. The server must always prove that it has the certificate's key.
+/// A client's checks of a server's certificate. The server must always prove that it has the certificate's key.
 #[derive(Debug)]
 pub enum ServerVerifier {
     ChainAndHost(Arc<Trust>),
@@ -23,7 +23,7 @@ pub enum ServerVerifier {
     Nothing,
 }
 
-/// What a server checks of a client's certificate.
+/// A server's checks of a client's certificate.
 #[derive(Debug)]
 pub struct ClientVerifier {
     pub trust: Arc<Trust>,

@@ -140,7 +140,7 @@ impl Bags {
 
     fn into_store(self) -> Store {
         let mut store = Store::default();
-        // OpenSSL marks nothing as trusted. A file of its that has only certificates can be nothing but a trust store.
+        // OpenSSL marks nothing as trusted. A file with only unmarked certificates can only be a trust store.
         let trusts_all = self.keys.is_empty() && !self.certificates.iter().any(|(_, marks)| marks.is_trusted);
         let key_ids: Vec<_> = self.keys.iter().map(|(_, marks)| marks.key_id.clone()).collect();
         store.keys.extend(self.keys.into_iter().map(|(key, marks)| StoredKey {

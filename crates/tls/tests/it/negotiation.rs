@@ -72,11 +72,12 @@ fn both_sides_name_the_config_if_they_have_nothing_in_common() {
 }
 
 #[test]
-fn server_uses_p384_only_for_a_client_that_offers_nothing_faster() {
+fn server_uses_the_first_curve_of_the_client_without_another_round_trip() {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file("testdata/ca.pem").unwrap()).unwrap();
     let server = server(&[SERVER_KEY]);
-    for kx_groups in [vec![X25519, SECP256R1, SECP384R1], vec![SECP384R1], vec![SECP256R1, SECP384R1]] {
+    for kx_groups in [vec![X25519, SECP256R1, SECP384R1], vec![SECP384R1, X25519], vec![SECP256R1, SECP384R1]]
+    {
         let first = kx_groups[0].name();
         let builder =
             ClientConfig::builder_with_provider(Arc::new(CryptoProvider { kx_groups, ..default_provider() }));

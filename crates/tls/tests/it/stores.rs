@@ -218,3 +218,15 @@ fn iterations_are_limited_over_the_whole_store() {
     assert_eq!(inspect(6144).unwrap().keys, 1);
     assert_eq!(inspect(6143).unwrap_err(), "has more than 6143 iterations of password hashing");
 }
+
+#[test]
+fn any_changed_byte_of_a_jks_store_is_detected() {
+    let original = fs::read("testdata/self-signed.jks").unwrap();
+    let inspect = |bytes: &[u8]| inspect_store(bytes, Some("store-secret"), "store-secret", 0);
+    assert_eq!(inspect(&original).unwrap().keys, 1);
+    for (index, mask) in (0..original.len()).flat_map(|index| [(index, 0x01), (index, 0x80), (index, 0xff)]) {
+        let mut changed = original.clone();
+        changed[index] ^= mask;
+        assert!(inspect(&changed).is_err(), "byte {index}");
+    }
+}
