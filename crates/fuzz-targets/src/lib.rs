@@ -4,6 +4,7 @@
 
 mod checkpoint;
 mod index_recovery;
+mod key_store;
 mod log_dir;
 mod properties;
 mod record_batch;
@@ -25,6 +26,7 @@ pub struct Target {
 pub const CHECKPOINT: Target = Target { name: "checkpoint", check: checkpoint::check, memory_base: 64 << 10 };
 pub const INDEX_RECOVERY: Target =
     Target { name: "index_recovery", check: index_recovery::check, memory_base: 4 << 20 };
+pub const KEY_STORE: Target = Target { name: "key_store", check: key_store::check, memory_base: 64 << 10 };
 pub const PROPERTIES: Target = Target { name: "properties", check: properties::check, memory_base: 64 << 10 };
 pub const RECORD_BATCH: Target =
     Target { name: "record_batch", check: record_batch::check, memory_base: 32 << 20 };
@@ -33,8 +35,8 @@ pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 6] =
-    [CHECKPOINT, INDEX_RECOVERY, PROPERTIES, RECORD_BATCH, REQUEST, SEGMENT_RECOVERY];
+pub const TARGETS: [Target; 7] =
+    [CHECKPOINT, INDEX_RECOVERY, KEY_STORE, PROPERTIES, RECORD_BATCH, REQUEST, SEGMENT_RECOVERY];
 
 impl Target {
     /// Runs the target's check, and panics if it fails or holds more memory than the input justifies.
