@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_metadata::features::ELIGIBLE_LEADER_REPLICAS_VERSION;
-use ottla_metadata::{MetadataDelta, MetadataImage, Provenance, ReplayError};
+use ottla_metadata::{AclsImage, MetadataDelta, MetadataImage, Provenance, ReplayError};
 use ottla_model::{BrokerEpoch, ErrorCode, Millis, NodeId, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
@@ -13,6 +13,9 @@ use ottla_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartition
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use ottla_protocol::api::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
 use ottla_protocol::api::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
 };
@@ -21,15 +24,26 @@ use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Broker
 use ottla_protocol::api::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
+use ottla_protocol::api::create_acls::{CreateAclsRequest, CreateAclsResponse};
+use ottla_protocol::api::create_delegation_token::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+};
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use ottla_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::api::delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
 use ottla_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use ottla_protocol::api::expire_delegation_token::{
+    ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,
+};
 use ottla_protocol::api::incremental_alter_configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
+use ottla_protocol::api::renew_delegation_token::{
+    RenewDelegationTokenRequest, RenewDelegationTokenResponse,
 };
 use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
@@ -38,6 +52,7 @@ use ottla_protocol::records::metadata::{
     AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, MetadataRecord, NoOpRecord,
 };
 
+use crate::acls::{AclControl, AclLookup};
 use crate::client_quotas::ClientQuotaControl;
 use crate::cluster::ClusterControl;
 use crate::configs::ConfigControl;
@@ -48,9 +63,11 @@ use crate::outcome::code_and_message;
 use crate::producer_ids::ProducerIdControl;
 use crate::reassignment::ReassignmentControl;
 use crate::replication::ReplicationControl;
+use crate::scram::ScramControl;
+use crate::tokens::{TokenControl, TokenIndex};
 use crate::topic_names::MetricNames;
 use crate::topics::TopicControl;
-use crate::{ControllerConfig, Outcome, Random, Rejection, State};
+use crate::{ControllerConfig, MutationBudget, Outcome, Random, Rejection, State};
 
 /// Elections of one round of [`Controller::balance_leaders`] and [`Controller::elect_uncleanly`]: after a full round
 /// there may be more to do.
@@ -66,6 +83,8 @@ pub struct Controller {
     config: ControllerConfig,
     image: MetadataImage,
     metric_names: MetricNames,
+    acls: AclLookup,
+    tokens: TokenIndex,
     next_offset: Offset,
     heartbeats: Heartbeats,
     /// Offsets of the brokers' registration records.
@@ -88,7 +107,11 @@ impl Controller {
             heartbeats.register(now, broker.id, broker.fenced);
         }
         let metric_names = MetricNames::new(&image.topics);
-        Self { config, image, metric_names, next_offset, heartbeats, registered_at, random }
+        let (mut acls, mut tokens) = (AclLookup::default(), TokenIndex::default());
+        acls.update(&AclsImage::default(), &image.acls, image.acls.iter().map(|(id, _)| *id));
+        let known_tokens = &image.delegation_tokens;
+        tokens.update(&config.tokens, known_tokens, known_tokens.iter().map(|(id, _)| id));
+        Self { config, image, metric_names, acls, tokens, next_offset, heartbeats, registered_at, random }
     }
 
     pub fn image(&self) -> &MetadataImage {
@@ -139,8 +162,12 @@ impl Controller {
             delta.replay(record)?;
             self.follow(now, Offset(offset), record);
         }
-        self.image = delta.apply(self.image.provenance);
-        self.metric_names.update(delta.changes(), &self.image.topics);
+        let (image, changes) = (delta.apply(self.image.provenance), delta.changes());
+        self.metric_names.update(changes, &image.topics);
+        self.acls.update(&self.image.acls, &image.acls, changes.acls.iter().copied());
+        let token_ids = changes.delegation_tokens.iter().map(|id| &**id);
+        self.tokens.update(&self.config.tokens, &image.delegation_tokens, token_ids);
+        self.image = image;
         self.next_offset = Offset(base.0 + records.len() as i64);
         Ok(())
     }
@@ -171,21 +198,30 @@ impl Controller {
         }
     }
 
-    pub fn create_topics(&mut self, request: &CreateTopicsRequest) -> Outcome<CreateTopicsResponse> {
+    pub fn create_topics(
+        &mut self,
+        request: &CreateTopicsRequest,
+        budget: &mut MutationBudget,
+    ) -> Outcome<CreateTopicsResponse> {
         let state = State { image: &self.image, config: &self.config };
-        TopicControl { state }.create(request, &self.metric_names, &mut self.random)
+        TopicControl { state, budget }.create(request, &self.metric_names, &mut self.random)
     }
 
-    pub fn delete_topics(&self, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {
-        TopicControl { state: self.state() }.delete(request)
+    pub fn delete_topics(
+        &self,
+        request: &DeleteTopicsRequest,
+        budget: &mut MutationBudget,
+    ) -> Outcome<DeleteTopicsResponse> {
+        TopicControl { state: self.state(), budget }.delete(request)
     }
 
     pub fn create_partitions(
         &mut self,
         request: &CreatePartitionsRequest,
+        budget: &mut MutationBudget,
     ) -> Outcome<CreatePartitionsResponse> {
         let state = State { image: &self.image, config: &self.config };
-        TopicControl { state }.create_partitions(request, &mut self.random)
+        TopicControl { state, budget }.create_partitions(request, &mut self.random)
     }
 
     pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Outcome<ElectLeadersResponse> {
@@ -222,6 +258,57 @@ impl Controller {
         request: &AlterClientQuotasRequest,
     ) -> Outcome<AlterClientQuotasResponse> {
         ClientQuotaControl { state: self.state() }.alter(request)
+    }
+
+    pub fn create_acls(&mut self, request: &CreateAclsRequest) -> Outcome<CreateAclsResponse> {
+        let state = State { image: &self.image, config: &self.config };
+        AclControl { state, lookup: &self.acls }.create(request, &mut self.random)
+    }
+
+    pub fn delete_acls(&self, request: &DeleteAclsRequest) -> Outcome<DeleteAclsResponse> {
+        AclControl { state: self.state(), lookup: &self.acls }.delete(request)
+    }
+
+    pub fn alter_user_scram_credentials(
+        &self,
+        request: &AlterUserScramCredentialsRequest,
+    ) -> Outcome<AlterUserScramCredentialsResponse> {
+        ScramControl { state: self.state() }.alter(request)
+    }
+
+    /// Creates a token for the principal `requester`, or for the [owner](crate::token_owner) that it names. The
+    /// response does not name them. In all methods for tokens, `now` is the wall-clock time.
+    pub fn create_token(
+        &mut self,
+        now: Millis,
+        requester: &str,
+        request: &CreateDelegationTokenRequest,
+    ) -> Result<Outcome<CreateDelegationTokenResponse>, ErrorCode> {
+        let state = State { image: &self.image, config: &self.config };
+        TokenControl { state, index: &self.tokens, now }.create(requester, request, &mut self.random)
+    }
+
+    pub fn renew_token(
+        &mut self,
+        now: Millis,
+        requester: &str,
+        request: &RenewDelegationTokenRequest,
+    ) -> Result<Outcome<RenewDelegationTokenResponse>, ErrorCode> {
+        self.token_control(now).renew(requester, request)
+    }
+
+    pub fn expire_token(
+        &mut self,
+        now: Millis,
+        requester: &str,
+        request: &ExpireDelegationTokenRequest,
+    ) -> Result<Outcome<ExpireDelegationTokenResponse>, ErrorCode> {
+        self.token_control(now).expire(requester, request)
+    }
+
+    /// Removes expired tokens, at most [`TOKENS_PER_SWEEP`](crate::TOKENS_PER_SWEEP) at a time.
+    pub fn sweep_tokens(&self, now: Millis) -> Vec<MetadataRecord> {
+        self.token_control(now).sweep()
     }
 
     /// Updates feature levels. `kraft_version` is the quorum's current level. All `voters` of the quorum must be known
@@ -400,6 +487,10 @@ impl Controller {
 
     fn cluster(&self) -> ClusterControl<'_> {
         ClusterControl { state: self.state(), heartbeats: &self.heartbeats }
+    }
+
+    fn token_control(&self, now: Millis) -> TokenControl<'_> {
+        TokenControl { state: self.state(), index: &self.tokens, now }
     }
 
     fn state(&self) -> State<'_> {

@@ -1,8 +1,8 @@
 //! The controller's decisions: a request and the metadata give records and a response.
 //!
-//! This crate owns the rules by which topics, partitions, brokers, configs, features and producer ids change, and the
-//! only state that is not in the metadata log: the brokers' sessions. It knows nothing of sockets or the quorum, and
-//! receives time and randomness as arguments.
+//! This crate owns the rules by which topics, partitions, brokers, configs, features, producer ids, ACLs, SCRAM
+//! credentials and delegation tokens change, and the only state that is not in the metadata log: the brokers' sessions.
+//! It knows nothing of sockets or the quorum, and receives time and randomness as arguments.
 //!
 //! Invariants:
 //! - A decision reads the image and returns records; it changes nothing. The records change the image when replayed,
@@ -11,6 +11,7 @@
 //! - A partition change keeps the ISR within the replicas and the leader within the ISR.
 //! - Error codes and messages are Apache Kafka's.
 
+mod acls;
 mod bootstrap;
 mod client_quotas;
 mod cluster;
@@ -19,6 +20,7 @@ mod controller;
 mod directories;
 mod features;
 mod heartbeats;
+mod mutation_budget;
 mod outcome;
 mod partition_change;
 mod placement;
@@ -26,19 +28,24 @@ mod producer_ids;
 mod random;
 mod reassignment;
 mod replication;
+mod scram;
 mod state;
+mod tokens;
 mod topic_names;
 mod topics;
 
+pub use acls::{acl_binding, requested_acl};
 pub use bootstrap::bootstrap_or_default;
 pub use controller::{Controller, ELECTIONS_PER_ROUND};
 pub use features::{FeatureOutcome, kraft_version_rejected};
 pub use heartbeats::LOST_SESSION_PART;
+pub use mutation_budget::MutationBudget;
 pub use outcome::{Outcome, Rejection};
 pub use placement::{PlacementError, UsableBroker, place};
 pub use producer_ids::BLOCK_LEN as PRODUCER_ID_BLOCK_LEN;
 pub use random::Random;
 pub use state::ControllerConfig;
+pub use tokens::{TOKENS_PER_SWEEP, TokenConfig, token_owner};
 pub use topic_names::invalid_reason as invalid_topic_name;
 
 pub(crate) use state::State;

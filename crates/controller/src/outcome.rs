@@ -6,6 +6,9 @@ use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::MetadataRecord;
 
+/// The most records that one request may write, because they are one atomic batch.
+pub(crate) const RECORDS_PER_REQUEST_MAX: usize = 10_000;
+
 /// The records to append, and the response to release once they are committed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome<R> {
@@ -51,6 +54,7 @@ impl Rejection {
             ErrorCode::PreferredLeaderNotAvailable => "The preferred leader was not available.",
             ErrorCode::EligibleLeadersNotAvailable => "Eligible topic partition leaders are not available.",
             ErrorCode::NotController => "This is not the correct controller for this cluster.",
+            ErrorCode::ThrottlingQuotaExceeded => "The throttling quota has been exceeded.",
             _ => return Self::bare(code),
         };
         Self::new(code, message)

@@ -410,6 +410,7 @@ mod tests {
             session_timeout_ms: 9000,
             heartbeat_interval_ms: 2000,
             delete_topic_enable: true,
+            tokens: Default::default(),
         };
         let state = State { image: &MetadataImage::default(), config: &config };
         let record = PartitionRecord { replicas: vec![1, 2], isr: vec![1], leader: 1, ..Default::default() };

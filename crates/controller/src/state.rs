@@ -9,6 +9,7 @@ use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
 use crate::placement::UsableBroker;
+use crate::tokens::TokenConfig;
 
 /// The node's configs that affect the controller's decisions.
 #[derive(Clone, Debug)]
@@ -29,6 +30,7 @@ pub struct ControllerConfig {
     pub heartbeat_interval_ms: i64,
     /// `delete.topic.enable`
     pub delete_topic_enable: bool,
+    pub tokens: TokenConfig,
 }
 
 /// The directory of a replica that no broker has placed yet.

@@ -14,24 +14,22 @@ use ottla_protocol::api::delete_topics::{DeletableTopicResult, DeleteTopicsReque
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use crate::configs::{ConfigChange, ConfigControl};
-use crate::outcome::{code_and_message, each_once};
+use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
 use crate::partition_change::ids;
 use crate::topic_names::MetricNames;
-use crate::{Outcome, Random, Rejection, State, placement, topic_names};
-
-/// The most records that one request may write, because they are one atomic batch. Each partition takes one record.
-const RECORDS_PER_REQUEST_MAX: usize = 10_000;
+use crate::{MutationBudget, Outcome, Random, Rejection, State, placement, topic_names};
 
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) struct TopicControl<'a> {
     pub state: State<'a>,
+    pub budget: &'a mut MutationBudget,
 }
 
 impl TopicControl<'_> {
     /// Creates all valid topics atomically, and returns an error for each of the others.
     pub fn create(
-        &self,
+        &mut self,
         request: &CreateTopicsRequest,
         names: &MetricNames,
         random: &mut Random,
@@ -69,7 +67,7 @@ impl TopicControl<'_> {
     }
 
     fn create_one(
-        &self,
+        &mut self,
         topic: &CreatableTopic,
         names: &MetricNames,
         records: &mut Vec<MetadataRecord>,
@@ -83,6 +81,7 @@ impl TopicControl<'_> {
         let config_records = configs.topic_records(&topic.name, &changes)?;
         let partitions =
             if topic.assignments.is_empty() { self.placed(topic, random)? } else { self.assigned(topic)? };
+        self.budget.spend(partitions.len())?;
 
         let topic_id = random.uuid();
         records.push(MetadataRecord::Topic(TopicRecord { name: topic.name.clone(), topic_id }));
@@ -269,7 +268,7 @@ impl TopicControl<'_> {
         })
     }
 
-    pub fn delete(&self, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {
+    pub fn delete(&mut self, request: &DeleteTopicsRequest) -> Outcome<DeleteTopicsResponse> {
         let mut deletion = Deletion::default();
         if !self.state.config.delete_topic_enable {
             let disabled =
@@ -328,14 +327,18 @@ impl TopicControl<'_> {
             }
         }
         for (topic_id, name) in to_delete {
-            deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
-            deletion.respond(Some(name), topic_id, &Ok(()));
+            let partitions = self.state.topic_by_id(topic_id).map_or(0, |topic| topic.partitions.len());
+            let admitted = self.budget.spend(partitions);
+            if admitted.is_ok() {
+                deletion.records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));
+            }
+            deletion.respond(Some(name), topic_id, &admitted);
         }
         deletion.outcome()
     }
 
     pub fn create_partitions(
-        &self,
+        &mut self,
         request: &CreatePartitionsRequest,
         random: &mut Random,
     ) -> Outcome<CreatePartitionsResponse> {
@@ -355,7 +358,7 @@ impl TopicControl<'_> {
     }
 
     fn create_partitions_of(
-        &self,
+        &mut self,
         request: &CreatePartitionsTopic,
         room: usize,
         random: &mut Random,
@@ -400,6 +403,7 @@ impl TopicControl<'_> {
                 })
                 .collect::<Result<_, _>>()?,
         };
+        self.budget.spend(additional)?;
         let record = |(index, partition)| self.partition_record(topic.id, index, partition);
         Ok((existing as i32..).zip(&partitions).map(record).collect())
     }

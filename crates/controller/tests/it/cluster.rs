@@ -43,6 +43,7 @@ pub fn config() -> ControllerConfig {
         session_timeout_ms: 9000,
         heartbeat_interval_ms: 2000,
         delete_topic_enable: true,
+        tokens: Default::default(),
     }
 }
 
@@ -65,6 +66,13 @@ impl Cluster {
         let records = cluster.controller.activate(&bootstrap, false);
         cluster.append(records);
         cluster
+    }
+
+    /// Replaces the controller with a new one that has only the image, as after an election.
+    pub fn fail_over(&mut self, config: ControllerConfig) {
+        let (image, end) = (self.controller.image().clone(), Offset(self.log.len() as i64));
+        self.controller =
+            Controller::new(self.now, config, image, end, BTreeMap::new(), Random::from_seed([5, 6]));
     }
 
     pub fn append(&mut self, records: Vec<MetadataRecord>) {
@@ -143,7 +151,7 @@ impl Cluster {
             configs: configs.iter().map(config).collect(),
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let outcome = self.controller.create_topics(&request);
+        let outcome = self.controller.create_topics(&request, &mut Default::default());
         let response = self.perform(outcome);
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
     }

@@ -1,12 +1,16 @@
 //! A controller of several brokers, decision by decision.
 
+mod acls;
 mod brokers;
 mod cluster;
 mod disk_changes;
 mod invariants;
+mod mutation_budget;
 mod repeated_partitions;
 mod requests;
 mod scenario;
+mod scram;
 mod tiered_topics;
+mod tokens;
 mod unusual_requests;
 mod world;

@@ -56,7 +56,7 @@ impl Cluster {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let outcome = self.controller.create_topics(&request);
+        let outcome = self.controller.create_topics(&request, &mut Default::default());
         let result = self.perform(outcome).topics.remove(0);
         (result.error_code, result.error_message.map(String::from).unwrap_or_default())
     }
@@ -247,4 +247,25 @@ fn elr_of_a_leaderless_partition_survives_a_min_isr_change() {
         assert_eq!(cluster.configure(resource, "min.insync.replicas", SET, "2").0, 0);
         assert_eq!(cluster.state("t"), leaderless);
     }
+}
+
+/// The record makes the broker read the file again (KAFKA-14136).
+#[test]
+fn key_store_that_is_set_to_the_same_path_writes_a_record() {
+    const KEY_STORE: &str = "listener.name.ssl.ssl.keystore.location";
+    let mut cluster = Cluster::new(WITH_ELR);
+    cluster.start(1);
+    for _ in 0..2 {
+        let before = cluster.log.len();
+        assert_eq!(cluster.configure((BROKER, "1"), KEY_STORE, SET, "/server.jks").0, 0);
+        assert!(
+            matches!(&cluster.log[before..], [MetadataRecord::Config(record)] if record.name == KEY_STORE)
+        );
+    }
+    let configs =
+        vec![alter_configs::AlterableConfig { name: KEY_STORE.into(), value: Some("/server.jks".into()) }];
+    let resource =
+        alter_configs::AlterConfigsResource { resource_type: BROKER, resource_name: "1".into(), configs };
+    let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    assert_eq!(cluster.controller.alter_configs(&request).records.len(), 1);
 }

@@ -52,8 +52,10 @@ fn create(cluster: &mut Cluster, name: &str, configs: &str) -> String {
         configs,
         assignments: Vec::new(),
     };
-    let outcome =
-        cluster.controller.create_topics(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+    let outcome = cluster.controller.create_topics(
+        &CreateTopicsRequest { topics: vec![topic], ..Default::default() },
+        &mut Default::default(),
+    );
     let result = cluster.perform(outcome).topics.remove(0);
     message_of(result.error_code, result.error_message)
 }

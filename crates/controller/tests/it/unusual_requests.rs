@@ -22,7 +22,10 @@ fn validating_a_topic_fails_if_its_records_exceed_one_batch() {
         let topic =
             CreatableTopic { name: "t".into(), num_partitions, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], validate_only: true, ..Default::default() };
-        assert_eq!(cluster.controller.create_topics(&request).response.topics[0].error_code, expected);
+        assert_eq!(
+            cluster.controller.create_topics(&request, &mut Default::default()).response.topics[0].error_code,
+            expected
+        );
     }
 }
 

@@ -236,7 +236,7 @@ impl World {
             configs: configs.collect(),
         };
         let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        let outcome = self.cluster.controller.create_topics(&request);
+        let outcome = self.cluster.controller.create_topics(&request, &mut Default::default());
         self.perform(outcome, |response| {
             let topic = &response.topics[0];
             match topic.error_code {
@@ -253,8 +253,10 @@ impl World {
     fn delete(&mut self, words: &Words<'_>) {
         let name = words.plain().next().unwrap();
         let topics = vec![DeleteTopicState { name: Some(Str::from(name)), ..Default::default() }];
-        let outcome =
-            self.cluster.controller.delete_topics(&DeleteTopicsRequest { topics, ..Default::default() });
+        let outcome = self
+            .cluster
+            .controller
+            .delete_topics(&DeleteTopicsRequest { topics, ..Default::default() }, &mut Default::default());
         self.perform(outcome, |response| {
             format!("delete {name}: {}", error(response.responses[0].error_code))
         });

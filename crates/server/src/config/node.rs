@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ottla_controller::TokenConfig;
 use ottla_metadata::configs::{self, ConfigMap, ConfigValue, Layers, split_host_port};
 use ottla_model::NodeId;
 
@@ -42,6 +43,7 @@ pub struct ServerConfig {
     pub offsets: OffsetsConfig,
     pub transactions: TransactionConfig,
     pub shares: ShareCoordinatorConfig,
+    pub tokens: TokenConfig,
     /// All properties as written: the layer above the defaults.
     pub static_broker: ConfigMap,
 }
@@ -425,6 +427,12 @@ impl ServerConfig {
                 topic_min_insync_replicas: values.short("share.coordinator.state.topic.min.isr"),
                 topic_segment_bytes: values.int("share.coordinator.state.topic.segment.bytes"),
             },
+            tokens: TokenConfig {
+                secret: values.secret("delegation.token.secret.key"),
+                lifetime_ms_max: values.long("delegation.token.max.lifetime.ms"),
+                renewal_ms: values.long("delegation.token.expiry.time.ms"),
+                sweep_interval_ms: values.long("delegation.token.expiry.check.interval.ms"),
+            },
             static_broker: with_both_ids(values.layers.static_broker.clone()),
         }
     }
@@ -549,6 +557,10 @@ impl<'a> Values<'a> {
 
     fn text(&self, name: &str) -> Option<String> {
         self.get(name).and_then(|value| value.as_str().map(str::to_owned)).filter(|text| !text.is_empty())
+    }
+
+    fn secret(&self, name: &str) -> Option<ottla_auth::Secret> {
+        self.get(name).map(|value| value.to_string()).filter(|text| !text.is_empty()).map(Into::into)
     }
 
     fn list(&self, name: &str) -> Vec<String> {

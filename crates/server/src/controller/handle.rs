@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 
 use ottla_commit_log::SyncOutcome;
-use ottla_controller::{Controller, Outcome, kraft_version_rejected};
+use ottla_controller::{Controller, MutationBudget, Outcome, kraft_version_rejected};
 use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::api::allocate_producer_ids::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 use ottla_protocol::api::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -12,6 +12,9 @@ use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsRespon
 use ottla_protocol::api::alter_partition::{AlterPartitionRequest, AlterPartitionResponse};
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use ottla_protocol::api::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use ottla_protocol::api::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
@@ -21,8 +24,10 @@ use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Broker
 use ottla_protocol::api::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
+use ottla_protocol::api::create_acls::{CreateAclsRequest, CreateAclsResponse};
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use ottla_protocol::api::create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::api::delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
 use ottla_protocol::api::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use ottla_protocol::api::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use ottla_protocol::api::incremental_alter_configs::{
@@ -42,7 +47,7 @@ use crate::metadata::Publisher;
 use crate::quorum::snapshot::SnapshotId;
 use crate::quorum::wire::Reply;
 use ottla_rpc::NodeAddress;
-use ottla_runtime::watch;
+use ottla_runtime::{clock, watch};
 
 /// The reason why the controller did not handle a request. A request that it rejects gets an ordinary error response
 /// instead.
@@ -163,6 +168,28 @@ macro_rules! requests {
     };
 }
 
+/// Defines two methods for each request that the controller mutation quota limits: with a budget, and without.
+macro_rules! topic_requests {
+    ($($name:ident, $within:ident($request:ident) -> $response:ident;)*) => {$(
+        pub async fn $name(&self, request: $request) -> Result<$response, ControllerError> {
+            Ok(self.$within(request, MutationBudget::default()).await?.0)
+        }
+
+        /// Rejects the topics that exceed `budget`, and returns it with what the others have used.
+        pub async fn $within(
+            &self,
+            request: $request,
+            mut budget: MutationBudget,
+        ) -> Result<($response, MutationBudget), ControllerError> {
+            let decide = move |_, controller: &mut Controller| {
+                let Outcome { records, response } = controller.$name(&request, &mut budget);
+                Outcome::new(records, (response, budget))
+            };
+            self.decide(Recipient::Client, Atomicity::Atomic, decide).await
+        }
+    )*};
+}
+
 /// Each method returns when its records are committed and, for client requests, applied on this node.
 impl ControllerHandle {
     pub(super) fn new(
@@ -189,16 +216,22 @@ impl ControllerHandle {
         self.kraft_version.load(Ordering::Relaxed)
     }
 
+    topic_requests! {
+        create_topics, create_topics_within(CreateTopicsRequest) -> CreateTopicsResponse;
+        delete_topics, delete_topics_within(DeleteTopicsRequest) -> DeleteTopicsResponse;
+        create_partitions, create_partitions_within(CreatePartitionsRequest) -> CreatePartitionsResponse;
+    }
+
     requests! { Client:
-        Atomic create_topics(CreateTopicsRequest) -> CreateTopicsResponse;
-        Atomic delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse;
-        Atomic create_partitions(CreatePartitionsRequest) -> CreatePartitionsResponse;
         Splittable elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse;
         Atomic alter_partition_reassignments(AlterPartitionReassignmentsRequest)
             -> AlterPartitionReassignmentsResponse;
         Atomic incremental_alter_configs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse;
         Atomic alter_configs(AlterConfigsRequest) -> AlterConfigsResponse;
         Atomic alter_client_quotas(AlterClientQuotasRequest) -> AlterClientQuotasResponse;
+        Atomic create_acls(CreateAclsRequest) -> CreateAclsResponse;
+        Atomic delete_acls(DeleteAclsRequest) -> DeleteAclsResponse;
+        Atomic alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse;
         Splittable unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
         Atomic register_controller(ControllerRegistrationRequest) -> ControllerRegistrationResponse;
         Atomic unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse;
@@ -241,6 +274,20 @@ impl ControllerHandle {
             Outcome::answer(controller.list_partition_reassignments(&request))
         })
         .await
+    }
+
+    /// Runs one of the controller's methods for delegation tokens, and passes it the wall-clock time.
+    pub async fn change_token<R: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut Controller, Millis) -> Result<Outcome<R>, ErrorCode> + Send + 'static,
+    ) -> Result<R, ErrorCode> {
+        let decide = move |_, controller: &mut Controller| match change(controller, clock::now()) {
+            Ok(Outcome { records, response }) => Outcome::new(records, Ok(response)),
+            Err(code) => Outcome::answer(Err(code)),
+        };
+        self.decide(Recipient::Client, Atomicity::Atomic, decide)
+            .await
+            .map_err(ControllerError::error_code)?
     }
 
     pub async fn update_features(

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_controller::{Controller, ControllerConfig, ELECTIONS_PER_ROUND, Random};
+use ottla_controller::{Controller, ControllerConfig, ELECTIONS_PER_ROUND, Random, TOKENS_PER_SWEEP};
 use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, Millis, NodeId, Offset};
 use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_runtime::clock;
 
 use super::handle::{ControllerError, Recipient, Release};
 use crate::config::ServerConfig;
@@ -18,6 +19,8 @@ pub(super) struct Intervals {
     /// `None` disables automatic leader rebalancing.
     balance_ms: Option<i64>,
     unclean_ms: i64,
+    /// `None` if delegation tokens are disabled.
+    token_sweep_ms: Option<i64>,
 }
 
 impl Intervals {
@@ -27,6 +30,7 @@ impl Intervals {
             no_op_ms: config.metadata_log.idle_interval_ms_max.into(),
             balance_ms: config.lifecycle.auto_leader_rebalance.then_some(balance_ms),
             unclean_ms: config.lifecycle.unclean_leader_election_interval_ms,
+            token_sweep_ms: config.tokens.secret.is_some().then_some(config.tokens.sweep_interval_ms),
         }
     }
 }
@@ -45,6 +49,7 @@ pub(super) struct Active {
     pub last_append: Millis,
     next_balance: Millis,
     next_unclean: Millis,
+    next_token_sweep: Millis,
 }
 
 impl Active {
@@ -67,6 +72,7 @@ impl Active {
             last_append: now,
             next_balance: now + intervals.balance_ms.unwrap_or(0),
             next_unclean: now + intervals.unclean_ms,
+            next_token_sweep: intervals.token_sweep_ms.map_or(Millis::MAX, |interval| now + interval),
         }
     }
 
@@ -95,6 +101,16 @@ impl Active {
                 return records;
             }
         }
+        if let Some(interval) = intervals.token_sweep_ms.filter(|_| now >= self.next_token_sweep) {
+            let records = self.controller.sweep_tokens(clock::now());
+            if records.len() < TOKENS_PER_SWEEP {
+                self.next_token_sweep = now + interval;
+            }
+            if !records.is_empty() {
+                tracing::info!(count = records.len(), "removing expired delegation tokens");
+                return records;
+            }
+        }
         match intervals.no_op_ms {
             0 => Vec::new(),
             interval if now - self.last_append < interval => Vec::new(),
@@ -110,7 +126,7 @@ impl Active {
         };
         let balance = intervals.balance_ms.map_or(Millis::MAX, |_| self.next_balance);
         let session_end = self.controller.next_session_end().unwrap_or(Millis::MAX);
-        no_op.min(session_end).min(balance).min(self.next_unclean)
+        no_op.min(session_end).min(balance).min(self.next_unclean).min(self.next_token_sweep)
     }
 
     pub fn pending(&mut self, recipient: Recipient) -> &mut Pending {

@@ -251,6 +251,7 @@ fn controller_config(options: &Options<'_>) -> ControllerConfig {
         session_timeout_ms: config.lifecycle.session_timeout_ms.into(),
         delete_topic_enable: config.topic_defaults.delete_enabled,
         heartbeat_interval_ms: config.lifecycle.heartbeat_interval_ms.into(),
+        tokens: config.tokens.clone(),
     }
 }
 
