@@ -1,1 +1,33 @@
 //! SASL settings from Kafka's `sasl.*` configs, and the I/O that the mechanisms need.
+//!
+//! A [`ServerLogin`] or [`ClientLogin`] is built once from configs, and starts one exchange for each login. Exchanges
+//! know nothing of Kafka's framing. Their steps never block: PBKDF2, HTTP, files and Kerberos use other threads.
+
+mod blocking;
+mod client;
+mod configs;
+mod error;
+mod jaas;
+mod kerberos;
+mod mechanism;
+mod oauth;
+mod refresher;
+mod server;
+mod step;
+mod system_properties;
+
+pub use client::{ClientExchange, ClientLogin};
+pub use configs::{CLIENT_CONFIGS, Lookup, SECRET_CONFIGS};
+pub use error::{ConfigError, LoginError};
+pub use oauth::{OAuthToken, TokenProvider};
+pub use ottla_auth::{CredentialStore, Identity, TokenOwner};
+pub use server::{Phase, ServerExchange, ServerLogin};
+pub use step::{ClientStep, ServerStep};
+pub use system_properties::SystemProperties;
+
+/// Returns unpredictable bytes, for salts and nonces.
+pub fn random_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system's random number generator works");
+    bytes
+}

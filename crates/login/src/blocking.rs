@@ -1,0 +1,29 @@
+//! Runs work that blocks or takes milliseconds on tokio's blocking threads.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+use tokio::task::{JoinError, spawn_blocking};
+
+/// A bound on the threads that the logins of one listener or client occupy.
+pub struct Blocking(Arc<Semaphore>);
+
+impl Blocking {
+    pub fn new(threads_max: usize) -> Self {
+        Self(Arc::new(Semaphore::new(threads_max)))
+    }
+
+    /// Runs `work`. It fails only if `work` panics or the runtime stops.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        // The work owns the permit, because it continues if the login is cancelled. The semaphore is never closed.
+        let permit = Arc::clone(&self.0).acquire_owned().await;
+        spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        })
+        .await
+    }
+}

@@ -1,0 +1,188 @@
+//! The client's side of a login, for the client library and for a node's connections to other nodes.
+
+mod oauth;
+mod password;
+
+use std::sync::Arc;
+use std::{fmt, mem};
+
+use ottla_auth::sasl::{oauthbearer, plain, scram};
+use ottla_auth::{ScramMechanism, quote};
+
+use crate::blocking::Blocking;
+use crate::configs::{Configs, Lookup};
+use crate::jaas::check_login_classes;
+use crate::mechanism::Mechanism;
+use crate::oauth::Tokens;
+use crate::{ClientStep, ConfigError, LoginError, SystemProperties, TokenProvider, kerberos, random_bytes};
+use password::Password;
+
+/// The credentials of a client. Clones share the salted password, OAuth token or Kerberos ticket.
+#[derive(Clone)]
+pub struct ClientLogin(Arc<Shared>);
+
+struct Shared {
+    mechanism: Mechanism,
+    credentials: Credentials,
+    blocking: Blocking,
+}
+
+enum Credentials {
+    Plain(Password),
+    Scram(ScramMechanism, Password),
+    OAuth(Tokens),
+    Gssapi(kerberos::Initiator),
+}
+
+impl ClientLogin {
+    /// Reads a client's configs, by Kafka's or librdkafka's names. This reads files, but does not use the network.
+    ///
+    /// With `tokens`, OAUTHBEARER takes its tokens from there instead of the configs, and is the default mechanism.
+    pub fn for_client(
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+        tokens: Option<Arc<dyn TokenProvider>>,
+    ) -> Result<Self, ConfigError> {
+        let [name, alias] = ["sasl.mechanism", "sasl.mechanisms"].map(lookup);
+        if name.is_some() && alias.is_some() && name != alias {
+            return Err(ConfigError::new(
+                "sasl.mechanisms",
+                "differs from sasl.mechanism; set only one of them",
+            ));
+        }
+        let name =
+            name.or(alias).or_else(|| tokens.as_ref().map(|_| Mechanism::OAuthBearer.name().to_owned()));
+        let mechanism = Mechanism::parse("sasl.mechanism", name.as_deref().map(str::trim))?;
+        if tokens.is_some() && mechanism != Mechanism::OAuthBearer {
+            return Err(ConfigError::new(
+                "sasl.mechanism",
+                "a token provider needs the mechanism OAUTHBEARER",
+            ));
+        }
+        Self::new(&Configs { lookup, system, mechanism, listener: None }, tokens)
+    }
+
+    /// Reads the credentials with which a node logs in to `listener` of other nodes.
+    ///
+    /// `lookup` is the same as for [`ServerLogin::new`](crate::ServerLogin::new).
+    pub fn for_node(
+        listener: &str,
+        mechanism: &str,
+        lookup: Lookup<'_>,
+        system: &SystemProperties,
+    ) -> Result<Self, ConfigError> {
+        let config = "sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol";
+        let mechanism = Mechanism::parse(config, Some(mechanism.trim()))?;
+        Self::new(&Configs { lookup, system, mechanism, listener: Some(listener) }, None)
+    }
+
+    fn new(configs: &Configs<'_>, tokens: Option<Arc<dyn TokenProvider>>) -> Result<Self, ConfigError> {
+        let handler = check_login_classes(configs)?;
+        let credentials = match configs.mechanism {
+            Mechanism::Plain => Credentials::Plain(Password::new(configs)?),
+            Mechanism::Scram(mechanism) => Credentials::Scram(mechanism, Password::new(configs)?),
+            Mechanism::OAuthBearer => Credentials::OAuth(oauth::tokens(configs, handler, tokens)?),
+            Mechanism::Gssapi => Credentials::Gssapi(kerberos::initiator(configs)?),
+        };
+        // One thread, so that concurrent logins find the ticket that the first one got.
+        Ok(Self(Arc::new(Shared { mechanism: configs.mechanism, credentials, blocking: Blocking::new(1) })))
+    }
+
+    pub fn mechanism(&self) -> &'static str {
+        self.0.mechanism.name()
+    }
+
+    /// Starts a login. Kerberos derives the server's principal from `host`.
+    pub fn start(&self, host: &str) -> ClientExchange {
+        let state = match &self.0.credentials {
+            Credentials::Gssapi(initiator) => State::Gssapi(initiator(host)),
+            _ => State::Start,
+        };
+        ClientExchange { shared: Arc::clone(&self.0), state }
+    }
+}
+
+/// One login on the client.
+pub struct ClientExchange {
+    shared: Arc<Shared>,
+    state: State,
+}
+
+enum State {
+    Start,
+    PlainSent,
+    ScramFirstSent(scram::Client),
+    ScramFinalSent(Box<scram::ServerSignature>),
+    TokenSent,
+    /// The server's OAuth error has been acknowledged. The server is expected to fail the login.
+    TokenRejected(String),
+    Gssapi(kerberos::ClientContext),
+    Finished,
+}
+
+impl ClientExchange {
+    /// Handles the server's message, which is empty for the first step. A step after the last one fails.
+    ///
+    /// The future needs a tokio runtime. It has no timeout of its own, and can be dropped at any time.
+    pub async fn step(&mut self, challenge: &[u8]) -> Result<ClientStep, LoginError> {
+        let Shared { credentials, blocking, .. } = &*self.shared;
+        let (state, message) = match (mem::replace(&mut self.state, State::Finished), credentials) {
+            (State::Start, Credentials::Plain(password)) => {
+                (State::PlainSent, plain::message(&password.name, &password.password))
+            }
+            (State::PlainSent, _) => return Ok(ClientStep::Done),
+
+            (State::Start, Credentials::Scram(mechanism, password)) => {
+                let nonce = scram::nonce(random_bytes());
+                let (client, message) =
+                    scram::Client::start(*mechanism, &password.name, password.account, &nonce);
+                (State::ScramFirstSent(client), message)
+            }
+            (State::ScramFirstSent(client), Credentials::Scram(mechanism, password)) => {
+                let challenge = client.read_challenge(challenge)?;
+                let salted = password.salted(*mechanism, &challenge, blocking).await?;
+                let (signature, message) = challenge.respond(&salted);
+                (State::ScramFinalSent(Box::new(signature)), message)
+            }
+            (State::ScramFinalSent(signature), _) => {
+                signature.verify(challenge)?;
+                return Ok(ClientStep::Done);
+            }
+
+            (State::Start, Credentials::OAuth(tokens)) => {
+                (State::TokenSent, tokens.current().await?.message()?)
+            }
+            (State::TokenSent, _) if challenge.is_empty() => return Ok(ClientStep::Done),
+            (State::TokenSent, Credentials::OAuth(tokens)) => {
+                tokens.mark_rejected();
+                let error = quote(&String::from_utf8_lossy(challenge));
+                (State::TokenRejected(error), oauthbearer::ERROR_ACKNOWLEDGEMENT.to_vec())
+            }
+            (State::TokenRejected(error), _) => {
+                return Err(LoginError::fatal(format!("the server rejected the OAuth token: {error}")));
+            }
+
+            (State::Gssapi(context), _) => {
+                let (context, step) =
+                    context.step(challenge, blocking).await.map_err(LoginError::retriable)?;
+                let ClientStep::Send(message) = step? else { return Ok(ClientStep::Done) };
+                (State::Gssapi(context), message)
+            }
+            _ => return Err(LoginError::fatal("the server sent a message after the login ended")),
+        };
+        self.state = state;
+        Ok(ClientStep::Send(message))
+    }
+}
+
+impl fmt::Debug for ClientLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ClientLogin").field(&self.mechanism()).finish()
+    }
+}
+
+impl fmt::Debug for ClientExchange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ClientExchange").field(&self.shared.mechanism.name()).finish()
+    }
+}

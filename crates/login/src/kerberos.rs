@@ -1,0 +1,53 @@
+//! GSSAPI (RFC 4752) through the system's Kerberos library, if the cargo feature `gssapi` is enabled.
+
+use ottla_auth::sasl::Rejection;
+use parking_lot::Mutex;
+use tokio::task::JoinError;
+
+use crate::blocking::Blocking;
+use crate::{ClientStep, LoginError, ServerStep};
+
+#[cfg(not(feature = "gssapi"))]
+pub use without_feature::{acceptor, initiator};
+
+/// Starts a server's login.
+pub type Acceptor = Box<dyn Fn() -> ServerContext + Send + Sync>;
+/// Starts a client's login to a host.
+pub type Initiator = Box<dyn Fn(&str) -> ClientContext + Send + Sync>;
+
+pub type ServerContext = Context<Result<ServerStep, Rejection>>;
+pub type ClientContext = Context<Result<ClientStep, LoginError>>;
+
+/// A function that handles the peer's next message. It may read files and contact the KDC.
+type Step<T> = Box<dyn FnMut(&[u8]) -> T + Send>;
+
+/// One side of a login. The mutex only makes it `Sync`.
+pub struct Context<T>(Mutex<Step<T>>);
+
+impl<T: Send + 'static> Context<T> {
+    /// Runs the next step on another thread.
+    pub async fn step(mut self, message: &[u8], blocking: &Blocking) -> Result<(Self, T), JoinError> {
+        let message = message.to_vec();
+        let run = move || {
+            let step = self.0.get_mut()(&message);
+            (self, step)
+        };
+        blocking.run(run).await
+    }
+}
+
+#[cfg(not(feature = "gssapi"))]
+mod without_feature {
+    use super::{Acceptor, Initiator};
+    use crate::ConfigError;
+    use crate::configs::Configs;
+    use crate::jaas::Jaas;
+
+    pub fn acceptor(_: &Configs<'_>, _: &Jaas) -> Result<Acceptor, ConfigError> {
+        unreachable!("`Mechanism::parse` rejects GSSAPI")
+    }
+
+    pub fn initiator(_: &Configs<'_>) -> Result<Initiator, ConfigError> {
+        unreachable!("`Mechanism::parse` rejects GSSAPI")
+    }
+}

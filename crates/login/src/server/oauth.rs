@@ -1,0 +1,102 @@
+//! OAUTHBEARER on the server: chooses the validator, and gives it current keys.
+
+use ottla_auth::Identity;
+use ottla_auth::sasl::Rejection;
+use ottla_auth::sasl::oauthbearer::{
+    ClientFirst, InvalidToken, InvalidTokenKind, JwtValidator, UnsecuredValidator,
+};
+use ottla_model::Millis;
+
+use crate::ConfigError;
+use crate::configs::{Configs, elements, standard_class};
+use crate::jaas::Jaas;
+use crate::oauth::{JWKS_URL, Keys};
+
+const SIGNED_HANDLER: &str = "oauthbearer.OAuthBearerValidatorCallbackHandler";
+
+/// The supported values of `sasl.server.callback.handler.class`.
+pub const HANDLERS: [&str; 2] =
+    [SIGNED_HANDLER, "oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"];
+
+pub enum Verifier {
+    Signed(JwtValidator, Keys),
+    Unsecured(UnsecuredValidator),
+}
+
+impl Verifier {
+    /// Reads the settings and loads the keys. As in Kafka, only the handler class selects signed tokens.
+    pub fn new(configs: &Configs<'_>, jaas: &Jaas, handler: Option<&str>) -> Result<Self, ConfigError> {
+        let module = jaas.oauth_module()?;
+        if handler == Some(SIGNED_HANDLER) {
+            return Ok(Self::Signed(jwt_validator(configs)?, Keys::load(configs, module)?));
+        }
+        let validator = UnsecuredValidator::new(module).map_err(|error| jaas.error(error))?;
+        let config = configs.prefixed_name(super::HANDLER_CONFIG);
+        let ignored = if configs.text(JWKS_URL).is_some() { ", and the JWKS is not used" } else { "" };
+        tracing::warn!(
+            listener = configs.listener.unwrap_or_default(),
+            "OAUTHBEARER accepts unsigned tokens, so a client can log in as any user{ignored}; to verify tokens, \
+             set {config} to Kafka's OAuthBearerValidatorCallbackHandler"
+        );
+        Ok(Self::Unsecured(validator))
+    }
+
+    /// Checks the client's first message. An invalid token is not yet a rejection: the client gets an error first.
+    pub async fn authenticate(
+        &self,
+        message: &[u8],
+        now: Millis,
+    ) -> Result<Result<Identity, InvalidToken>, Rejection> {
+        let first = ClientFirst::parse(message)?;
+        let result = match self {
+            Self::Unsecured(validator) => validator.validate(first.token, now),
+            Self::Signed(validator, keys) => {
+                match validator.validate(first.token, &*keys.current().await, now) {
+                    Err(invalid) if invalid.kind == InvalidTokenKind::UnknownKey => {
+                        validator.validate(first.token, &*keys.reload().await, now)
+                    }
+                    result => result,
+                }
+            }
+        };
+        match result {
+            Ok(identity) => first.authorize(identity).map(Ok),
+            Err(invalid) => Ok(Err(invalid)),
+        }
+    }
+}
+
+fn jwt_validator(configs: &Configs<'_>) -> Result<JwtValidator, ConfigError> {
+    let name = "sasl.oauthbearer.jwt.validator.class";
+    standard_class(
+        name,
+        configs.text(name),
+        &["oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator"],
+    )?;
+    if configs.text(JWKS_URL).is_none() {
+        return Err(ConfigError::new(
+            JWKS_URL,
+            "not set, but OAuthBearerValidatorCallbackHandler needs the keys",
+        ));
+    }
+    let expected = |claim: &str| {
+        let (name, waiver) = (
+            format!("sasl.oauthbearer.expected.{claim}"),
+            format!("sasl.oauthbearer.allow.unverified.{claim}"),
+        );
+        match configs.text(&name).filter(|value| elements(value).next().is_some()) {
+            None if !configs.flag(&waiver)? => Err(ConfigError::new(
+                name,
+                format!("not set; set it, or {waiver}=true to accept any {claim}"),
+            )),
+            value => Ok(value),
+        }
+    };
+    Ok(JwtValidator {
+        audiences: elements(&expected("audience")?.unwrap_or_default()).map(str::to_owned).collect(),
+        issuer: expected("issuer")?,
+        clock_skew_ms: i64::from(configs.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1000,
+        sub_claim: configs.text("sasl.oauthbearer.sub.claim.name").unwrap_or_else(|| "sub".into()),
+        scope_claim: configs.text("sasl.oauthbearer.scope.claim.name").unwrap_or_else(|| "scope".into()),
+    })
+}

@@ -1,0 +1,8 @@
+//! Logins between a `ClientLogin` and a `ServerLogin`, with real files and an identity provider on loopback.
+
+mod configs;
+mod exchange;
+mod jwks;
+mod passwords;
+mod provider;
+mod tokens;
