@@ -1,20 +1,13 @@
 //! `--add-scram`: SCRAM credentials for the bootstrap metadata.
-//!
-//! Keys are derived as in RFC 5802: PBKDF2 with HMAC yields the client key, which is stored hashed, and the server key.
 
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
 use bytes::Bytes;
-use hmac::{EagerHash, Hmac, KeyInit, Mac};
+use ottla_auth::{ScramCredential, ScramMechanism};
 use ottla_protocol::Str;
 use ottla_protocol::records::metadata::UserScramCredentialRecord;
-use sha2::{Digest, Sha256, Sha512};
 
 use super::format::FormatError;
-
-/// The range of `iterations` that Kafka accepts. The minimum is the default.
-const ITERATIONS_MIN: i32 = 4096;
-const ITERATIONS_MAX: i32 = 16_384;
 
 /// Reads `SCRAM-SHA-256=[name=alice,password=secret]`; `salt` (base64) and `iterations` may be given too. `new_salt`
 /// draws a salt otherwise. Errors quote nothing of `text`, because any part of it may belong to the password.
@@ -25,14 +18,12 @@ pub fn parse(
     let wrong = |why: &str| FormatError::Usage(format!("--add-scram: {why}"));
     let (mechanism, rest) =
         text.split_once('=').ok_or_else(|| wrong("expected MECHANISM=[name=…,password=…]"))?;
-    let number = match mechanism {
-        "SCRAM-SHA-256" => 1,
-        "SCRAM-SHA-512" => 2,
-        _ => return Err(wrong("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512")),
-    };
+    let mechanism = ScramMechanism::from_name(mechanism)
+        .ok_or_else(|| wrong("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let inner = rest.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let inner = inner.ok_or_else(|| wrong("the arguments must be enclosed in [ ]"))?;
-    let (mut name, mut password, mut salt, mut iterations) = (None, None, None, ITERATIONS_MIN);
+    let allowed = ScramMechanism::ITERATIONS_MIN..=ScramMechanism::ITERATIONS_MAX;
+    let (mut name, mut password, mut salt, mut iterations) = (None, None, None, *allowed.start());
     for argument in inner.split(',') {
         let (key, value) = argument.split_once('=').ok_or_else(|| wrong("expected key=value"))?;
         let value = value.trim_matches('"');
@@ -41,8 +32,7 @@ pub fn parse(
             "password" => password = Some(value),
             "salt" => salt = Some(base64(value).ok_or_else(|| wrong("the salt is not base64"))?),
             "iterations" => {
-                let valid = |count: &i32| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(count);
-                let parsed = value.parse().ok().filter(valid);
+                let parsed = value.parse().ok().filter(|count| allowed.contains(count));
                 iterations = parsed.ok_or_else(|| wrong("iterations must be between 4096 and 16384"))?;
             }
             _ => return Err(wrong("unknown argument; expected name, password, salt or iterations")),
@@ -50,30 +40,26 @@ pub fn parse(
     }
     let name = name.filter(|name| !name.is_empty()).ok_or_else(|| wrong("name is missing"))?;
     let password = password.ok_or_else(|| wrong("password is missing"))?;
-    let salt = salt.unwrap_or_else(new_salt);
-    let keys = if number == 1 { keys::<Sha256> } else { keys::<Sha512> };
-    let (stored_key, server_key) = keys(password.as_bytes(), &salt, iterations.unsigned_abs());
-    Ok(UserScramCredentialRecord {
+    Ok(record(mechanism, name, password, salt.unwrap_or_else(new_salt), iterations))
+}
+
+/// Returns the metadata record that gives a user this password.
+pub fn record(
+    mechanism: ScramMechanism,
+    name: &str,
+    password: &str,
+    salt: Vec<u8>,
+    iterations: i32,
+) -> UserScramCredentialRecord {
+    let credential = ScramCredential::from_password(mechanism, password.as_bytes(), &salt, iterations);
+    UserScramCredentialRecord {
         name: Str::from(name),
-        mechanism: number,
+        mechanism: mechanism.id(),
         salt: Bytes::from(salt),
-        stored_key: Bytes::from(stored_key),
-        server_key: Bytes::from(server_key),
+        stored_key: Bytes::from(credential.stored_key),
+        server_key: Bytes::from(credential.server_key),
         iterations,
-    })
-}
-
-fn sign<D: EagerHash>(key: &[u8], message: &[u8]) -> Vec<u8> {
-    let mut mac = Hmac::<D>::new_from_slice(key).expect("HMAC accepts keys of any length");
-    mac.update(message);
-    mac.finalize().into_bytes().to_vec()
-}
-
-/// Derives the stored key and the server key.
-fn keys<D: EagerHash + Digest>(password: &[u8], salt: &[u8], iterations: u32) -> (Vec<u8>, Vec<u8>) {
-    let mut salted = vec![0; <D as Digest>::output_size()];
-    pbkdf2::pbkdf2_hmac::<D>(password, salt, iterations, &mut salted);
-    (D::digest(sign::<D>(&salted, b"Client Key")).to_vec(), sign::<D>(&salted, b"Server Key"))
+    }
 }
 
 /// Decodes standard base64. Any amount of padding is accepted, and bits that do not fill a byte are dropped.
@@ -94,20 +80,14 @@ fn base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    /// Uses the exchange of RFC 7677, section 3: the stored keys must verify that client's proof.
+    /// Uses the credential of RFC 7677, section 3. Its keys were computed with Python's `hashlib` and `hmac`.
     #[test]
     fn keys_are_those_of_the_rfc() {
         let text = "SCRAM-SHA-256=[name=user,password=pencil,salt=W22ZaJ0SNY7soEsUEjb6gQ==,iterations=4096]";
         let record = parse(text, || unreachable!()).unwrap();
         assert_eq!((record.mechanism, record.iterations, &*record.name), (1, 4096, "user"));
-        let message = b"n=user,r=rOprNGfwEbeRWgbNEkqO,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
-            s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let signature = sign::<Sha256>(&record.server_key, message);
-        assert_eq!(Some(signature), base64("6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-        let client = sign::<Sha256>(&record.stored_key, message);
-        let proof = base64("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=").unwrap();
-        let client_key: Vec<u8> = proof.iter().zip(&client).map(|(a, b)| a ^ b).collect();
-        assert_eq!(Sha256::digest(&client_key)[..], record.stored_key[..]);
+        assert_eq!(record.stored_key, base64("WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=").unwrap());
+        assert_eq!(record.server_key, base64("wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=").unwrap());
     }
 
     /// The expected keys were computed with Python's `hashlib` and `hmac`.
