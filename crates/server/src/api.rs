@@ -3,10 +3,13 @@
 //! Every request passes the stages of [`pipeline`]. The table in `table.rs` has one row per API key, and ApiVersions
 //! advertises exactly those rows.
 
-mod authorizer;
+mod access;
+mod audit;
 mod config_descriptions;
 mod context;
+mod denied;
 mod envelope;
+mod forwarding;
 mod handlers;
 mod hook;
 mod implied;
@@ -18,11 +21,11 @@ mod response;
 mod stages;
 mod table;
 
-pub use authorizer::{AllowAll, Authorizer, Operation, Permission, ResourceType};
+pub use access::Acl;
 pub use context::{RequestContext, anonymous};
 pub use handlers::broker_heartbeat::broker_of as heartbeat_sender;
 pub use handlers::produce::PendingProduce;
 pub use hook::{Intervention, RequestHook};
 pub use listener::ListenerContext;
 pub use response::{EncodedResponse, Rejected};
-pub use table::advertised;
+pub use table::{advertised, required_acl};

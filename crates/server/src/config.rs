@@ -6,6 +6,7 @@
 //! the cluster is an error, so that a secured cluster never runs unprotected. Must not know how other modules use the
 //! configs.
 
+mod authorizer;
 pub mod dynamic;
 mod encoding;
 mod error;
@@ -23,6 +24,7 @@ mod support;
 #[cfg(test)]
 mod support_tests;
 
+pub use authorizer::AuthorizerConfig;
 pub use error::ServerConfigError;
 pub use ignored::ignored_dynamic_configs;
 pub use listeners::{Endpoint, SecurityProtocol};

@@ -9,7 +9,7 @@ use ottla_commit_log::{Disk, RealDisk};
 use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
-use crate::api::{AllowAll, Authorizer, RequestHook};
+use crate::api::RequestHook;
 
 /// The external dependencies of a node. The default uses the real disk and network.
 #[derive(Clone, Debug)]
@@ -19,20 +19,12 @@ pub struct Environment {
     /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
     /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
-    /// Authorizes every request. The default allows all.
-    pub authorizer: Arc<dyn Authorizer>,
     /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
 }
 
 impl Default for Environment {
     fn default() -> Self {
-        Self {
-            disk: Arc::new(RealDisk),
-            network: Arc::new(Tcp),
-            quorum_runtime: None,
-            authorizer: Arc::new(AllowAll),
-            hook: None,
-        }
+        Self { disk: Arc::new(RealDisk), network: Arc::new(Tcp), quorum_runtime: None, hook: None }
     }
 }

@@ -1,9 +1,10 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
-//! Modules import downwards only, in this order: `node`, `environment`, `net`, `api`, `roles`, `broker`, `controller`,
-//! `metadata`, `storage`, `quorum`, `config`. `cargo xtask tidy` checks it.
+//! Modules import downwards only, in this order: `node`, `environment`, `net`, `api`, `roles`, `broker`, `authorizer`,
+//! `controller`, `metadata`, `storage`, `quorum`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
+pub mod authorizer;
 pub mod broker;
 pub mod config;
 pub mod controller;

@@ -23,6 +23,14 @@ use ottla_runtime::watch;
 pub trait Publisher: Send {
     /// Applies `image`. `changes` lists every difference from the previous image, and may list more.
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>);
+
+    /// Returns whether the publisher applies an image before requests can see it, and before the other publishers.
+    fn precedes_image(&self) -> bool {
+        false
+    }
+
+    /// Reports, once, that the publisher has received everything that was committed when this node joined the quorum.
+    fn caught_up(&mut self) {}
 }
 
 /// A shared handle to the latest image. It is cheap to clone. A request takes one image and uses it throughout.
@@ -77,6 +85,7 @@ pub struct MetadataLoader {
     offset: watch::Sender<Offset>,
     /// Set when the first publisher is added.
     publishing: Option<Publishing>,
+    has_caught_up: bool,
 }
 
 /// The thread that calls the publishers.
@@ -90,12 +99,14 @@ struct Publishing {
 enum Task {
     Image { changes: Box<MetadataChanges>, image: Arc<MetadataImage> },
     Add { publisher: Box<dyn Publisher>, image: Arc<MetadataImage>, added: oneshot::Sender<()> },
+    CaughtUp,
 }
 
 impl Publishing {
     /// Starts the thread. It calls `published` with the offset of each image after all publishers have applied it.
     fn start(
         shared: Arc<ArcSwap<MetadataImage>>,
+        mut has_caught_up: bool,
         published: impl Fn(Offset) + Send + 'static,
     ) -> io::Result<Self> {
         let (tasks, mut inbox) = mpsc::unbounded_channel();
@@ -104,17 +115,27 @@ impl Publishing {
             while let Some(task) = inbox.recv().await {
                 match task {
                     Task::Image { changes, image } => {
+                        for publisher in publishers.iter_mut().filter(|it| it.precedes_image()) {
+                            publisher.publish(&changes, &image);
+                        }
                         shared.store(Arc::clone(&image));
-                        for publisher in &mut publishers {
+                        for publisher in publishers.iter_mut().filter(|it| !it.precedes_image()) {
                             publisher.publish(&changes, &image);
                         }
                         published(image.provenance.offset);
                     }
                     Task::Add { mut publisher, image, added } => {
                         publisher.publish(&changes_from_empty(&image), &image);
+                        if has_caught_up {
+                            publisher.caught_up();
+                        }
                         publishers.push(publisher);
                         // The receiver may have been dropped.
                         let _ = added.send(());
+                    }
+                    Task::CaughtUp => {
+                        has_caught_up = true;
+                        publishers.iter_mut().for_each(|publisher| publisher.caught_up());
                     }
                 }
             }
@@ -144,7 +165,10 @@ impl MetadataLoader {
         let (sender, receiver) = watch::channel(Offset::NONE);
         let handle = MetadataHandle { image: shared.clone(), offset: receiver };
         let last = image.provenance;
-        (Self { image, delta: None, last, shared, offset: sender, publishing: None }, handle)
+        (
+            Self { image, delta: None, last, shared, offset: sender, publishing: None, has_caught_up: false },
+            handle,
+        )
     }
 
     /// Adds a publisher and sends it the whole current image. `added` is notified once the publisher has applied it.
@@ -157,12 +181,23 @@ impl MetadataLoader {
         published: impl Fn(Offset) + Send + 'static,
     ) -> io::Result<()> {
         if self.publishing.is_none() {
-            self.publishing = Some(Publishing::start(Arc::clone(&self.shared), published)?);
+            self.publishing =
+                Some(Publishing::start(Arc::clone(&self.shared), self.has_caught_up, published)?);
         }
         if let Some(publishing) = &self.publishing {
             publishing.send(Task::Add { publisher, image: Arc::clone(&self.image), added });
         }
         Ok(())
+    }
+
+    /// Records that the loaded records reach a leader's high watermark. It has no effect while some are unpublished.
+    pub fn caught_up(&mut self) {
+        if self.delta.is_none()
+            && !std::mem::replace(&mut self.has_caught_up, true)
+            && let Some(publishing) = &self.publishing
+        {
+            publishing.send(Task::CaughtUp);
+        }
     }
 
     /// Records that all publishers have applied the image at `offset`.

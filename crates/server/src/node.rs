@@ -2,7 +2,8 @@
 //!
 //! Ports are bound first, so that a port conflict is detected before anything is modified. Controller ports listen from
 //! then on and are served as soon as the quorum thread runs, because other nodes need them for elections. Client ports
-//! listen only after the logs are loaded, because an open port is taken to mean a working broker. They are served last.
+//! listen only after the logs are loaded, because an open port is taken to mean a working broker. They are served last,
+//! when the authorizer has the current ACLs.
 //!
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
@@ -24,7 +25,8 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::config_publisher::ConfigPublisher;
-use crate::api::{self, Authorizer, ListenerContext, RequestHook};
+use crate::api::{self, ListenerContext, RequestHook};
+use crate::authorizer::AclLoad;
 use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
@@ -84,7 +86,7 @@ impl RunningNode {
 
     /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment { disk, network: machine, quorum_runtime, authorizer, hook } = environment;
+        let Environment { disk, network: machine, quorum_runtime, hook } = environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
@@ -117,7 +119,7 @@ impl RunningNode {
         let node = Node::new(broker, running.metadata.clone(), running.controller.clone());
         let serve = {
             let (node, network) = (Arc::clone(&node), Arc::clone(&network));
-            move |ports| serve(&node, &network, ports, &authorizer, hook.as_ref())
+            move |ports| serve(&node, &network, ports, hook.as_ref())
         };
         let registration = Registration {
             node_id: config.node_id,
@@ -128,8 +130,9 @@ impl RunningNode {
             directories: directories.data.iter().map(|directory| directory.id).collect(),
             previous_epoch: BrokerEpoch::NONE,
         };
+        let acls = AclLoad::start(node.broker().context.authorizer.as_ref(), node.controller()).await;
         let quorum_guard = quorum_runtime.enter();
-        serve(controllers);
+        serve_controllers(&config, controllers, acls.clone(), serve.clone());
         if config.roles.controller {
             let endpoints = controller_endpoints(&config, &opened_ports);
             let request = registration::request(&config, &endpoints, incarnation);
@@ -149,6 +152,8 @@ impl RunningNode {
                 clients.iter().map(|port| (port.endpoint.listener.clone(), port.address)).collect();
             addresses.retain(|known| config.is_controller_listener(&known.0) || open.contains(known));
             addresses.extend(Vec::from_iter(open.into_iter().filter(|port| !addresses.contains(port))));
+            // If the quorum thread has exited, only super users are served until `failed` reports why.
+            acls.completed().await;
             serve(clients);
             tokio::spawn(listeners.follow(changed, serve));
         } else {
@@ -298,12 +303,32 @@ fn open(ports: Vec<ClosedPort>) -> Result<Vec<OpenPort>, ListenError> {
     ports.into_iter().map(ClosedPort::open).collect()
 }
 
+/// Serves the controller ports of `early.start.listeners` now, and the others once the ACLs are loaded.
+fn serve_controllers(
+    config: &ServerConfig,
+    ports: Vec<OpenPort>,
+    acls: AclLoad,
+    serve: impl Fn(Vec<OpenPort>) + Send + 'static,
+) {
+    let is_early = |port: &OpenPort| {
+        config.authorizer.as_ref().is_none_or(|it| it.starts_early(&port.endpoint.listener))
+    };
+    let (early, late): (Vec<_>, Vec<_>) = ports.into_iter().partition(is_early);
+    serve(early);
+    if !late.is_empty() {
+        tokio::spawn(async move {
+            if acls.completed().await {
+                serve(late);
+            }
+        });
+    }
+}
+
 /// Serves open ports.
 fn serve(
     node: &Arc<Node>,
     network: &Arc<Network>,
     ports: Vec<OpenPort>,
-    authorizer: &Arc<dyn Authorizer>,
     hook: Option<&Arc<dyn RequestHook>>,
 ) {
     let config = &node.broker().context.config;
@@ -316,7 +341,7 @@ fn serve(
             name: name.as_str().into(),
             kind,
             advertised: api::advertised(kind),
-            authorizer: Arc::clone(authorizer),
+            security_protocol: port.endpoint.protocol,
             hook: hook.cloned(),
         };
         let peers = match kind {

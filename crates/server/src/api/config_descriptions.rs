@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_auth::acl::Operation;
 use ottla_metadata::configs::ConfigMap;
 use ottla_metadata::{ConfigResource, MetadataImage};
 use ottla_model::{ConfigResourceType, ErrorCode};
@@ -16,8 +17,9 @@ use ottla_protocol::api::describe_configs::{
 };
 use ottla_protocol::{EncodeError, Encoder, Message, Str};
 
+use super::access::{Access, denial_message};
 use super::context::RequestContext;
-use super::handlers::describe_configs;
+use super::handlers::{config_access, describe_configs};
 use super::limits;
 use super::response::{EncodedResponse, OverLimit, RESPONSE_BYTES_MAX, Rejected};
 use crate::broker::Broker;
@@ -86,14 +88,28 @@ pub async fn handle(
     {
         failure = Some(descriptions.of(unknown).await?);
     }
-    for resource in resources {
+    let access = Access::new(broker, context);
+    let authorize = |resource: DescribeConfigsResource| {
+        let (kind, name) = (resource.resource_type, &resource.resource_name);
+        let check = || config_access::check(access, Operation::DescribeConfigs, kind, name).err();
+        (if failure.is_some() { None } else { check() }, resource)
+    };
+    let mut resources: Vec<_> = resources.into_iter().map(authorize).collect();
+    // Kafka lists the denied resources last.
+    resources.sort_by_key(|(denial, _)| denial.is_some());
+    for (denial, resource) in resources {
         let limit = RESPONSE_BYTES_MAX - ERRORS_BYTES;
         if failure.is_none() && e.len() > limit {
             failure = Some(descriptions.failed(OverLimit::ResponseBytes { limit })?);
         }
-        let description = match &failure {
-            Some(failed) => failed.clone(),
-            None => descriptions.of(&resource).await?,
+        let description = match (denial, &failure) {
+            (Some(error), _) => descriptions.encode(DescribeConfigsResult {
+                error_code: error.code(),
+                error_message: denial_message(error),
+                ..Default::default()
+            })?,
+            (None, Some(failed)) => failed.clone(),
+            (None, None) => descriptions.of(&resource).await?,
         };
         e.field("ErrorCode", &description.error_code, version)?;
         e.nullable_field("ErrorMessage", &description.error_message, version)?;

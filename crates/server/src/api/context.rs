@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use ottla_auth::SecurityProtocol;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Str};
 use tokio::sync::Notify;
@@ -20,6 +21,8 @@ pub struct RequestContext {
     pub principal: Arc<DefaultPrincipalData>,
     /// The name of the listener that received the request.
     pub listener: Arc<str>,
+    /// The protocol of the connection on which the request, or its Envelope, arrived.
+    pub security_protocol: SecurityProtocol,
     /// Whether a broker forwarded the request inside an Envelope.
     pub is_forwarded: bool,
     /// Notified when the peer has sent another request, so that a fetch can stop waiting.

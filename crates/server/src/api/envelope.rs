@@ -67,6 +67,7 @@ pub fn open(
         peer,
         principal: Arc::new(principal),
         listener: Arc::clone(&outer.listener),
+        security_protocol: outer.security_protocol,
         is_forwarded: true,
         more_received: None,
     };
@@ -119,6 +120,7 @@ mod tests {
             peer: "127.0.0.1:1234".parse().unwrap(),
             principal: crate::api::context::anonymous(),
             listener: "PLAINTEXT".into(),
+            security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
             more_received: None,
         };

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use ottla_auth::SecurityProtocol;
 use ottla_protocol::{ApiKey, Listener};
 
-use super::authorizer::Authorizer;
 use super::hook::RequestHook;
 use crate::broker::Broker;
 use crate::controller::ControllerHandle;
@@ -18,7 +18,7 @@ pub struct ListenerContext {
     pub kind: Listener,
     /// The API keys that ApiVersions lists, in ascending order.
     pub advertised: Vec<ApiKey>,
-    pub authorizer: Arc<dyn Authorizer>,
+    pub security_protocol: SecurityProtocol,
     /// Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
 }

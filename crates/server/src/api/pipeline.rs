@@ -6,8 +6,8 @@
 //! | frame, size limit | `ottla_transport::Connection` |
 //! | decode the header, attach the connection's principal | `net::connection`, or `envelope::open` |
 //! | test hook | [`intervene`] |
-//! | check listener, version and size, authorize | [`admit`] |
-//! | limit the entries, decode the body, handle | [`handle`], or [`start_produce`] |
+//! | check listener, version and size, authorize the whole request | [`admit`] |
+//! | limit the entries, decode the body, authorize its resources, handle | [`handle`], or [`start_produce`] |
 //! | throttle, metrics, encode | the end of [`handle`], or [`finish_produce`] |
 //!
 //! A request of an `inline` API is first decoded on the network thread with a low limit on its entries, so an ordinary
@@ -22,7 +22,7 @@ use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::{ApiKey, Decoder, Listener, Message};
 use tokio::sync::Notify;
 
-use super::authorizer::Permission;
+use super::access::Access;
 use super::context::RequestContext;
 use super::handlers::api_versions;
 use super::handlers::produce::{self, PendingProduce};
@@ -31,7 +31,7 @@ use super::limits::{self, INLINE_BYTES_MAX, Limits, Placement};
 use super::listener::ListenerContext;
 use super::response::{EncodedResponse, IntoReply, OverLimit, Rejected, Unhandled};
 use super::table::{self, Route};
-use super::{envelope, offloaded, stages};
+use super::{denied, envelope, forwarding, offloaded, stages};
 
 /// The largest request of an `offloaded` API that uses the threads for small requests.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -43,7 +43,7 @@ pub struct Admission(Verdict);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Allowed(Route, &'static Limits),
-    Denied(Permission, &'static Limits),
+    Denied(ErrorCode, &'static Limits),
     TooManyBytes(&'static Limits),
     /// ApiVersions gets a response in any version, because clients negotiate the version with it.
     UnknownApiVersionsVersion,
@@ -89,10 +89,14 @@ pub fn admit(
         Some((api, _)) if body.remaining() > api.limits.bytes_max => {
             Ok(Admission(Verdict::TooManyBytes(&api.limits)))
         }
-        Some((api, route)) => Ok(Admission(match stages::authorize(listener, context, api.acls) {
-            None => Verdict::Allowed(route, &api.limits),
-            Some(missing) => Verdict::Denied(missing, &api.limits),
-        })),
+        // The controller authorizes a forwarded request, because this node's ACLs may be older.
+        Some((api, Route::Forward)) => Ok(Admission(Verdict::Allowed(Route::Forward, &api.limits))),
+        Some((api, route)) => {
+            Ok(Admission(match stages::authorize(listener, context, api.acl(listener.kind)) {
+                Ok(()) => Verdict::Allowed(route, &api.limits),
+                Err(error) => Verdict::Denied(error, &api.limits),
+            }))
+        }
         None if key == ApiKey::ApiVersions => Ok(Admission(Verdict::UnknownApiVersionsVersion)),
         None => Err(Rejected::NotServed { key, version }),
     }
@@ -117,7 +121,7 @@ pub async fn handle(
             }
         }
         Verdict::Allowed(route, limits) => (Ok(route), limits, body),
-        Verdict::Denied(missing, limits) => (Err(missing), limits, body),
+        Verdict::Denied(error, limits) => (Err(error), limits, body),
         Verdict::TooManyBytes(limits) => {
             return limits::reject(
                 &context,
@@ -135,10 +139,10 @@ pub async fn handle(
     threads.run(Box::pin(handle_offloaded(listener, action, limits, &context, body))).await
 }
 
-/// Checks the entries of a request, waits for memory, and follows its route or reports the missing permission.
+/// Checks the entries of a request, waits for memory, and follows its route or reports why it is denied.
 async fn handle_offloaded(
     listener: &ListenerContext,
-    action: Result<Route, Permission>,
+    action: Result<Route, ErrorCode>,
     limits: &Limits,
     context: &RequestContext,
     mut body: Decoder,
@@ -153,7 +157,7 @@ async fn handle_offloaded(
             Ok(Route::Forward) => forward(listener, context, body).await,
             Ok(Route::Envelope) => handle_envelope(listener, context, body).await,
             Ok(Route::Pipelined) => produce_alone(listener, context, body).await,
-            Err(missing) => stages::deny(context, body, missing),
+            Err(error) => denied::respond(context, body, error),
         }
     };
     offloaded::within_budgets(listener.capacity(), context, entries, Box::pin(handling)).await
@@ -238,10 +242,16 @@ async fn forward(
     if node.controller().active_epoch().is_none() {
         let envelope = envelope::seal(context, &body.rest())?;
         if let Some(response) = node.broker().context.controller.forward(&envelope).await {
+            forwarding::await_acls(node, context, body.rest(), &response).await;
             return Ok(stages::respond_with_bytes(context, response));
         }
     }
-    call_offloaded(listener, Listener::Controller, context, body).await
+    let acl =
+        table::required_acl(context.api_key, Listener::Controller).expect("invariant: the API has a row");
+    match stages::authorize(listener, context, acl) {
+        Ok(()) => call_offloaded(listener, Listener::Controller, context, body).await,
+        Err(error) => denied::respond(context, body, error),
+    }
 }
 
 async fn handle_envelope(
@@ -267,6 +277,9 @@ async fn handle_enclosed(
     let (key, version) = (context.api_key, context.api_version);
     let controller = listener.node.controller();
     let epoch = controller.active_epoch().ok_or(ErrorCode::NotController)?;
+    if !Access::new(listener.node.broker(), &context).is_decidable() {
+        return Err(ErrorCode::NotController);
+    }
     let response = run_all_stages(listener, context, body).await.map_err(|rejected| match rejected {
         Rejected::Undecodable(_) | Rejected::NotServed { .. } => ErrorCode::UnsupportedVersion,
         Rejected::OverLimit(_) => ErrorCode::InvalidRequest,

@@ -1,34 +1,29 @@
 //! The stages of the request pipeline that surround a handler. `pipeline.rs` describes their order.
 
 use bytes::Bytes;
-use ottla_protocol::error_response::RequestTree;
+use ottla_model::ErrorCode;
 use ottla_protocol::{DecodeError, DecodeErrorKind, Decoder, Message};
 
-use super::authorizer::Permission;
+use super::access::{Access, Acl};
 use super::context::RequestContext;
 use super::implied;
 use super::limits::{INLINE_ENTRIES_MAX, Limits, Placement};
 use super::listener::ListenerContext;
 use super::response::{EncodedResponse, Rejected, Reply, Unhandled};
 
-/// Returns the first of the `required` permissions that the sender lacks.
-pub fn authorize(
-    listener: &ListenerContext,
-    context: &RequestContext,
-    required: &[Permission],
-) -> Option<Permission> {
-    required.iter().copied().find(|permission| !listener.authorizer.allows_all(context, *permission))
-}
-
-/// Returns the error response for a request whose sender lacks `missing`.
-pub fn deny(
-    context: &RequestContext,
-    body: Decoder,
-    missing: Permission,
-) -> Result<EncodedResponse, Rejected> {
-    let request = RequestTree::decode(context.api_key, context.api_version, body.rest())?;
-    let response = request.error_response(context.correlation_id, missing.resource.denied());
-    Ok(respond_with_bytes(context, response.ok_or(Rejected::Unauthorized(context.api_key))?))
+/// Checks the part of `acl` that applies to the whole request.
+///
+/// Errors: CLUSTER_AUTHORIZATION_FAILED, or NOT_CONTROLLER on a controller that has not loaded the ACLs yet.
+pub fn authorize(listener: &ListenerContext, context: &RequestContext, acl: Acl) -> Result<(), ErrorCode> {
+    let access = Access::new(listener.node.broker(), context);
+    match acl {
+        Acl::Open => Ok(()),
+        _ if !access.is_decidable() => Err(ErrorCode::NotController),
+        Acl::Cluster(operation) if !access.allows_cluster(operation) => {
+            Err(ErrorCode::ClusterAuthorizationFailed)
+        }
+        Acl::Cluster(_) | Acl::Filtered | Acl::Owner => Ok(()),
+    }
 }
 
 /// Limits the entries of `body` to those that a network thread may handle.

@@ -2,8 +2,15 @@
 //!
 //! A row reads `Key: ACLs, limits, route on a broker listener, route on a controller listener;`.
 //!
-//! The ACLs are `open` or a non-empty list of every `Operation ResourceType` that a request of this API may need. A
-//! row without them does not compile.
+//! The ACLs are one of the following, or `{on a broker listener, on a controller listener}` if these differ. A row
+//! without them does not compile.
+//!
+//! | ACLs | meaning |
+//! |---|---|
+//! | `open` | Every principal may use the API. |
+//! | `[Alter Cluster]` | The pipeline requires this operation on the cluster for the whole request. |
+//! | `filtered` | The handler checks each resource through `Access`. `tests/it/authorization.rs` proves that it does. |
+//! | `owner` | A principal may act on its own delegation tokens, and the handler checks the ACLs for those of others. |
 //!
 //! The limits are `inline(entries, bytes)` or `offloaded(entries, bytes)`; see [`Limits`]. Choose `inline` only if a
 //! small request always takes little time: its work must not grow with the cluster or wait for a disk. Choose limits
@@ -21,6 +28,7 @@
 //! | `pipelined` | Produce: the connection reads on while the response is pending. |
 //! | `envelope` | Envelope: the request inside passes the pipeline again. |
 
+use ottla_auth::acl::Operation;
 use ottla_protocol::api::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::api::begin_quorum_epoch::BeginQuorumEpochRequest;
 use ottla_protocol::api::end_quorum_epoch::EndQuorumEpochRequest;
@@ -31,7 +39,7 @@ use ottla_protocol::api::update_raft_voter::UpdateRaftVoterRequest;
 use ottla_protocol::api::vote::VoteRequest;
 use ottla_protocol::{ApiKey, Decoder, Listener};
 
-use super::authorizer::{Operation, Permission, ResourceType};
+use super::access::Acl;
 use super::context::RequestContext;
 use super::handlers::*;
 use super::limits::{Limits, Placement};
@@ -45,8 +53,8 @@ const ANY_SIZE: usize = usize::MAX;
 
 /// One row of the table.
 pub struct Api {
-    /// The permissions that a request needs; none for an open API.
-    pub acls: &'static [Permission],
+    /// On a broker listener, and on a controller listener.
+    acls: (Acl, Acl),
     pub limits: Limits,
     on_broker: Option<Route>,
     on_controller: Option<Route>,
@@ -62,6 +70,14 @@ pub enum Route {
 }
 
 impl Api {
+    /// Returns how a listener of this kind authorizes the API.
+    pub fn acl(&self, listener: Listener) -> Acl {
+        match listener {
+            Listener::Broker => self.acls.0,
+            Listener::Controller => self.acls.1,
+        }
+    }
+
     /// Returns the route on a listener of this kind, or `None` if it does not serve the API.
     pub fn route(&self, listener: Listener) -> Option<Route> {
         match listener {
@@ -75,6 +91,11 @@ impl Api {
 pub fn advertised(listener: Listener) -> Vec<ApiKey> {
     let is_served = |key: &ApiKey| row(*key).is_some_and(|api| api.route(listener).is_some());
     ApiKey::ALL.iter().copied().filter(is_served).collect()
+}
+
+/// Returns how a listener of this kind authorizes an API, or `None` if it does not serve the API.
+pub fn required_acl(key: ApiKey, listener: Listener) -> Option<Acl> {
+    row(key).filter(|api| api.route(listener).is_some()).map(|api| api.acl(listener))
 }
 
 /// Defines [`row`] and [`call_handler`] from the rows of the table.
@@ -121,10 +142,12 @@ macro_rules! api_table {
             }
         }
     };
-    (@acls open) => { &[] };
-    (@acls [$($operation:ident $resource:ident),+]) => {
-        &[$(Permission { operation: Operation::$operation, resource: ResourceType::$resource }),+]
-    };
+    (@acls {$broker:tt, $controller:tt}) => { (api_table!(@acl $broker), api_table!(@acl $controller)) };
+    (@acls $both:tt) => { (api_table!(@acl $both), api_table!(@acl $both)) };
+    (@acl open) => { Acl::Open };
+    (@acl [$operation:ident Cluster]) => { Acl::Cluster(Operation::$operation) };
+    (@acl filtered) => { Acl::Filtered };
+    (@acl owner) => { Acl::Owner };
     (@placement inline) => { Placement::Inline };
     (@placement offloaded) => { Placement::Offloaded };
     (@route none) => { None };
@@ -151,65 +174,51 @@ macro_rules! api_table {
 }
 
 api_table! {
-    Produce: [Write Topic, Write TransactionalId], inline(250_000, ANY_SIZE), pipelined, none;
-    Fetch: [Read Topic, ClusterAction Cluster], inline(500_000, 64 * MIB),
+    Produce: filtered, inline(250_000, ANY_SIZE), pipelined, none;
+    Fetch: {filtered, [ClusterAction Cluster]}, inline(500_000, 64 * MIB),
         unboxed(fetch::handle), local(quorum::handle::<FetchRequest>);
-    ListOffsets: [Describe Topic], offloaded(500_000, 64 * MIB), local(list_offsets::handle), none;
-    Metadata: [Describe Topic, Create Topic], offloaded(250_000, 32 * MIB), local(metadata::handle), none;
-    OffsetCommit: [Read Group, Read Topic], inline(100_000, 32 * MIB), local(offset_commit::handle), none;
-    OffsetFetch: [Describe Group, Describe Topic], offloaded(250_000, 32 * MIB),
-        local(offset_fetch::handle), none;
-    FindCoordinator: [Describe Group, Describe TransactionalId, ClusterAction Cluster],
-        inline(250_000, 32 * MIB),
-        local(find_coordinator::handle), none;
-    JoinGroup: [Read Group], inline(1_000, 16 * MIB), local(join_group::handle), none;
-    Heartbeat: [Read Group], inline(1_000, MIB), local(heartbeat::handle), none;
-    LeaveGroup: [Read Group], inline(100_000, 32 * MIB), local(leave_group::handle), none;
-    SyncGroup: [Read Group], inline(100_000, 32 * MIB), local(sync_group::handle), none;
-    DescribeGroups: [Describe Group], offloaded(250_000, 32 * MIB), local(describe_groups::handle), none;
-    ListGroups: [Describe Group], offloaded(100, MIB), local(list_groups::handle), none;
+    ListOffsets: filtered, offloaded(500_000, 64 * MIB), local(list_offsets::handle), none;
+    Metadata: filtered, offloaded(250_000, 32 * MIB), local(metadata::handle), none;
+    OffsetCommit: filtered, inline(100_000, 32 * MIB), local(offset_commit::handle), none;
+    OffsetFetch: filtered, offloaded(250_000, 32 * MIB), local(offset_fetch::handle), none;
+    FindCoordinator: filtered, inline(250_000, 32 * MIB), local(find_coordinator::handle), none;
+    JoinGroup: filtered, inline(1_000, 16 * MIB), local(join_group::handle), none;
+    Heartbeat: filtered, inline(1_000, MIB), local(heartbeat::handle), none;
+    LeaveGroup: filtered, inline(100_000, 32 * MIB), local(leave_group::handle), none;
+    SyncGroup: filtered, inline(100_000, 32 * MIB), local(sync_group::handle), none;
+    DescribeGroups: filtered, offloaded(250_000, 32 * MIB), local(describe_groups::handle), none;
+    ListGroups: filtered, offloaded(100, MIB), local(list_groups::handle), none;
     SaslHandshake: open, inline(1_000, MIB), local(sasl_handshake::handle), none;
     ApiVersions: open, inline(1_000, MIB), local(api_versions::handle), local(api_versions::handle);
-    CreateTopics: [Create Topic, DescribeConfigs Topic], offloaded(50_000, 16 * MIB),
-        forward, local(create_topics::handle);
-    DeleteTopics: [Delete Topic], offloaded(100_000, 32 * MIB), forward, local(delete_topics::handle);
-    DeleteRecords: [Delete Topic], offloaded(250_000, 32 * MIB), local(delete_records::handle), none;
-    InitProducerId: [IdempotentWrite Cluster, Write TransactionalId], inline(1_000, MIB),
-        local(init_producer_id::handle), none;
-    OffsetForLeaderEpoch: [Describe Topic], inline(500_000, 64 * MIB),
-        local(offset_for_leader_epoch::handle), none;
-    AddPartitionsToTxn: [Write TransactionalId, Write Topic, ClusterAction Cluster],
-        inline(250_000, 32 * MIB),
-        local(add_partitions_to_txn::handle), none;
-    AddOffsetsToTxn: [Write TransactionalId, Read Group], inline(1_000, MIB),
-        local(add_offsets_to_txn::handle), none;
-    EndTxn: [Write TransactionalId], inline(1_000, MIB), local(end_txn::handle), none;
-    WriteTxnMarkers: [ClusterAction Cluster], inline(50_000, 16 * MIB),
-        local(write_txn_markers::handle), none;
-    TxnOffsetCommit: [Write TransactionalId, Read Group, Read Topic], inline(100_000, 32 * MIB),
-        local(txn_offset_commit::handle), none;
-    DescribeConfigs: [DescribeConfigs Topic, DescribeConfigs Group, DescribeConfigs Cluster],
-        offloaded(250_000, 32 * MIB),
+    CreateTopics: filtered, offloaded(50_000, 16 * MIB), forward, local(create_topics::handle);
+    DeleteTopics: filtered, offloaded(100_000, 32 * MIB), forward, local(delete_topics::handle);
+    DeleteRecords: filtered, offloaded(250_000, 32 * MIB), local(delete_records::handle), none;
+    InitProducerId: filtered, inline(1_000, MIB), local(init_producer_id::handle), none;
+    OffsetForLeaderEpoch: filtered, inline(500_000, 64 * MIB), local(offset_for_leader_epoch::handle), none;
+    AddPartitionsToTxn: filtered, inline(250_000, 32 * MIB), local(add_partitions_to_txn::handle), none;
+    AddOffsetsToTxn: filtered, inline(1_000, MIB), local(add_offsets_to_txn::handle), none;
+    EndTxn: filtered, inline(1_000, MIB), local(end_txn::handle), none;
+    WriteTxnMarkers: filtered, inline(50_000, 16 * MIB), local(write_txn_markers::handle), none;
+    TxnOffsetCommit: filtered, inline(100_000, 32 * MIB), local(txn_offset_commit::handle), none;
+    DescribeConfigs: filtered, offloaded(250_000, 32 * MIB),
         encoded(config_descriptions::handle), encoded(config_descriptions::handle);
-    AlterConfigs: [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster], offloaded(50_000, 16 * MIB),
+    AlterConfigs: filtered, offloaded(50_000, 16 * MIB),
         local(alter_configs::handle), local(alter_configs::at_controller::handle);
     AlterReplicaLogDirs: [Alter Cluster], offloaded(100_000, 32 * MIB),
         local(alter_replica_log_dirs::handle), none;
     DescribeLogDirs: [Describe Cluster], offloaded(500_000, 32 * MIB), local(describe_log_dirs::handle), none;
     SaslAuthenticate: open, inline(1_000, MIB), local(sasl_authenticate::handle), none;
-    CreatePartitions: [Alter Topic], offloaded(100_000, 32 * MIB), forward, local(create_partitions::handle);
-    DeleteGroups: [Delete Group], offloaded(100_000, 32 * MIB), local(delete_groups::handle), none;
+    CreatePartitions: filtered, offloaded(100_000, 32 * MIB), forward, local(create_partitions::handle);
+    DeleteGroups: filtered, offloaded(100_000, 32 * MIB), local(delete_groups::handle), none;
     ElectLeaders: [Alter Cluster], offloaded(250_000, 32 * MIB),
         forward, local(decisions::elect_leaders::handle);
-    IncrementalAlterConfigs: [AlterConfigs Topic, AlterConfigs Group, AlterConfigs Cluster],
-        offloaded(50_000, 16 * MIB),
+    IncrementalAlterConfigs: filtered, offloaded(50_000, 16 * MIB),
         local(incremental_alter_configs::handle), local(incremental_alter_configs::at_controller::handle);
     AlterPartitionReassignments: [Alter Cluster], offloaded(100_000, 32 * MIB),
         forward, local(decisions::alter_partition_reassignments::handle);
     ListPartitionReassignments: [Describe Cluster], offloaded(500_000, 32 * MIB),
         forward, local(decisions::list_partition_reassignments::handle);
-    OffsetDelete: [Delete Group, Read Topic], offloaded(100_000, 32 * MIB),
-        local(offset_delete::handle), none;
+    OffsetDelete: filtered, offloaded(100_000, 32 * MIB), local(offset_delete::handle), none;
     DescribeClientQuotas: [DescribeConfigs Cluster], offloaded(1_000, MIB),
         local(describe_client_quotas::handle), none;
     AlterClientQuotas: [AlterConfigs Cluster], offloaded(50_000, 16 * MIB),
@@ -227,18 +236,16 @@ api_table! {
     Envelope: [ClusterAction Cluster], offloaded(1_000, 33 * MIB), none, envelope;
     FetchSnapshot: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(quorum::handle::<FetchSnapshotRequest>);
-    DescribeCluster: open, inline(1_000, MIB),
+    DescribeCluster: {open, [Alter Cluster]}, inline(1_000, MIB),
         local(describe_cluster::handle), local(describe_cluster::at_controller);
-    DescribeProducers: [Read Topic], offloaded(250_000, 32 * MIB), local(describe_producers::handle), none;
+    DescribeProducers: filtered, offloaded(250_000, 32 * MIB), local(describe_producers::handle), none;
     BrokerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::register_broker::handle);
     BrokerHeartbeat: [ClusterAction Cluster], inline(1_000, MIB), none, local(broker_heartbeat::handle);
     UnregisterBroker: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(decisions::unregister_broker::handle);
-    DescribeTransactions: [Describe TransactionalId, Describe Topic], offloaded(250_000, 32 * MIB),
-        local(describe_transactions::handle), none;
-    ListTransactions: [Describe TransactionalId], offloaded(250_000, 32 * MIB),
-        local(list_transactions::handle), none;
+    DescribeTransactions: filtered, offloaded(250_000, 32 * MIB), local(describe_transactions::handle), none;
+    ListTransactions: filtered, offloaded(250_000, 32 * MIB), local(list_transactions::handle), none;
     AllocateProducerIds: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::allocate_producer_ids::handle);
     ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
@@ -247,7 +254,7 @@ api_table! {
         none, local(decisions::assign_replicas_to_dirs::handle);
     ListConfigResources: [DescribeConfigs Cluster], offloaded(1_000, MIB),
         local(list_config_resources::handle), none;
-    DescribeTopicPartitions: [Describe Topic], offloaded(250_000, 32 * MIB),
+    DescribeTopicPartitions: filtered, offloaded(250_000, 32 * MIB),
         local(describe_topic_partitions::handle), none;
     AddRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(quorum::handle::<AddRaftVoterRequest>);
@@ -316,10 +323,23 @@ mod tests {
 
     #[test]
     fn only_the_apis_that_apache_kafka_leaves_open_need_no_acl() {
-        let open: Vec<ApiKey> = rows().filter(|(_, api)| api.acls.is_empty()).map(|(key, _)| key).collect();
-        assert_eq!(
-            open,
-            [ApiKey::SaslHandshake, ApiKey::ApiVersions, ApiKey::SaslAuthenticate, ApiKey::DescribeCluster]
-        );
+        let open = |listener| {
+            let is_open = |key: &ApiKey| required_acl(*key, listener) == Some(Acl::Open);
+            ApiKey::ALL.iter().copied().filter(is_open).collect::<Vec<_>>()
+        };
+        let mut expected = vec![
+            ApiKey::SaslHandshake,
+            ApiKey::ApiVersions,
+            ApiKey::SaslAuthenticate,
+            ApiKey::DescribeCluster,
+        ];
+        assert_eq!(open(Listener::Broker), expected);
+        expected.retain(|key| {
+            *key != ApiKey::DescribeCluster && required_acl(*key, Listener::Controller).is_some()
+        });
+        assert_eq!(open(Listener::Controller), expected);
+        for (key, api) in rows().filter(|(_, api)| api.acls.0 == Acl::Owner || api.acls.1 == Acl::Owner) {
+            assert!(key.name().ends_with("DelegationToken"), "{key:?} has {:?}", api.acls);
+        }
     }
 }

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::api::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
+};
 use parking_lot::Mutex;
 
 use super::context::BrokerContext;
 use super::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::config::ServerConfig;
+use crate::controller::ControllerError;
 
 /// The most topics that one request creates. The client requests the others again.
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
@@ -26,8 +29,17 @@ impl AutoTopics {
         Self { broker, in_flight: Arc::default() }
     }
 
-    /// Starts to create the topics and returns immediately. The client finds them when it retries.
-    pub fn create_in_background(&self, mut names: Vec<Str>) {
+    /// Starts to create internal topics, with the broker's own rights.
+    pub fn create_in_background(&self, names: Vec<Str>) {
+        let controller = self.broker.controller.clone();
+        self.create_through(names, |request| async move { controller.create_topics(request).await });
+    }
+
+    /// Starts to create the topics with `send`, and returns immediately. The client finds them when it retries.
+    pub fn create_through<F>(&self, mut names: Vec<Str>, send: impl FnOnce(CreateTopicsRequest) -> F)
+    where
+        F: Future<Output = Result<CreateTopicsResponse, ControllerError>> + Send + 'static,
+    {
         names.truncate(TOPICS_PER_REQUEST_MAX);
         {
             let mut in_flight = self.in_flight.lock();
@@ -36,21 +48,20 @@ impl AutoTopics {
         if names.is_empty() {
             return;
         }
-        let (broker, in_flight) = (Arc::clone(&self.broker), Arc::clone(&self.in_flight));
+        let topics = names.iter().map(|name| automatic_topic(&self.broker.config, name.clone())).collect();
+        let creation = send(CreateTopicsRequest { topics, ..Default::default() });
+        let in_flight = Arc::clone(&self.in_flight);
         tokio::spawn(async move {
-            create_automatically(&broker, names.clone()).await;
+            log_outcome(creation.await);
             let mut in_flight = in_flight.lock();
             names.iter().for_each(|name| drop(in_flight.take(name)));
         });
     }
 }
 
-/// Creates topics that a client requested or that the broker needs, with the configs for automatic creation. Failures
-/// are only logged, because the client that needs the topic retries.
-async fn create_automatically(broker: &BrokerContext, names: Vec<Str>) {
-    let topics = names.into_iter().map(|name| automatic_topic(&broker.config, name)).collect();
-    let request = CreateTopicsRequest { topics, ..Default::default() };
-    match broker.controller.create_topics(request).await {
+/// Logs the results of a creation. Failures are only logged, because the client that needs the topic retries.
+fn log_outcome(outcome: Result<CreateTopicsResponse, ControllerError>) {
+    match outcome {
         Err(error) => tracing::warn!(%error, "cannot create topics"),
         Ok(response) => {
             for topic in response.topics {

@@ -7,6 +7,7 @@ use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::Layers;
 use ottla_model::{BrokerEpoch, NodeId};
 
+use crate::authorizer::Authorizer;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
 
@@ -19,6 +20,8 @@ pub struct BrokerContext {
     pub cluster_id: Arc<str>,
     pub config: Arc<ServerConfig>,
     pub controller: ControllerClient,
+    /// `None` allows every request.
+    pub authorizer: Option<Arc<Authorizer>>,
     image: SharedImage,
 }
 
@@ -29,7 +32,15 @@ impl BrokerContext {
         controller: ControllerClient,
         image: SharedImage,
     ) -> Arc<Self> {
-        Arc::new(Self { node_id: config.node_id, cluster_id: cluster_id.into(), config, controller, image })
+        let authorizer = config.authorizer.as_ref().map(|config| Authorizer::new(&config.policy));
+        Arc::new(Self {
+            node_id: config.node_id,
+            cluster_id: cluster_id.into(),
+            config,
+            controller,
+            authorizer,
+            image,
+        })
     }
 
     /// Returns the newest cluster metadata that this node has.

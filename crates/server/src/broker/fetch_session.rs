@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use ottla_runtime::random;
 use ottla_transport::{Budget, Charge};
 use parking_lot::Mutex;
 
@@ -114,6 +115,7 @@ pub struct FetchSessions {
     /// Whether any session has ever been large. Until then, a fetch does not look up the size of its session.
     has_large: AtomicBool,
     next_id: AtomicU64,
+    has_random_ids: bool,
 }
 
 impl FetchSessions {
@@ -126,7 +128,13 @@ impl FetchSessions {
             sessions: Mutex::default(),
             has_large: AtomicBool::new(false),
             next_id: AtomicU64::new(seed),
+            has_random_ids: false,
         }
+    }
+
+    /// Makes session ids unpredictable. Any client that knows the id of a session can read its topic names and end it.
+    pub fn with_random_ids(self) -> Self {
+        Self { has_random_ids: true, ..self }
     }
 
     /// Returns the most partitions that a session has had if they are too many for a network thread, and otherwise 0.
@@ -264,7 +272,12 @@ impl FetchSessions {
             return None;
         }
         let id = loop {
-            let id = (self.next_id.fetch_add(1, Ordering::Relaxed) & 0x7fff_ffff) as SessionId;
+            let next = if self.has_random_ids {
+                random::u64()
+            } else {
+                self.next_id.fetch_add(1, Ordering::Relaxed)
+            };
+            let id = (next & 0x7fff_ffff) as SessionId;
             if id != 0 && !sessions.contains_key(&id) {
                 break id;
             }

@@ -88,6 +88,7 @@ impl Broker {
             vec![groups.clone(), transactions.coordinators.clone()],
         );
         let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
+        let sessions = FetchSessions::new(slots_max, context.config.resources.budgets().fetch_sessions, seed);
         Arc::new(Self {
             partitions,
             replication,
@@ -97,11 +98,7 @@ impl Broker {
             groups,
             verifier,
             reconciler: Arc::new(Mutex::new(reconciler)),
-            fetch_sessions: FetchSessions::new(
-                slots_max,
-                context.config.resources.budgets().fetch_sessions,
-                seed,
-            ),
+            fetch_sessions: if context.authorizer.is_some() { sessions.with_random_ids() } else { sessions },
             producer_ids,
             auto_topics: AutoTopics::new(context.clone()),
             session: Session::new(&context.config),

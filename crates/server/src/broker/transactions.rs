@@ -3,6 +3,7 @@
 mod marker_queue;
 mod sender;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,15 +79,17 @@ impl Transactions {
         &self,
         transaction: AddPartitionsToTxnTransaction,
     ) -> AddPartitionsToTxnResult {
-        self.add_partitions_in(Protocol::V2, transaction).await
+        self.add_partitions_in(Protocol::V2, transaction, &BTreeSet::new()).await
     }
 
     /// Adds or verifies partitions, and returns an error code for each. In the original protocol the sender is a
-    /// client, which may not add internal topics. One partition that cannot be added fails the others too.
+    /// client, which may not add internal or `unauthorized` topics. One partition that cannot be added fails the
+    /// others too.
     pub async fn add_partitions_in(
         &self,
         protocol: Protocol,
         transaction: AddPartitionsToTxnTransaction,
+        unauthorized: &BTreeSet<Str>,
     ) -> AddPartitionsToTxnResult {
         let AddPartitionsToTxnTransaction {
             transactional_id,
@@ -100,7 +103,8 @@ impl Transactions {
             partitions.extend(topic.partitions.iter().map(|index| (topic.name.clone(), *index)));
         }
         let producer = Producer::new(producer_id, producer_epoch);
-        let topic_results = if let Some(rejected) = self.check_partitions(protocol, &partitions) {
+        let topic_results = if let Some(rejected) = self.check_partitions(protocol, &partitions, unauthorized)
+        {
             rejected
         } else if verify_only {
             let operation = Operation::VerifyPartitions { producer, partitions: partitions.clone() };
@@ -124,10 +128,13 @@ impl Transactions {
         &self,
         protocol: Protocol,
         partitions: &Partitions,
+        unauthorized: &BTreeSet<Str>,
     ) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
         let image = self.image.load();
         let error = |(topic, index): &(Str, i32)| {
-            if protocol == Protocol::Original && internal_topics::is_internal(topic) {
+            if (protocol == Protocol::Original && internal_topics::is_internal(topic))
+                || unauthorized.contains(topic)
+            {
                 return Some(ErrorCode::TopicAuthorizationFailed);
             }
             let exists =
@@ -141,7 +148,8 @@ impl Transactions {
     }
 }
 
-fn results(
+/// Builds the results of AddPartitionsToTxn from the error code of each partition.
+pub fn results(
     topics: impl Iterator<Item = (Str, Vec<i32>)>,
     error_of: impl Fn(&(Str, i32)) -> ErrorCode,
 ) -> Vec<AddPartitionsToTxnTopicResult> {

@@ -6,6 +6,7 @@ use ottla_metadata::configs;
 use ottla_metadata::{ConfigResource, ConfigsImage};
 use ottla_model::{ConfigResourceType, NodeId};
 
+use super::authorizer::POLICY_CONFIGS;
 use super::dynamic::READ_AT_START;
 use super::support::has_effect;
 
@@ -56,5 +57,5 @@ fn is_ignored(def: Option<&configs::ConfigDef>) -> bool {
 fn is_ignored_on_broker(name: &str) -> bool {
     // A rejected config can still be in the metadata, if Apache Kafka stored it.
     let is_rejected = configs::broker(name).is_some_and(|def| !def.support.takes_effect());
-    !has_effect(name) || is_rejected || READ_AT_START.contains(&name)
+    !has_effect(name) || is_rejected || READ_AT_START.contains(&name) || POLICY_CONFIGS.contains(&name)
 }

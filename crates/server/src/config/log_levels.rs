@@ -1,13 +1,15 @@
 //! The levels of the process's log, by logger: what Kafka calls BROKER_LOGGER.
 //!
-//! A logger is `root` or a module path such as `ottla_raft`. The process has one log, so the table is global. The code
-//! that sets up logging installs the function that applies the levels.
+//! A logger is `root`, the audit log, or a module path such as `ottla_raft`. The process has one log, so the table is
+//! global. The code that sets up logging installs the function that applies the levels.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
 pub const ROOT: &str = "root";
+/// The logger of the audit log. It has Apache Kafka's name.
+pub const AUDIT: &str = "kafka.authorizer.logger";
 
 /// The levels that clients may set. FATAL is treated as ERROR.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
@@ -52,7 +54,7 @@ pub fn all() -> Vec<(String, String)> {
     let table = TABLE.lock();
     let root = if table.root.is_empty() { "INFO" } else { &table.root };
     let mut all: BTreeMap<String, String> =
-        CRATES.iter().map(|name| (name.to_string(), root.to_owned())).collect();
+        CRATES.iter().chain(&[AUDIT]).map(|name| (name.to_string(), root.to_owned())).collect();
     all.insert(ROOT.to_owned(), root.to_owned());
     all.extend(table.levels.clone());
     all.into_iter().collect()
@@ -61,7 +63,7 @@ pub fn all() -> Vec<(String, String)> {
 /// Whether there is such a logger.
 pub fn exists(logger: &str) -> bool {
     let first = logger.split("::").next().unwrap_or_default();
-    logger == ROOT || CRATES.contains(&first)
+    logger == ROOT || logger == AUDIT || CRATES.contains(&first)
 }
 
 /// Sets a logger's level, or with `None` lets it follow the root again. The logger must exist.

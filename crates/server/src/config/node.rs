@@ -7,6 +7,7 @@ use ottla_controller::TokenConfig;
 use ottla_metadata::configs::{self, ConfigMap, ConfigValue, Layers, split_host_port};
 use ottla_model::NodeId;
 
+use super::authorizer::AuthorizerConfig;
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
@@ -27,6 +28,8 @@ pub struct ServerConfig {
     pub inter_broker_listener: String,
     /// Listener name (upper case) and protocol, including listeners that only other nodes bind.
     pub security_protocols: Vec<(String, SecurityProtocol)>,
+    /// `None` allows every request.
+    pub authorizer: Option<AuthorizerConfig>,
     pub rack: Option<String>,
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
@@ -303,6 +306,7 @@ impl ServerConfig {
             controller_listener_names,
             inter_broker_listener,
             security_protocols,
+            authorizer: AuthorizerConfig::read(properties, problems),
             rack: values.text("broker.rack"),
             log_dirs,
             metadata_log_dir,

@@ -3,11 +3,9 @@
 use ottla_metadata::configs::{self, ConfigDef, ConfigType, Support, split_listener_prefix};
 use ottla_providers::is_provider_config;
 
+use super::authorizer::POLICY_CONFIGS;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
-
-/// The authorizer's configs, which are not in Kafka's table.
-const AUTHORIZER: &[&str] = &["super.users", "allow.everyone.if.no.acl.found"];
 
 /// The configs that are honoured with the prefix `listener.name.<listener>.`.
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
@@ -76,6 +74,7 @@ pub(super) fn has_effect(name: &str) -> bool {
     match split_listener_prefix(name) {
         // Kafka looks for the prefix in lower case only.
         (Some(listener), base) => PER_LISTENER.contains(&base) && !listener.contains(char::is_uppercase),
+        (None, _) if POLICY_CONFIGS.contains(&name) => true,
         (None, _) => configs::broker(name).is_some_and(|def| !def.support.is_ignored()),
     }
 }
@@ -85,10 +84,10 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
     let (mut warnings, mut tuning) = (Vec::new(), Vec::new());
     for Property { name, place, .. } in properties.iter() {
         match configs::broker_or_listener(name) {
-            _ if has_effect(name) || is_provider_config(name) => (),
-            None if AUTHORIZER.contains(&name.as_str()) => {
+            None if POLICY_CONFIGS.contains(&name.as_str()) && config.authorizer.is_none() => {
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
+            _ if has_effect(name) || is_provider_config(name) => (),
             // Escaping shows invisible characters that keep a name from being recognised.
             None => warnings
                 .push(format!("{place}: {} is not a known config and is ignored", name.escape_default())),

@@ -79,6 +79,11 @@ impl ControllerClient {
         }))
     }
 
+    /// Returns whether this node is the active controller.
+    pub fn is_local(&self) -> bool {
+        self.0.local.active_epoch().is_some()
+    }
+
     /// Returns the versions of `key` that the active controller supports, if it is remote and has been contacted.
     pub fn served(&self, key: ApiKey) -> Option<Versions> {
         let served = self.0.served.load();

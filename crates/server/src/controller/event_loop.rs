@@ -382,6 +382,9 @@ impl ControllerThread {
             }
         }
         self.loader.load(&delivery.batches)?;
+        if self.driver.raft().has_caught_up() {
+            self.loader.caught_up();
+        }
         self.release();
         if let Some(last) = delivery.batches.last() {
             self.snapshot_if_due(now, last.end)?;

@@ -350,6 +350,7 @@ impl Session {
             peer: self.peer,
             principal: Arc::clone(&self.principal),
             listener: Arc::clone(&self.listener.name),
+            security_protocol: self.listener.security_protocol,
             is_forwarded: false,
             more_received: None,
         };

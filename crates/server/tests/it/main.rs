@@ -1,5 +1,7 @@
 //! The server crate from outside, on real files.
 
+mod audit_log;
+mod authorization;
 mod cleaner;
 mod cluster;
 mod cluster_apis;

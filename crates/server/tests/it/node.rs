@@ -70,6 +70,12 @@ impl TestNode {
         Self { running: RunningNode::start(config_of(&self.config)).await.unwrap(), ..self }
     }
 
+    /// Restarts the node with the additional configs in `extra`.
+    pub async fn restart_with(mut self, extra: &str) -> Self {
+        self.config = format!("{}\n{extra}", self.config);
+        self.restart(|| ()).await
+    }
+
     /// Returns the path of the log directory.
     pub fn data_dir(&self) -> std::path::PathBuf {
         self.dir.path().join("data")

@@ -1,64 +1,38 @@
-//! Every API passes the authorizer and the test hook, on both kinds of listener and inside an Envelope.
+//! Every API passes the authorize stage and the test hook, on both kinds of listener and inside an Envelope.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
-use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::api::create_topics::CreateTopicsRequest;
 use ottla_protocol::api::envelope::EnvelopeRequest;
-use ottla_protocol::api::metadata::MetadataRequest;
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use ottla_protocol::{ApiKey, Encoder, Message, RequestHeader, Segment, decode_response};
-use ottla_server::api::{Authorizer, Intervention, Permission, RequestContext, RequestHook, ResourceType};
+use ottla_protocol::{ApiKey, Encoder, Listener, Message, RequestHeader, Segment, decode_response};
+use ottla_server::api::{Acl, Intervention, RequestContext, RequestHook, required_acl};
 use ottla_server::environment::Environment;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::audit_log::AuditLog;
+use crate::authorization::AUTHORIZER;
 use crate::node::{TestNode, frame_of};
+use crate::quorum::create;
 
-/// Denies everything on topics, or everything at all, and records what it sees.
+/// Records the key of each request, and whether it was forwarded.
 #[derive(Debug, Default)]
-struct Guard {
-    denies_all: AtomicBool,
-    /// The key, principal name and `is_forwarded` of each request that was denied.
-    denied: Mutex<Vec<(ApiKey, String, bool)>>,
-    hooked: Mutex<Vec<(ApiKey, bool)>>,
-}
+pub struct Recorder(pub Mutex<Vec<(ApiKey, bool)>>);
 
-impl Authorizer for Guard {
-    fn allows_all(&self, request: &RequestContext, permission: Permission) -> bool {
-        let allows = !self.denies_all.load(Ordering::Relaxed) && permission.resource != ResourceType::Topic;
-        if !allows {
-            self.denied.lock().push((
-                request.api_key,
-                request.principal.name.to_string(),
-                request.is_forwarded,
-            ));
-        }
-        allows
-    }
-}
-
-impl RequestHook for Guard {
+impl RequestHook for Recorder {
     fn intervene(&self, request: &RequestContext, _: Bytes) -> Option<Intervention> {
-        self.hooked.lock().push((request.api_key, request.is_forwarded));
+        self.0.lock().push((request.api_key, request.is_forwarded));
         None
     }
 }
 
-async fn guarded_node() -> (TestNode, Arc<Guard>) {
-    let guard = Arc::<Guard>::default();
-    let environment =
-        Environment { authorizer: guard.clone(), hook: Some(guard.clone()), ..Environment::default() };
-    (TestNode::start_in(environment, "").await, guard)
-}
-
-fn create_topic() -> CreateTopicsRequest {
-    let topic =
-        CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-    CreateTopicsRequest { topics: vec![topic], ..Default::default() }
+async fn recorded_node(extra: &str) -> (TestNode, Arc<Recorder>) {
+    let recorder = Arc::<Recorder>::default();
+    let environment = Environment { hook: Some(recorder.clone()), ..Environment::default() };
+    (TestNode::start_in(environment, &format!("{AUTHORIZER}{extra}")).await, recorder)
 }
 
 /// Returns a request frame without a body.
@@ -74,13 +48,12 @@ fn header_only(key: ApiKey, version: i16) -> Vec<u8> {
     bytes.collect::<Vec<_>>().concat()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_advertised_api_reaches_the_hook_and_the_authorizer() {
-    let open =
-        [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::DescribeCluster];
-    let (node, guard) = guarded_node().await;
-    guard.denies_all.store(true, Ordering::Relaxed);
-    for listener in ["PLAINTEXT", "CONTROLLER"] {
+/// The requests have no body, so a denial must precede decoding. A forwarded API is checked on the controller listener.
+#[tokio::test]
+async fn every_advertised_api_reaches_the_hook_and_the_authorize_stage() {
+    let log = AuditLog::capture();
+    let (node, recorder) = recorded_node("").await;
+    for (kind, listener) in [(Listener::Broker, "PLAINTEXT"), (Listener::Controller, "CONTROLLER")] {
         let advertised =
             node.client_of(listener).await.send(&ApiVersionsRequest::default(), 0).await.api_keys;
         assert!(advertised.len() > 30);
@@ -90,47 +63,52 @@ async fn every_advertised_api_reaches_the_hook_and_the_authorizer() {
             client.stream().write_all(&header_only(key, api.max_version)).await.unwrap();
             // The node responds or closes the connection; either way it has processed the request.
             let _ = client.stream().read_u8().await;
-            assert_eq!(guard.hooked.lock().pop(), Some((key, false)));
-            let denied = guard.denied.lock().pop().map(|(key, ..)| key);
-            assert_eq!(denied, Some(key).filter(|key| !open.contains(key)), "{key:?} on {listener}");
+            assert_eq!(recorder.0.lock().pop(), Some((key, false)));
+            let denials = log.take();
+            match required_acl(key, kind).unwrap() {
+                Acl::Cluster(_) if kind == Listener::Broker && key.is_forwarded() => {}
+                Acl::Cluster(operation) => {
+                    let expected =
+                        format!("api={} listener={listener} operation=\"{operation}\"", key.name());
+                    assert!(denials.len() == 1 && denials[0].contains(&expected), "{expected}: {denials:?}");
+                }
+                _ => assert!(denials.is_empty(), "{key:?} on {listener}: {denials:?}"),
+            }
         }
     }
     node.running.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn denied_request_gets_an_authorization_error_and_has_no_effect() {
-    let denied = ErrorCode::TopicAuthorizationFailed.code();
-    let (node, _) = guarded_node().await;
-    let mut client = node.client().await;
-    let created = client.send(&create_topic(), 7).await;
-    assert_eq!((&*created.topics[0].name, created.topics[0].error_code), ("t", denied));
-    assert!(node.running.node.image().topics.by_name("t").is_none());
-    assert_eq!(client.send(&MetadataRequest::default(), 13).await.error_code, denied);
-
-    let partition_data = vec![PartitionProduceData { index: 3, records: None }];
-    let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    let produce = ProduceRequest { acks: 1, topic_data, ..Default::default() };
-    let partition = client.send(&produce, 9).await.responses.remove(0).partition_responses.remove(0);
-    assert_eq!((partition.index, partition.error_code), (3, denied));
-
-    client.stream().write_all(&frame_of(&ProduceRequest { acks: 0, ..produce }, 9)).await.unwrap();
-    assert!(client.stream().read_u8().await.is_err(), "with acks=0 the connection is closed");
-    node.running.stop().await;
+pub fn envelope_of(frame: Vec<u8>, user: &str, address: [u8; 4]) -> EnvelopeRequest {
+    let principal = [b"\0\0\x05User", &[user.len() as u8 + 1][..], user.as_bytes(), b"\0\0"].concat();
+    EnvelopeRequest {
+        request_data: Bytes::from(frame).split_off(4),
+        request_principal: Some(principal.into()),
+        client_host_address: Bytes::copy_from_slice(&address),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn request_in_an_envelope_is_authorized_as_the_original_principal() {
-    let (node, guard) = guarded_node().await;
-    let envelope = EnvelopeRequest {
-        request_data: Bytes::from(frame_of(&create_topic(), 7)).split_off(4),
-        request_principal: Some(Bytes::from_static(b"\0\0\x05User\x06alice\0\0")),
-        client_host_address: Bytes::from_static(&[127, 0, 0, 1]),
-    };
+    let (node, recorder) = recorded_node("super.users=User:ANONYMOUS;User:root").await;
+    let mut broker = node.client_of("CONTROLLER").await;
+    for (user, expected) in [("alice", ErrorCode::TopicAuthorizationFailed), ("root", ErrorCode::None)] {
+        let response = broker.send(&envelope_of(frame_of(&create("t", 1), 7), user, [10, 0, 0, 1]), 0).await;
+        let (_, created) =
+            decode_response::<CreateTopicsRequest>(response.response_data.unwrap(), 7).unwrap();
+        assert_eq!(created.topics[0].error_code, expected.code());
+        assert_eq!(node.running.node.image().topics.by_name("t").is_some(), expected.is_ok());
+    }
+    assert_eq!(recorder.0.lock()[..2], [(ApiKey::Envelope, false), (ApiKey::CreateTopics, true)]);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn envelope_needs_cluster_action_even_if_it_names_a_super_user() {
+    let (node, _) = recorded_node("super.users=User:root").await;
+    let envelope = envelope_of(frame_of(&create("t", 1), 7), "root", [10, 0, 0, 1]);
     let response = node.client_of("CONTROLLER").await.send(&envelope, 0).await;
-    let (_, created) = decode_response::<CreateTopicsRequest>(response.response_data.unwrap(), 7).unwrap();
-    assert_eq!(created.topics[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
-    assert_eq!(*guard.denied.lock(), [(ApiKey::CreateTopics, "alice".to_owned(), true)]);
-    assert_eq!(*guard.hooked.lock(), [(ApiKey::Envelope, false), (ApiKey::CreateTopics, true)]);
+    assert_eq!(response.error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    assert!(node.running.node.image().topics.by_name("t").is_none());
     node.running.stop().await;
 }

@@ -19,6 +19,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "storage",
             "metadata",
             "controller",
+            "authorizer",
             "broker",
             "roles",
             "api",

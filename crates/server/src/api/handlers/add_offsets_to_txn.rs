@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::{self, ResourceType};
 use ottla_coordinator::transaction::{Operation, Partitions, Producer, Protocol};
 use ottla_protocol::Str;
 use ottla_protocol::api::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::transactions;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
@@ -20,6 +22,13 @@ pub async fn handle(
     context: &RequestContext,
     request: AddOffsetsToTxnRequest,
 ) -> AddOffsetsToTxnResponse {
+    let access = Access::new(broker, context);
+    let authorized = access
+        .check(acl::Operation::Write, ResourceType::TransactionalId, &request.transactional_id)
+        .and_then(|()| access.check(acl::Operation::Read, ResourceType::Group, &request.group_id));
+    if let Err(error) = authorized {
+        return AddOffsetsToTxnResponse { error_code: error.code(), ..Default::default() };
+    }
     let topic = Str::from_static(CONSUMER_OFFSETS);
     if broker.image().topics.by_name(&topic).is_none() {
         // The coordinator waits for the topic, because it would skip the marker for a partition that it does not know.

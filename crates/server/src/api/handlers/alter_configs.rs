@@ -1,27 +1,34 @@
 //! AlterConfigs (33): versions 0 to 2. The legacy API, which deletes every config that the request omits.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use ottla_metadata::configs::ConfigMap;
+use ottla_auth::acl::Operation;
+use ottla_metadata::configs::{AlterOperation, ConfigMap};
 use ottla_model::{ConfigResourceType, ErrorCode};
+use ottla_protocol::Listener;
 use ottla_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
+use super::config_access;
 use super::incremental_alter_configs::{
-    Checked, Rejection, alter, check_keys, check_type_at_controller, keep_last_of_each_key, target,
+    Checked, Rejection, ResourceKey, ResourceResult, alter, check_keys, check_type_at_controller,
+    keep_last_of_each_key, remove_unauthorized, target,
 };
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::forwarding;
 use crate::broker::Broker;
 use crate::config::dynamic::check_broker_change;
+use crate::controller::ControllerError;
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    process(broker, request, check).await
+    process(broker, context, Listener::Broker, request, check).await
 }
 
 /// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
@@ -30,7 +37,7 @@ pub mod at_controller {
 
     pub async fn handle(
         broker: &Arc<Broker>,
-        _: &RequestContext,
+        context: &RequestContext,
         mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
         // A Kafka controller is more lenient than a broker: a key may be repeated, and null deletes it.
@@ -38,8 +45,10 @@ pub mod at_controller {
             keep_last_of_each_key(&mut resource.configs, |config| &config.name);
             resource.configs.retain(|config| config.value.is_some());
         }
-        let mut response =
-            process(broker, request, |_, resource| check_type_at_controller(resource.resource_type)).await;
+        let mut response = process(broker, context, Listener::Controller, request, |_, _, resource| {
+            check_type_at_controller(resource.resource_type)
+        })
+        .await;
         let mut seen = HashSet::new();
         response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
         response
@@ -48,20 +57,15 @@ pub mod at_controller {
 
 async fn process(
     broker: &Arc<Broker>,
+    context: &RequestContext,
+    listener: Listener,
     request: AlterConfigsRequest,
-    check: impl Fn(&Broker, &AlterConfigsResource) -> Checked,
+    check: impl Fn(&Broker, &RequestContext, &AlterConfigsResource) -> Checked,
 ) -> AlterConfigsResponse {
     let AlterConfigsRequest { resources, validate_only } = request;
-    let decide = |resources| async move {
-        let response =
-            broker.context.controller.alter_configs(AlterConfigsRequest { resources, validate_only }).await?;
-        let key_and_result = |result: AlterConfigsResourceResponse| {
-            ((result.resource_type, result.resource_name), (result.error_code, result.error_message))
-        };
-        Ok(response.responses.into_iter().map(key_and_result).collect())
-    };
-    let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
-    let results = alter(resources, key, |resource| check(broker, resource), decide).await;
+    let decide =
+        |resources| decide(broker, context, listener, AlterConfigsRequest { resources, validate_only });
+    let results = alter(resources, key, |resource| check(broker, context, resource), decide).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
@@ -69,12 +73,60 @@ async fn process(
     AlterConfigsResponse { responses, ..Default::default() }
 }
 
-fn check(broker: &Broker, resource: &AlterConfigsResource) -> Checked {
+fn key(resource: &AlterConfigsResource) -> ResourceKey {
+    (resource.resource_type, resource.resource_name.clone())
+}
+
+/// Has the active controller apply the changes that the sender may make, and returns the result of each resource.
+async fn decide(
+    broker: &Broker,
+    context: &RequestContext,
+    listener: Listener,
+    mut request: AlterConfigsRequest,
+) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
+    let results_of = |response: AlterConfigsResponse| {
+        let results = response.responses.into_iter();
+        results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
+    };
+    if listener == Listener::Broker
+        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
+    {
+        return Ok(results_of(response).collect());
+    }
+    let mut results = remove_unauthorized(Access::new(broker, context), &mut request.resources, key);
+    if !request.resources.is_empty() {
+        results.extend(results_of(broker.context.controller.alter_configs(request.clone()).await?));
+    }
+    let is_applied =
+        |it: &&AlterConfigsResource| !request.validate_only && matches!(results.get(&key(it)), Some((0, _)));
+    request.resources.iter().filter(is_applied).for_each(|resource| audit_changes(context, resource));
+    Ok(results)
+}
+
+fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
+    let name = (resource.resource_type, &*resource.resource_name);
+    config_access::audit_reset(context, name);
+    for config in &resource.configs {
+        config_access::audit_change(
+            context,
+            name,
+            AlterOperation::Set as i8,
+            (&config.name, config.value.as_deref()),
+        );
+    }
+}
+
+fn check(broker: &Broker, context: &RequestContext, resource: &AlterConfigsResource) -> Checked {
     let entries = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
     if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
         return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {
+        Some(ConfigResourceType::Broker)
+            if !Access::new(broker, context).allows_cluster(Operation::AlterConfigs) =>
+        {
+            Checked::Denied
+        }
         Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
             Ok(()) => Checked::Forward,
             Err(rejection) => Checked::Done(Err(rejection)),

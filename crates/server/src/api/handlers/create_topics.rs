@@ -1,19 +1,31 @@
 //! CreateTopics (19): versions 2 to 7.
 
+use ottla_auth::acl::Operation;
+use ottla_commit_log::METADATA_TOPIC;
+use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::decisions::within;
+use super::repeats;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::controller::ControllerHandle;
+use crate::roles::Node;
 
 pub async fn handle(
-    controller: &ControllerHandle,
-    _: &RequestContext,
-    request: CreateTopicsRequest,
+    node: &Node,
+    context: &RequestContext,
+    mut request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let decided = within(request.timeout_ms, controller.create_topics(request)).await;
+    let access = Access::new(node.broker(), context);
+    let denied = remove_unauthorized(access, &names, &mut request);
+    let decided = within(request.timeout_ms, node.controller().create_topics(request)).await;
+    let decided = decided.map(|mut response| {
+        response.topics.iter_mut().for_each(|topic| hide_configs(access, topic));
+        response.topics.extend(denied);
+        response
+    });
     decided.unwrap_or_else(|(error_code, error_message)| {
         let failed = |name| CreatableTopicResult {
             name,
@@ -23,4 +35,36 @@ pub async fn handle(
         };
         CreateTopicsResponse { topics: names.into_iter().map(failed).collect(), ..Default::default() }
     })
+}
+
+/// Removes the topics that the sender may not create, and returns their results. The controller rejects duplicates and
+/// the metadata topic.
+fn remove_unauthorized(
+    access: Access<'_>,
+    names: &[Str],
+    request: &mut CreateTopicsRequest,
+) -> Vec<CreatableTopicResult> {
+    if access.quiet().allows_cluster(Operation::Create) {
+        return Vec::new();
+    }
+    let twice = repeats::named_twice(names);
+    let is_denied = |name: &Str| {
+        !twice.contains(name) && **name != *METADATA_TOPIC && !access.allows_topic(Operation::Create, name)
+    };
+    let denied =
+        request.topics.extract_if(.., |topic| is_denied(&topic.name)).map(|topic| CreatableTopicResult {
+            name: topic.name,
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            error_message: Some(Str::from_static("Authorization failed.")),
+            ..Default::default()
+        });
+    denied.collect()
+}
+
+/// Removes the configs and the size of a created topic from its result, unless the sender may describe its configs.
+fn hide_configs(access: Access<'_>, topic: &mut CreatableTopicResult) {
+    if topic.error_code == 0 && !access.quiet().allows_topic(Operation::DescribeConfigs, &topic.name) {
+        topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+        (topic.num_partitions, topic.replication_factor, topic.configs) = (-1, -1, Some(Vec::new()));
+    }
 }

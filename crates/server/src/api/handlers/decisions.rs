@@ -16,7 +16,7 @@ use ottla_protocol::api::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
 use ottla_protocol::api::elect_leaders::{
-    ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
+    ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult, TopicPartitions,
 };
 use ottla_protocol::api::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
@@ -29,7 +29,7 @@ use crate::api::context::RequestContext;
 use crate::controller::{ControllerError, ControllerHandle};
 
 /// The error code and message of a request that the controller has not processed.
-type Failure = (i16, Option<Str>);
+pub type Failure = (i16, Option<Str>);
 
 /// Runs a controller request that has a timeout. A negative timeout has already expired, so nothing is changed.
 pub(super) async fn within<R>(
@@ -102,23 +102,26 @@ pub mod elect_leaders {
     ) -> ElectLeadersResponse {
         let requested = request.topic_partitions.clone().unwrap_or_default();
         let decided = within(request.timeout_ms, controller.elect_leaders(request)).await;
-        decided.unwrap_or_else(|(error_code, error_message)| {
-            let failed = |partition_id| PartitionResult {
-                partition_id,
-                error_code,
-                error_message: error_message.clone(),
-            };
-            let results = requested.into_iter().map(|topic| ReplicaElectionResult {
-                topic: topic.topic,
-                partition_result: topic.partitions.into_iter().map(failed).collect(),
-            });
-            let replica_election_results: Vec<_> = results.collect();
-            // Version 0 has no top-level error code. If no partition reports a missing controller either, the code
-            // stays set, so that encoding fails and closes the connection: an empty response would mean success.
-            let must_close =
-                replica_election_results.is_empty() && error_code == ErrorCode::NotController.code();
-            let error_code = if context.api_version == 0 && !must_close { 0 } else { error_code };
-            ElectLeadersResponse { error_code, replica_election_results, ..Default::default() }
-        })
+        decided.unwrap_or_else(|failure| failed(requested, context.api_version, failure))
+    }
+
+    /// Returns the response that fails the request and each of its partitions.
+    pub fn failed(
+        requested: Vec<TopicPartitions>,
+        version: i16,
+        (error_code, error_message): Failure,
+    ) -> ElectLeadersResponse {
+        let failed =
+            |partition_id| PartitionResult { partition_id, error_code, error_message: error_message.clone() };
+        let results = requested.into_iter().map(|topic| ReplicaElectionResult {
+            topic: topic.topic,
+            partition_result: topic.partitions.into_iter().map(failed).collect(),
+        });
+        let replica_election_results: Vec<_> = results.collect();
+        // Version 0 has no top-level error code. If no partition reports a missing controller either, the code
+        // stays set, so that encoding fails and closes the connection: an empty response would mean success.
+        let must_close = replica_election_results.is_empty() && error_code == ErrorCode::NotController.code();
+        let error_code = if version == 0 && !must_close { 0 } else { error_code };
+        ElectLeadersResponse { error_code, replica_election_results, ..Default::default() }
     }
 }

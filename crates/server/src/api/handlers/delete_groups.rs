@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_coordinator::group::Request;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
@@ -24,11 +25,15 @@ pub async fn handle(
     let group_ids = request.groups_names.into_iter().filter(|id| seen.insert(id.clone()));
     let delete = |group_id: Str| async move {
         let request = Request::DeleteGroups(vec![group_id.clone()]);
-        expect_response!(groups::request(broker, context, &group_id, request).await, DeleteGroups, error => {
+        let outcome =
+            groups::request_if_allowed(broker, context, Operation::Delete, &group_id, request).await;
+        expect_response!(outcome, DeleteGroups, error => {
             vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }]
         })
     };
     let mut results: Vec<_> = groups::all(group_ids.map(delete)).await.into_iter().flatten().collect();
+    // Kafka lists the denied groups last.
+    results.sort_by_key(|result| result.error_code == ErrorCode::GroupAuthorizationFailed.code());
     if context.api_version < DELETION_FAILED_VERSION {
         let failed = ErrorCode::GroupDeletionFailed.code();
         for result in results.iter_mut().filter(|result| result.error_code == failed) {

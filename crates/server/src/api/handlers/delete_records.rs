@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
@@ -11,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::repeats;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::PartitionHandle;
@@ -20,7 +22,7 @@ const UP_TO_HIGH_WATERMARK: i64 = -1;
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
@@ -31,8 +33,12 @@ pub async fn handle(
     // Start the deletion on every partition before waiting for any replicas.
     let mut deleted = Vec::new();
     for (name, offsets) in &requested {
+        let authorized = Access::new(broker, context).check(Operation::Delete, ResourceType::Topic, name);
         for &(index, offset) in offsets {
-            deleted.push(delete(broker, name, index, offset).await);
+            deleted.push(match authorized {
+                Ok(()) => delete(broker, name, index, offset).await,
+                Err(error) => Err(error),
+            });
         }
     }
     let mut deleted = deleted.into_iter();

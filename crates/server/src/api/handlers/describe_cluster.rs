@@ -9,7 +9,8 @@ use ottla_protocol::api::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 
-use super::{authorized_operations, leaders};
+use super::leaders;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::roles::Node;
@@ -46,7 +47,7 @@ pub async fn handle(
         cluster_id: Str::from(&*broker.context.cluster_id),
         controller_id: leaders::controller(&image, broker.context.node_id, &context.listener),
         brokers,
-        cluster_authorized_operations: operations(&request),
+        cluster_authorized_operations: operations(Access::new(broker, context), &request),
         ..Default::default()
     }
 }
@@ -58,7 +59,8 @@ pub async fn at_controller(
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let leader = node.controller().leader().borrow().leader.unwrap_or(NodeId::NONE);
-    describe_controllers(&node.image(), node.cluster_id(), leader, context, &request)
+    let access = Access::new(node.broker(), context);
+    describe_controllers(&node.image(), node.cluster_id(), leader, access, context, &request)
 }
 
 /// Lists the controllers; `leader` is the active one.
@@ -66,6 +68,7 @@ fn describe_controllers(
     image: &MetadataImage,
     cluster_id: &str,
     leader: NodeId,
+    access: Access<'_>,
     context: &RequestContext,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
@@ -86,7 +89,7 @@ fn describe_controllers(
         cluster_id: Str::from(cluster_id),
         controller_id: leader.0,
         brokers: controllers.collect(),
-        cluster_authorized_operations: operations(request),
+        cluster_authorized_operations: operations(access, request),
         ..Default::default()
     }
 }
@@ -115,9 +118,9 @@ fn check_type(
     })
 }
 
-fn operations(request: &DescribeClusterRequest) -> i32 {
+fn operations(access: Access<'_>, request: &DescribeClusterRequest) -> i32 {
     match request.include_cluster_authorized_operations {
-        true => authorized_operations::CLUSTER,
+        true => access.cluster_operations(),
         false => OPERATIONS_UNKNOWN,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::invalid_topic_name;
 use ottla_model::{ErrorCode, LeaderEpoch, Uuid};
 use ottla_protocol::api::describe_producers::{
@@ -9,13 +10,14 @@ use ottla_protocol::api::describe_producers::{
 };
 
 use super::repeats::SeenPartitions;
+use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::partition::Served;
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -24,18 +26,21 @@ pub async fn handle(
         if !seen.retain_new(Uuid::ZERO, &topic.name, &mut topic.partition_indexes) {
             continue;
         }
-        let is_valid_name = invalid_topic_name(&topic.name).is_none();
+        let checked = match invalid_topic_name(&topic.name) {
+            Some(_) => Err(ErrorCode::InvalidTopicException),
+            None => Access::new(broker, context).check(Operation::Read, ResourceType::Topic, &topic.name),
+        };
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
-            let described = match is_valid_name {
-                true => describe(broker, &topic.name, index).await,
-                false => Err(ErrorCode::InvalidTopicException),
+            let described = match checked {
+                Ok(()) => describe(broker, &topic.name, index).await,
+                Err(error) => Err(error),
             };
             partitions.push(PartitionResponse {
                 partition_index: index,
                 error_code: described.as_ref().err().copied().unwrap_or(ErrorCode::None).code(),
                 active_producers: described.unwrap_or_default(),
-                ..Default::default()
+                error_message: checked.err().and_then(denial_message),
             });
         }
         topics.push(TopicResponse { name: topic.name, partitions });

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_metadata::{MetadataImage, PartitionRegistration};
 use ottla_model::{ErrorCode, NodeId, Uuid};
 use ottla_protocol::Str;
@@ -11,7 +12,8 @@ use ottla_protocol::api::describe_topic_partitions::{
     DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 
-use super::{authorized_operations, leaders};
+use super::leaders;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::{Broker, internal_topics};
 
@@ -43,7 +45,12 @@ pub async fn handle(
         .min(broker.context.config.topic_defaults.request_partition_size_limit);
     let mut left = limit.max(1) as usize;
     let mut response = DescribeTopicPartitionsResponse::default();
-    for name in names.into_iter().filter(|name| **name >= *from) {
+    let access = Access::new(broker, context);
+    let lookup = if all { access.quiet() } else { access };
+    let mut names = names.into_iter().filter(|name| **name >= *from).collect::<Vec<_>>();
+    let denied: Vec<_> =
+        names.extract_if(.., |name| !lookup.allows_topic(Operation::Describe, name)).collect();
+    for name in names {
         if left == 0 {
             response.next_cursor =
                 Some(DescribeTopicPartitionsResponseCursor { topic_name: name, partition_index: 0 });
@@ -75,12 +82,21 @@ pub async fn handle(
             topic_id: topic.id,
             is_internal: internal_topics::is_internal(&topic.name),
             partitions,
-            topic_authorized_operations: authorized_operations::TOPIC,
+            ..Default::default()
         });
         if response.next_cursor.is_some() {
             break;
         }
     }
+    for topic in &mut response.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        topic.topic_authorized_operations = access.operations(ResourceType::Topic, name);
+    }
+    let denied = denied.into_iter().filter(|_| !all).map(|name| DescribeTopicPartitionsResponseTopic {
+        is_internal: false,
+        ..failed_topic(name, ErrorCode::TopicAuthorizationFailed)
+    });
+    response.topics.extend(denied);
     response
 }
 

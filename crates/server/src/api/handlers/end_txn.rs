@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation::Write;
 use ottla_coordinator::TransactionResult;
 use ottla_coordinator::transaction::{Operation, Producer, Protocol};
 use ottla_protocol::api::end_txn::{EndTxnRequest, EndTxnResponse};
@@ -28,7 +29,8 @@ pub async fn handle(
         result: if request.committed { TransactionResult::Commit } else { TransactionResult::Abort },
         protocol: if context.api_version >= V2_VERSION { Protocol::V2 } else { Protocol::Original },
     };
-    let response = broker.transactions.request(&request.transactional_id, operation).await;
+    let response =
+        transactions::request_if_allowed(broker, context, Write, &request.transactional_id, operation).await;
     let (code, next) = transactions::producer_of(response);
     EndTxnResponse {
         error_code: transactions::code_for(context, FENCED_VERSION, code),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::{FirstBatch, ReadError, ReadLimit};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::api::fetch::{AbortedTransaction, FetchRequest, FetchResponse, PartitionData};
@@ -14,10 +15,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fetch_reads::{
-    Files, TOPIC_ID_VERSION, diverging_epoch, failed, failed_partition, failed_request, response_bytes_max,
-    unknown_partitions_last,
+    Files, TOPIC_ID_VERSION, denied_to_follower, diverging_epoch, failed, failed_partition, failed_request,
+    response_bytes_max, unknown_partitions_last,
 };
 use super::leaders;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::response::Reply;
 use crate::broker::Broker;
@@ -46,12 +48,16 @@ pub async fn handle(
         READ_COMMITTED => ReadLimit::LastStableOffset,
         _ => return failed_request(request, context.api_version, ErrorCode::UnknownServerError),
     };
+    let access = Access::new(broker, context);
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
+        if !access.allows_cluster(Operation::ClusterAction) {
+            return denied_to_follower(request);
+        }
         return super::replica_fetch::handle(broker, context, request).await;
     }
     let rack = std::mem::take(&mut request.rack_id);
     let max_bytes = response_bytes_max(broker, &request);
-    let limits = Limits {
+    let mut limits = Limits {
         max_bytes,
         min_bytes: (request.min_bytes.max(0) as u64).min(max_bytes),
         isolation,
@@ -62,12 +68,16 @@ pub async fn handle(
         },
         // Copy the string, because it outlives the request buffer.
         rack: Some(rack).filter(|rack| reads_in_rack(broker) && !rack.is_empty()).map(|rack| rack.detached()),
+        denied: Vec::new(),
     };
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
     let plan = match broker.fetch_sessions.plan(request, context.api_version, clock::now()) {
         Ok(plan) => plan,
         Err(error) => return failed(error),
     };
+    if access.is_enabled() {
+        limits.denied = denied_targets(broker, access, &plan, &limits);
+    }
     let mut found = Found::read(broker, &plan, &limits).await;
     if !found.is_ready(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
         let deadline = Instant::now() + max_wait;
@@ -101,6 +111,29 @@ pub async fn handle(
     Reply { message: response, files }
 }
 
+/// Returns the position and error of each target that the consumer may not read. The targets include the partitions of
+/// the session that the request does not name.
+fn denied_targets(
+    broker: &Broker,
+    access: Access<'_>,
+    plan: &FetchPlan,
+    limits: &Limits,
+) -> Vec<(usize, ErrorCode)> {
+    let (mut denied, mut position) = (Vec::new(), 0);
+    for same_topic in plan.targets.chunk_by(|a, b| a.topic == b.topic) {
+        let (topic, end) = (&same_topic[0].topic, position + same_topic.len());
+        let authorized = match limits.by_topic_id {
+            true => access.check_topic_id(broker, Operation::Read, topic.id),
+            false => access.check(Operation::Read, ResourceType::Topic, &topic.name),
+        };
+        if let Err(error) = authorized {
+            denied.extend((position..end).map(|position| (position, error)));
+        }
+        position = end;
+    }
+    denied
+}
+
 /// Returns whether consumers are redirected to a replica in their rack.
 fn reads_in_rack(broker: &Broker) -> bool {
     let selector = broker.context.config.replication.selector_class.as_deref();
@@ -115,6 +148,8 @@ struct Limits {
     served: Served,
     /// The consumer's rack, if the consumer may be redirected to a replica in the same rack.
     rack: Option<Str>,
+    /// The positions of the targets that may not be read, in ascending order, with their errors.
+    denied: Vec<(usize, ErrorCode)>,
 }
 
 /// The result of one read pass over the partitions.
@@ -139,8 +174,11 @@ impl Found {
             bytes: 0,
             urgent: false,
         };
-        for target in &plan.targets {
-            let data = lookup(broker, target, limits)
+        let mut denied = limits.denied.iter().peekable();
+        for (position, target) in plan.targets.iter().enumerate() {
+            let data = denied
+                .next_if(|(at, _)| *at == position)
+                .map_or_else(|| lookup(broker, target, limits), |(_, error)| Err(*error))
                 .and_then(|handle| found.read_partition(broker, &handle, target, limits))
                 .unwrap_or_else(|error| {
                     found.urgent = true;

@@ -34,16 +34,31 @@ pub(super) fn failed(error: ErrorCode) -> Reply<FetchResponse> {
 pub(super) fn failed_request(request: FetchRequest, version: i16, error: ErrorCode) -> Reply<FetchResponse> {
     let mut reply = failed(error);
     if version < TOPIC_ID_VERSION {
-        let targets = targets_of(request).into_iter();
-        reply.message.responses =
-            by_topic(targets.map(|it| (it.topic, failed_partition(it.request.partition, error))));
+        reply.message.responses = failed_partitions(request, error);
     }
     reply
 }
 
-/// Moves the partitions that do not exist to the end of a response, where Kafka lists them.
+/// Returns the response to a follower's fetch whose sender lacks CLUSTER_ACTION. It gets no session. An incremental
+/// fetch must start again with all its partitions, so that each can report the error.
+pub(super) fn denied_to_follower(request: FetchRequest) -> Reply<FetchResponse> {
+    if !matches!(request.session_epoch, -1 | 0) {
+        return failed(ErrorCode::FetchSessionIdNotFound);
+    }
+    let responses = failed_partitions(request, ErrorCode::TopicAuthorizationFailed);
+    FetchResponse { responses, ..Default::default() }.into_reply()
+}
+
+fn failed_partitions(request: FetchRequest, error: ErrorCode) -> Vec<FetchableTopicResponse> {
+    by_topic(
+        targets_of(request).into_iter().map(|it| (it.topic, failed_partition(it.request.partition, error))),
+    )
+}
+
+/// Moves the partitions that do not exist or are denied to the end of a response, where Kafka lists them.
 pub(super) fn unknown_partitions_last(topics: Vec<FetchableTopicResponse>) -> Vec<FetchableTopicResponse> {
-    let is_unknown = |data: &PartitionData| data.error_code == ErrorCode::UnknownTopicOrPartition.code();
+    let codes = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::TopicAuthorizationFailed.code()];
+    let is_unknown = |data: &PartitionData| codes.contains(&data.error_code);
     if topics.len() < 2 || !topics.iter().flat_map(|topic| &topic.partitions).any(is_unknown) {
         return topics;
     }
@@ -119,8 +134,11 @@ impl FileSource for LogFile {
 }
 
 pub(super) fn failed_partition(index: i32, error: ErrorCode) -> PartitionData {
-    // Kafka sends an empty list if the partition does not exist, and null for the errors of a read.
-    let is_unknown = matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
+    // Kafka sends an empty list if the partition does not exist or is denied, and null for the errors of a read.
+    let is_unknown = matches!(
+        error,
+        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed
+    );
     PartitionData {
         aborted_transactions: is_unknown.then(Vec::new),
         partition_index: index,

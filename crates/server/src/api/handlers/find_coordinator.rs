@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_coordinator::partition_for;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 
 use super::leaders;
+use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::broker::{Broker, internal_topics};
 
@@ -34,7 +36,7 @@ pub async fn handle(
     let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
     FindCoordinatorResponse {
         error_code: found.error_code,
-        error_message: Some(Str::from_static(message(error))),
+        error_message: denial_message(error).or(Some(Str::from_static(message(error)))),
         node_id: found.node_id,
         host: found.host,
         port: found.port,
@@ -46,12 +48,13 @@ fn find(broker: &Arc<Broker>, context: &RequestContext, key_type: i8, key: Str) 
     let outcome = endpoint(broker, context, key_type, &key);
     let error_code = outcome.as_ref().err().copied().unwrap_or_default().code();
     let (node_id, host, port) = outcome.clone().unwrap_or((-1, Str::EMPTY, -1));
-    // As in Kafka, only an unknown key type gets an error message.
+    // As in Kafka, only the errors that fail the whole request have a message.
     let error_message = match outcome {
-        Err(error) if !(GROUP..=SHARE).contains(&key_type) => message(error),
-        _ => "",
+        Err(error @ ErrorCode::ClusterAuthorizationFailed) => denial_message(error),
+        Err(error) if !(GROUP..=SHARE).contains(&key_type) => Some(Str::from_static(message(error))),
+        _ => Some(Str::EMPTY),
     };
-    Coordinator { key, node_id, host, port, error_code, error_message: Some(Str::from_static(error_message)) }
+    Coordinator { key, node_id, host, port, error_code, error_message }
 }
 
 /// Returns the id, host and port of the broker that leads the partition for `key`.
@@ -64,12 +67,20 @@ fn endpoint(
     key_type: i8,
     key: &str,
 ) -> Result<(i32, Str, i32), ErrorCode> {
-    let topic = match key_type {
-        GROUP => internal_topics::CONSUMER_OFFSETS,
-        TRANSACTION => internal_topics::TRANSACTION_STATE,
-        SHARE if context.api_version >= SHARE_VERSION => internal_topics::SHARE_GROUP_STATE,
+    let (topic, operation, resource_type, name) = match key_type {
+        GROUP => (internal_topics::CONSUMER_OFFSETS, Operation::Describe, ResourceType::Group, key),
+        TRANSACTION => {
+            (internal_topics::TRANSACTION_STATE, Operation::Describe, ResourceType::TransactionalId, key)
+        }
+        SHARE if context.api_version >= SHARE_VERSION => (
+            internal_topics::SHARE_GROUP_STATE,
+            Operation::ClusterAction,
+            ResourceType::Cluster,
+            CLUSTER_NAME,
+        ),
         _ => return Err(ErrorCode::InvalidRequest),
     };
+    Access::new(broker, context).check(operation, resource_type, name)?;
     let image = broker.image();
     let Some(topic) = image.topics.by_name(topic) else {
         if key_type != SHARE {

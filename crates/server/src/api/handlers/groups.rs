@@ -4,11 +4,13 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::ClientContext;
 use ottla_coordinator::group::{Request, Response};
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -31,6 +33,18 @@ pub async fn request(
     request: Request,
 ) -> Result<Response, ErrorCode> {
     broker.groups.request(group_id, client_context(context), request).await
+}
+
+/// As [`request`], if the sender may perform `operation` on the group. Errors: also GROUP_AUTHORIZATION_FAILED.
+pub async fn request_if_allowed(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    operation: Operation,
+    group_id: &str,
+    request: Request,
+) -> Result<Response, ErrorCode> {
+    Access::new(broker, context).check(operation, ResourceType::Group, group_id)?;
+    self::request(broker, context, group_id, request).await
 }
 
 /// Runs coordinator requests concurrently, because each may wait for replication. Returns their outputs in order.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_coordinator::group::Request;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
@@ -17,7 +18,8 @@ pub async fn handle(
 ) -> HeartbeatResponse {
     let group_id = request.group_id.clone();
     let request = Request::Heartbeat(request);
-    expect_response!(groups::request(broker, context, &group_id, request).await, Heartbeat, error => {
+    let outcome = groups::request_if_allowed(broker, context, Operation::Read, &group_id, request).await;
+    expect_response!(outcome, Heartbeat, error => {
         // No session expires while the coordinator is loading, so the member can continue.
         let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
         HeartbeatResponse { error_code: error.code(), ..Default::default() }

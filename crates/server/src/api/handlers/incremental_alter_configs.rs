@@ -4,15 +4,19 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_metadata::configs::{AlterOperation, BrokerTarget};
 use ottla_model::{ConfigResourceType, ErrorCode};
-use ottla_protocol::Str;
 use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 };
+use ottla_protocol::{Listener, Str};
 
+use super::{config_access, repeats};
+use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
+use crate::api::forwarding;
 use crate::broker::Broker;
 use crate::config::dynamic::{apply_change, check_broker_change};
 use crate::config::log_levels;
@@ -27,19 +31,21 @@ pub(super) enum Checked {
     Forward,
     /// The broker has applied or rejected the change.
     Done(Result<(), Rejection>),
+    /// The sender lacks the right on the cluster that a change to the broker itself needs.
+    Denied,
 }
 
 /// A resource type and name.
-type ResourceKey = (i8, Str);
+pub(super) type ResourceKey = (i8, Str);
 /// The error code and message of one resource in the response.
-type ResourceResult = (i16, Option<Str>);
+pub(super) type ResourceResult = (i16, Option<Str>);
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    process(broker, request, check).await
+    process(broker, context, Listener::Broker, request, check).await
 }
 
 /// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
@@ -48,15 +54,20 @@ pub mod at_controller {
 
     pub async fn handle(
         broker: &Arc<Broker>,
-        _: &RequestContext,
+        context: &RequestContext,
         mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
         // A Kafka controller is more lenient than a broker: loggers and keys may be repeated, and setting null deletes.
         let is_logger =
             |it: &mut AlterConfigsResource| it.resource_type == ConfigResourceType::BrokerLogger as i8;
         let of_logger = |resource: AlterConfigsResource| {
-            let (error_code, error_message) =
-                code_and_message(alter_loggers(broker, &resource, request.validate_only));
+            // Unlike a broker, a controller requires CLUSTER_ACTION for this.
+            let (error_code, error_message) = match Access::new(broker, context)
+                .allows_cluster(Operation::ClusterAction)
+            {
+                true => code_and_message(alter_loggers(broker, context, &resource, request.validate_only)),
+                false => denial(ErrorCode::ClusterAuthorizationFailed),
+            };
             let AlterConfigsResource { resource_type, resource_name, .. } = resource;
             AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
         };
@@ -69,9 +80,10 @@ pub mod at_controller {
                 }
             }
         }
-        let check =
-            |_: &Broker, resource: &AlterConfigsResource, _| check_type_at_controller(resource.resource_type);
-        let mut response = process(broker, request, check).await;
+        let check = |_: &Broker, _: &RequestContext, resource: &AlterConfigsResource, _| {
+            check_type_at_controller(resource.resource_type)
+        };
+        let mut response = process(broker, context, Listener::Controller, request, check).await;
         let mut seen = HashSet::new();
         response.responses.retain(|result| seen.insert((result.resource_type, result.resource_name.clone())));
         response.responses.extend(of_loggers);
@@ -100,25 +112,83 @@ pub(super) fn check_type_at_controller(resource_type: i8) -> Checked {
 
 async fn process(
     broker: &Arc<Broker>,
+    context: &RequestContext,
+    listener: Listener,
     request: IncrementalAlterConfigsRequest,
-    check: impl Fn(&Broker, &AlterConfigsResource, bool) -> Checked,
+    check: impl Fn(&Broker, &RequestContext, &AlterConfigsResource, bool) -> Checked,
 ) -> IncrementalAlterConfigsResponse {
     let IncrementalAlterConfigsRequest { resources, validate_only } = request;
-    let decide = |resources| async move {
-        let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        let response = broker.context.controller.incremental_alter_configs(request).await?;
-        let key_and_result = |result: AlterConfigsResourceResponse| {
-            ((result.resource_type, result.resource_name), (result.error_code, result.error_message))
-        };
-        Ok(response.responses.into_iter().map(key_and_result).collect())
+    let decide = |resources| {
+        decide(broker, context, listener, IncrementalAlterConfigsRequest { resources, validate_only })
     };
-    let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
-    let results = alter(resources, key, |resource| check(broker, resource, validate_only), decide).await;
+    let results =
+        alter(resources, key, |resource| check(broker, context, resource, validate_only), decide).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
     let responses = results.into_iter().map(response).collect();
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
+}
+
+fn key(resource: &AlterConfigsResource) -> ResourceKey {
+    (resource.resource_type, resource.resource_name.clone())
+}
+
+/// Has the active controller apply the changes that the sender may make, and returns the result of each resource.
+async fn decide(
+    broker: &Broker,
+    context: &RequestContext,
+    listener: Listener,
+    mut request: IncrementalAlterConfigsRequest,
+) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
+    let results_of = |response: IncrementalAlterConfigsResponse| {
+        let results = response.responses.into_iter();
+        results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
+    };
+    if listener == Listener::Broker
+        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
+    {
+        return Ok(results_of(response).collect());
+    }
+    let mut results = remove_unauthorized(Access::new(broker, context), &mut request.resources, key);
+    if !request.resources.is_empty() {
+        results
+            .extend(results_of(broker.context.controller.incremental_alter_configs(request.clone()).await?));
+    }
+    let is_applied =
+        |it: &&AlterConfigsResource| !request.validate_only && matches!(results.get(&key(it)), Some((0, _)));
+    request.resources.iter().filter(is_applied).for_each(|resource| audit_changes(context, resource));
+    Ok(results)
+}
+
+fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
+    for config in &resource.configs {
+        let (resource, change) =
+            ((resource.resource_type, &*resource.resource_name), (&*config.name, config.value.as_deref()));
+        config_access::audit_change(context, resource, config.config_operation, change);
+    }
+}
+
+/// Removes the resources whose configs the sender may not alter, and returns their results.
+pub(super) fn remove_unauthorized<R>(
+    access: Access<'_>,
+    resources: &mut Vec<R>,
+    key: impl Fn(&R) -> ResourceKey,
+) -> HashMap<ResourceKey, ResourceResult> {
+    let mut denied = HashMap::new();
+    resources.retain(|resource| {
+        let (kind, name) = key(resource);
+        let Err(error) = config_access::check(access, Operation::AlterConfigs, kind, &name) else {
+            return true;
+        };
+        denied.insert((kind, name), denial(error));
+        false
+    });
+    denied
+}
+
+fn denial(error: ErrorCode) -> ResourceResult {
+    (error.code(), denial_message(error))
 }
 
 /// Validates every resource locally, sends those that pass to the controller, and merges the results in request order.
@@ -132,7 +202,7 @@ where
     F: Future<Output = Result<HashMap<ResourceKey, ResourceResult>, ControllerError>>,
 {
     let keys: Vec<ResourceKey> = resources.iter().map(key).collect();
-    let twice = named_twice(&keys);
+    let twice = repeats::named_twice(&keys);
     let check = |(resource, key)| match twice.contains(key) {
         true => Checked::Done(Err(duplicate_resource_error())),
         false => check(resource),
@@ -148,6 +218,7 @@ where
         // Apache Kafka's controllers return the results in any order.
         let outcome = match (checked, &decided) {
             (Checked::Done(result), _) => code_and_message(result),
+            (Checked::Denied, _) => (ErrorCode::ClusterAuthorizationFailed.code(), None),
             (Checked::Forward, Ok(decided)) => decided.get(&key).cloned().unwrap_or_else(|| {
                 code_and_message(Err((
                     ErrorCode::UnknownServerError,
@@ -172,11 +243,6 @@ fn code_and_message(result: Result<(), Rejection>) -> ResourceResult {
     }
 }
 
-fn named_twice<K: Clone + Eq + std::hash::Hash>(keys: &[K]) -> HashSet<K> {
-    let mut seen = HashSet::new();
-    keys.iter().filter(|key| !seen.insert(*key)).cloned().collect()
-}
-
 /// Rejects duplicate keys, and null where a value is required.
 pub(super) fn check_keys<'a>(
     entries: impl Iterator<Item = (&'a Str, bool)>,
@@ -198,7 +264,12 @@ pub(super) fn check_keys<'a>(
     }
 }
 
-fn check(broker: &Broker, resource: &AlterConfigsResource, validate_only: bool) -> Checked {
+fn check(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
+) -> Checked {
     let is_null =
         |c: &AlterableConfig| c.value.is_none() && c.config_operation != AlterOperation::Delete as i8;
     let entries = resource.configs.iter().map(|config| (&config.name, is_null(config)));
@@ -206,8 +277,13 @@ fn check(broker: &Broker, resource: &AlterConfigsResource, validate_only: bool) 
         return Checked::Done(Err(rejection));
     }
     match ConfigResourceType::from_number(resource.resource_type) {
+        Some(ConfigResourceType::Broker | ConfigResourceType::BrokerLogger)
+            if !Access::new(broker, context).allows_cluster(Operation::AlterConfigs) =>
+        {
+            Checked::Denied
+        }
         Some(ConfigResourceType::BrokerLogger) => {
-            Checked::Done(alter_loggers(broker, resource, validate_only))
+            Checked::Done(alter_loggers(broker, context, resource, validate_only))
         }
         Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
             Ok(()) => Checked::Forward,
@@ -263,6 +339,7 @@ pub(super) fn target(broker: &Broker, name: &str) -> Result<BrokerTarget, Reject
 
 fn alter_loggers(
     broker: &Broker,
+    context: &RequestContext,
     resource: &AlterConfigsResource,
     validate_only: bool,
 ) -> Result<(), Rejection> {
@@ -301,6 +378,8 @@ fn alter_loggers(
         }
     }
     if !validate_only {
+        // Log first, because the change may turn the audit log off.
+        audit_changes(context, resource);
         changes.into_iter().for_each(|(name, level)| log_levels::set(name, level));
     }
     Ok(())

@@ -288,6 +288,7 @@ mod tests {
             peer: "127.0.0.1:1".parse().unwrap(),
             principal: crate::api::context::anonymous(),
             listener: "EXTERNAL".into(),
+            security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
             more_received: None,
         };

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_coordinator::group::Request;
 use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 
@@ -23,7 +24,7 @@ pub async fn handle(
     }
     let group_id = request.group_id.clone();
     let request = Request::LeaveGroup(request);
-    let outcome = groups::request(broker, context, &group_id, request).await;
+    let outcome = groups::request_if_allowed(broker, context, Operation::Read, &group_id, request).await;
     let mut response = expect_response!(outcome, LeaveGroup, error => {
         LeaveGroupResponse { error_code: error.code(), ..Default::default() }
     });

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_coordinator::group::{Request, Response};
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 use super::groups;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -23,6 +25,10 @@ pub async fn handle(
                 if let Response::ListGroups(groups) = listed {
                     response.groups.extend(groups);
                 }
+            }
+            let access = Access::new(broker, context).quiet();
+            if !access.allows_cluster(Operation::Describe) {
+                response.groups.retain(|group| access.allows_group(Operation::Describe, &group.group_id));
             }
             response
         }

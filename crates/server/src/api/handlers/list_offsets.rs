@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::{LogView, ReadLimit};
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::api::list_offsets::{
@@ -11,6 +12,7 @@ use ottla_protocol::api::list_offsets::{
 };
 
 use super::{leaders, repeats};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::limits;
 use crate::api::response::OverLimit;
@@ -56,10 +58,11 @@ pub async fn handle(
     let requested = request.topics.into_iter().map(|topic| {
         (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, Ok(entry))))
     });
-    let (mut topics, mut search_time) = (Vec::new(), Duration::ZERO);
+    let (mut topics, mut denied, mut search_time) = (Vec::new(), Vec::new(), Duration::ZERO);
     for (name, entries) in repeats::merge(requested, |entry, _| *entry = Err(ErrorCode::InvalidRequest)) {
+        let authorized = Access::new(broker, context).check(Operation::Describe, ResourceType::Topic, &name);
         let partitions = entries.into_iter().map(|(partition_index, entry)| {
-            let found = limit.and_then(|limit| {
+            let found = authorized.and(limit).and_then(|limit| {
                 list(broker, context.api_version, &name, &entry?, (limit, served), &mut search_time)
             });
             let (timestamp, offset, epoch) = found.unwrap_or(NOTHING);
@@ -72,8 +75,10 @@ pub async fn handle(
             }
         });
         let partitions = partitions.collect();
-        topics.push(ListOffsetsTopicResponse { name, partitions });
+        let results = if authorized.is_ok() { &mut topics } else { &mut denied };
+        results.push(ListOffsetsTopicResponse { name, partitions });
     }
+    topics.append(&mut denied);
     if search_time >= SEARCH_TIME_MAX {
         limits::warn_of(context, &OverLimit::SearchTime { limit: SEARCH_TIME_MAX });
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation::Describe;
 use ottla_coordinator::ClientContext;
 use ottla_coordinator::transaction::{ListFilter, Operation, Reply, Request, TransactionState};
 use ottla_model::ErrorCode;
@@ -11,6 +12,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use regex::{Regex, RegexBuilder};
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -21,16 +23,17 @@ const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let listed = list(broker, request).await;
+    let listed = list(broker, Access::new(broker, context).quiet(), request).await;
     listed.unwrap_or_else(|error| ListTransactionsResponse { error_code: error.code(), ..Default::default() })
 }
 
 /// Errors: COORDINATOR_LOAD_IN_PROGRESS, INVALID_REGULAR_EXPRESSION.
 async fn list(
     broker: &Broker,
+    access: Access<'_>,
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
     let mut names: BTreeSet<Str> = request.state_filters.into_iter().collect();
@@ -51,6 +54,7 @@ async fn list(
     let mut transaction_states = Vec::new();
     for response in responses {
         if let Reply::Listed(mut listed) = response? {
+            listed.retain(|it| access.allows_transactional_id(Describe, &it.transactional_id));
             listed.retain(|it| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&it.transactional_id)));
             transaction_states.append(&mut listed);
         }

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::invalid_topic_name;
 use ottla_metadata::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, NodeId, Uuid};
@@ -12,8 +13,10 @@ use ottla_protocol::api::metadata::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use super::{authorized_operations, leaders};
+use super::leaders;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::forwarding;
 use crate::broker::{Broker, internal_topics};
 
 /// The last version that omits replicas on unavailable brokers.
@@ -24,6 +27,9 @@ const LISTENER_NOT_FOUND_VERSION: i16 = 6;
 const ERROR_CODE_VERSION: i16 = 13;
 /// The versions whose request has a topic id field but must identify topics by name.
 const IDS_NOT_ALLOWED_VERSIONS: std::ops::RangeInclusive<i16> = 10..=11;
+/// The version of the CreateTopics requests that this broker forwards.
+const CREATE_TOPICS_VERSION: i16 = 7;
+const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 pub async fn handle(
     broker: &Arc<Broker>,
@@ -31,14 +37,14 @@ pub async fn handle(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let version = context.api_version;
-    let image = broker.image();
+    let (image, access) = (broker.image(), Access::new(broker, context));
     let mut response = MetadataResponse {
         cluster_id: Some(Str::from(broker.context.cluster_id.as_ref())),
         controller_id: leaders::controller(&image, broker.context.node_id, &context.listener),
         ..Default::default()
     };
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = authorized_operations::CLUSTER;
+        response.cluster_authorized_operations = access.cluster_operations();
     }
     let mut wanted = match request.topics {
         // Version 0 has no null list: an empty list requests all topics.
@@ -75,10 +81,12 @@ pub async fn handle(
         image: &image,
         listener: &context.listener,
         version,
-        with_operations: request.include_topic_authorized_operations,
+        operations_of: request.include_topic_authorized_operations.then_some(access),
     };
     let Some(wanted) = wanted else {
-        response.topics = image.topics.iter().map(|topic| describe.topic(topic)).collect();
+        let visible =
+            image.topics.iter().filter(|topic| access.quiet().allows_topic(Operation::Describe, &topic.name));
+        response.topics = visible.map(|topic| describe.topic(topic)).collect();
         return response;
     };
     let auto_create = request.allow_auto_topic_creation && broker.context.config.topic_defaults.auto_create;
@@ -87,32 +95,54 @@ pub async fn handle(
     let key = |topic: &MetadataRequestTopic| {
         (topic.topic_id, topic.name.clone().filter(|_| topic.topic_id.is_zero()))
     };
+    let may_create = |name: &str| {
+        access.quiet().allows_cluster(Operation::Create) || access.allows_topic(Operation::Create, name)
+    };
     for topic in wanted.into_iter().filter(|topic| seen.insert(key(topic))) {
         response.topics.push(match (topic.topic_id, topic.name) {
+            // The response must not reveal whether the topic exists, or its id.
+            (Uuid::ZERO, Some(name)) if !access.allows_topic(Operation::Describe, &name) => {
+                MetadataResponseTopic { is_internal: false, ..failed_name(name, DENIED) }
+            }
             (Uuid::ZERO, Some(name)) => match image.topics.by_name(&name) {
                 Some(known) => describe.topic(known),
+                None if auto_create && !may_create(&name) => failed_name(name, DENIED),
                 None if invalid_topic_name(&name).is_some() => {
-                    failed_name(name, ErrorCode::InvalidTopicException)
+                    describe.missing(name, ErrorCode::InvalidTopicException)
                 }
                 None => {
                     missing.push(name.clone());
-                    failed_name(name, ErrorCode::UnknownTopicOrPartition)
+                    describe.missing(name, ErrorCode::UnknownTopicOrPartition)
                 }
             },
             (id, _) => match image.topics.by_id(id) {
-                Some(known) => describe.topic(known),
-                None => MetadataResponseTopic {
-                    error_code: ErrorCode::UnknownTopicId.code(),
+                Some(known) if access.allows_topic(Operation::Describe, &known.name) => describe.topic(known),
+                known => MetadataResponseTopic {
+                    error_code: if known.is_some() { DENIED } else { ErrorCode::UnknownTopicId }.code(),
+                    name: None,
                     topic_id: id,
                     ..Default::default()
                 },
             },
         });
     }
+    // Kafka lists the denied topics last.
+    response.topics.sort_by_key(|topic| topic.error_code == DENIED.code());
     if auto_create && !missing.is_empty() {
-        broker.auto_topics.create_in_background(missing);
+        create_for_client(broker, context, missing);
     }
     response
+}
+
+/// Starts to create topics that the client may create. A remote controller checks the client's rights again.
+fn create_for_client(broker: &Arc<Broker>, context: &RequestContext, names: Vec<Str>) {
+    let (owned, context) = (Arc::clone(broker), context.clone());
+    broker.auto_topics.create_through(names, |request| async move {
+        match forwarding::send(&owned, &context, &request, CREATE_TOPICS_VERSION).await? {
+            Some(response) => Ok(response),
+            None => owned.context.controller.create_topics(request).await,
+        }
+    });
 }
 
 /// Returns the response to an invalid request, which says nothing about the cluster.
@@ -147,12 +177,13 @@ struct Describe<'a> {
     image: &'a MetadataImage,
     listener: &'a str,
     version: i16,
-    with_operations: bool,
+    /// The sender's rights, if the request includes authorized operations.
+    operations_of: Option<Access<'a>>,
 }
 
 impl Describe<'_> {
     fn topic(&self, topic: &TopicImage) -> MetadataResponseTopic {
-        let mut described = MetadataResponseTopic {
+        let described = MetadataResponseTopic {
             error_code: ErrorCode::None.code(),
             name: Some(Str::from(topic.name.as_ref())),
             topic_id: topic.id,
@@ -164,10 +195,18 @@ impl Describe<'_> {
                 .collect(),
             ..Default::default()
         };
-        if self.with_operations {
-            described.topic_authorized_operations = authorized_operations::TOPIC;
+        self.with_operations(described)
+    }
+
+    fn missing(&self, name: Str, error: ErrorCode) -> MetadataResponseTopic {
+        self.with_operations(failed_name(name, error))
+    }
+
+    fn with_operations(&self, mut topic: MetadataResponseTopic) -> MetadataResponseTopic {
+        if let (Some(access), Some(name)) = (self.operations_of, &topic.name) {
+            topic.topic_authorized_operations = access.operations(ResourceType::Topic, name);
         }
-        described
+        topic
     }
 
     fn partition(&self, index: i32, partition: &PartitionRegistration) -> MetadataResponsePartition {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{Request, Response};
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
@@ -11,6 +12,7 @@ use ottla_protocol::api::offset_commit::{
 };
 
 use super::groups::{self, expect_response};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -26,7 +28,14 @@ pub async fn handle(
         let group_id = request.group_id.clone();
         groups::request(broker, context, &group_id, Request::OffsetCommit(request)).await
     };
-    commit(broker, TopicsBy::of(context.api_version, TOPIC_ID_VERSION), request, send).await
+    commit(
+        broker,
+        Access::new(broker, context),
+        TopicsBy::of(context.api_version, TOPIC_ID_VERSION),
+        request,
+        send,
+    )
+    .await
 }
 
 /// How a request identifies topics.
@@ -42,15 +51,19 @@ impl TopicsBy {
     }
 }
 
-/// Rejects the unknown partitions of a request, and passes the others to the group coordinator with `send`.
+/// Rejects the unauthorized and unknown partitions of a request, and passes the others to the group coordinator with `send`.
 pub(super) async fn commit<F: Future<Output = Result<Response, ErrorCode>>>(
     broker: &Broker,
+    access: Access<'_>,
     topics_by: TopicsBy,
     mut request: OffsetCommitRequest,
     send: impl FnOnce(OffsetCommitRequest) -> F,
 ) -> OffsetCommitResponse {
+    if let Err(error) = access.check(Operation::Read, ResourceType::Group, &request.group_id) {
+        return failed(request, error);
+    }
     let requested: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    let mut response = reject_unknown_topics(broker, topics_by, &mut request);
+    let mut response = reject_topics(broker, access, topics_by, &mut request);
     if request.topics.is_empty() {
         merge_topics(&mut response);
         return response;
@@ -77,6 +90,22 @@ pub(super) async fn commit<F: Future<Output = Result<Response, ErrorCode>>>(
     response
 }
 
+/// Returns the response that fails every partition.
+pub(super) fn failed(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| OffsetCommitResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: error.code(),
+        });
+        OffsetCommitResponseTopic {
+            name: topic.name,
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+        }
+    });
+    OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
 /// Merges the response entries of a topic that the request names more than once. Kafka does this only if the broker
 /// itself rejects a partition. Otherwise it returns the coordinator's response unchanged.
 fn merge_topics(response: &mut OffsetCommitResponse) {
@@ -95,10 +124,11 @@ fn merge_topics(response: &mut OffsetCommitResponse) {
     response.topics = merged;
 }
 
-/// Removes unknown topics and partitions from the request, and fills in the names and ids of the other topics. Returns
-/// a response for the whole original request, in which only the removed partitions have errors.
-fn reject_unknown_topics(
+/// Removes unauthorized and unknown topics and partitions from the request, and fills in the names and ids of the other
+/// topics. Returns a response for the whole original request, in which only the removed partitions have errors.
+fn reject_topics(
     broker: &Broker,
+    access: Access<'_>,
     topics_by: TopicsBy,
     request: &mut OffsetCommitRequest,
 ) -> OffsetCommitResponse {
@@ -110,10 +140,11 @@ fn reject_unknown_topics(
         } else {
             image.topics.by_name(&topic.name)
         };
-        let missing = match known {
-            Some(_) => ErrorCode::UnknownTopicOrPartition,
-            None if topics_by == TopicsBy::Id => ErrorCode::UnknownTopicId,
-            None => ErrorCode::UnknownTopicOrPartition,
+        let name = known.map_or(&*topic.name, |known| &*known.name);
+        let (known, missing) = match known {
+            None if topics_by == TopicsBy::Id => (None, ErrorCode::UnknownTopicId),
+            _ if !access.allows_topic(Operation::Read, name) => (None, ErrorCode::TopicAuthorizationFailed),
+            known => (known, ErrorCode::UnknownTopicOrPartition),
         };
         let exists = |partition: i32| known.is_some_and(|topic| topic.partitions.contains_key(&partition));
         let partitions = topic.partitions.iter().map(|partition| OffsetCommitResponsePartition {

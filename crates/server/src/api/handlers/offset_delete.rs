@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::Request;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
@@ -11,6 +12,7 @@ use ottla_protocol::api::offset_delete::{
 };
 
 use super::groups::{self, expect_response};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -19,7 +21,11 @@ pub async fn handle(
     context: &RequestContext,
     mut request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
-    let unknown = reject_unknown_topics(broker, &mut request);
+    let access = Access::new(broker, context);
+    if let Err(error) = access.check(Operation::Delete, ResourceType::Group, &request.group_id) {
+        return OffsetDeleteResponse { error_code: error.code(), ..Default::default() };
+    }
+    let rejected = reject_topics(broker, access, &mut request);
     let group_id = request.group_id.clone();
     let request = Request::OffsetDelete(request);
     let outcome = groups::request(broker, context, &group_id, request).await;
@@ -33,7 +39,7 @@ pub async fn handle(
             .enumerate()
             .map(|(position, topic)| (topic.name.clone(), position))
             .collect();
-        for topic in unknown {
+        for topic in rejected {
             let position = *positions.entry(topic.name.clone()).or_insert(response.topics.len());
             match response.topics.get_mut(position) {
                 Some(known) => known.partitions.extend(topic.partitions),
@@ -44,30 +50,34 @@ pub async fn handle(
     response
 }
 
-/// Removes unknown topics and partitions from the request, and returns their error results.
-fn reject_unknown_topics(
+/// Removes unauthorized and unknown topics and partitions from the request, and returns their error results.
+fn reject_topics(
     broker: &Broker,
+    access: Access<'_>,
     request: &mut OffsetDeleteRequest,
 ) -> Vec<OffsetDeleteResponseTopic> {
     let image = broker.image();
-    let mut unknown = Vec::new();
+    let mut rejected = Vec::new();
     for topic in &mut request.topics {
-        let known = image.topics.by_name(&topic.name);
+        let (known, error) = match access.check(Operation::Read, ResourceType::Topic, &topic.name) {
+            Ok(()) => (image.topics.by_name(&topic.name), ErrorCode::UnknownTopicOrPartition),
+            Err(error) => (None, error),
+        };
         let mut partitions = Vec::new();
         topic.partitions.retain(|partition| {
             let exists = known.is_some_and(|topic| topic.partitions.contains_key(&partition.partition_index));
             if !exists {
                 partitions.push(OffsetDeleteResponsePartition {
                     partition_index: partition.partition_index,
-                    error_code: ErrorCode::UnknownTopicOrPartition.code(),
+                    error_code: error.code(),
                 });
             }
             exists
         });
         if !partitions.is_empty() {
-            unknown.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
+            rejected.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
         }
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
-    unknown
+    rejected
 }

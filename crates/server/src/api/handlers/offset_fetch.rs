@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::Request;
 use ottla_metadata::MetadataImage;
 use ottla_model::ErrorCode;
@@ -15,6 +16,7 @@ use ottla_protocol::api::offset_fetch::{
 
 use super::groups::{self, expect_response};
 use super::repeats::SeenPartitions;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -89,21 +91,29 @@ async fn fetch(
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let by_id = context.api_version >= TOPIC_ID_VERSION;
-    let unknown = if by_id { name_topics(&broker.image(), &mut group) } else { Vec::new() };
-    if !by_id {
-        // Pass the topic ids, so that the offsets of a deleted topic do not apply to a new topic with the same name.
-        let image = broker.image();
-        for topic in group.topics.iter_mut().flatten() {
-            topic.topic_id = image.topics.id(&topic.name).unwrap_or_default();
-        }
+    let access = Access::new(broker, context);
+    if let Err(error) = access.check(Operation::Describe, ResourceType::Group, &group.group_id) {
+        return OffsetFetchResponseGroup {
+            group_id: group.group_id,
+            error_code: error.code(),
+            ..Default::default()
+        };
     }
+    let rejected = resolve_topics(&broker.image(), access, context.api_version, &mut group);
+    let lists_all = group.topics.is_none();
     let group_id = group.group_id.clone();
     let request = Request::OffsetFetch { group, require_stable };
     let outcome = groups::request(broker, context, &group_id, request).await;
     let mut response = expect_response!(outcome, OffsetFetch, error => {
         OffsetFetchResponseGroup { group_id, error_code: error.code(), ..Default::default() }
     });
-    if by_id && response.error_code == 0 {
+    if response.error_code != 0 {
+        return response;
+    }
+    if lists_all {
+        response.topics.retain(|topic| access.quiet().allows_topic(Operation::Describe, &topic.name));
+    }
+    if by_id {
         let image = broker.image();
         // A fetch of all of a group's offsets may include deleted topics. Omit them, because they have no id.
         response.topics.retain_mut(|topic| {
@@ -112,31 +122,43 @@ async fn fetch(
             }
             !topic.topic_id.is_zero()
         });
-        response.topics.extend(unknown);
     }
+    response.topics.extend(rejected);
     response
 }
 
-/// Fills in the topic names. Removes topics with unknown ids from `group`, and returns their error results.
-fn name_topics(image: &MetadataImage, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
-    let mut unknown = Vec::new();
-    let Some(topics) = &mut group.topics else { return unknown };
-    topics.retain_mut(|topic| match image.topics.by_id(topic.topic_id) {
-        Some(known) => {
+/// Fills in the names or ids of topics. Removes unauthorized topics and unknown ids, and returns their error results.
+fn resolve_topics(
+    image: &MetadataImage,
+    access: Access<'_>,
+    version: i16,
+    group: &mut OffsetFetchRequestGroup,
+) -> Vec<OffsetFetchResponseTopics> {
+    let resolve = |topic: &mut OffsetFetchRequestTopics| {
+        if version >= TOPIC_ID_VERSION {
+            let known = image.topics.by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+            access.check(Operation::Describe, ResourceType::Topic, &known.name)?;
             topic.name = Str::from(known.name.as_ref());
-            true
+        } else {
+            access.check(Operation::Describe, ResourceType::Topic, &topic.name)?;
+            // Pass the id, so that the offsets of a deleted topic do not apply to a new topic with the same name.
+            topic.topic_id = image.topics.id(&topic.name).unwrap_or_default();
         }
-        None => {
-            let error = ErrorCode::UnknownTopicId.code();
-            unknown.push(OffsetFetchResponseTopics {
-                topic_id: topic.topic_id,
-                partitions: topic.partition_indexes.iter().map(|index| failed(*index, error)).collect(),
-                ..Default::default()
-            });
-            false
-        }
+        Ok::<(), ErrorCode>(())
+    };
+    let mut rejected = Vec::new();
+    let Some(topics) = &mut group.topics else { return rejected };
+    topics.retain_mut(|topic| {
+        let Err(error) = resolve(topic) else { return true };
+        let partitions = topic.partition_indexes.iter().map(|index| failed(*index, error.code())).collect();
+        rejected.push(OffsetFetchResponseTopics {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions,
+        });
+        false
     });
-    unknown
+    rejected
 }
 
 fn failed(partition_index: i32, error_code: i16) -> OffsetFetchResponsePartitions {

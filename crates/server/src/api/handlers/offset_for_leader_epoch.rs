@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition,
@@ -10,35 +11,37 @@ use ottla_protocol::api::offset_for_leader_epoch::{
 };
 
 use super::leaders;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let topics = request
-        .topics
-        .into_iter()
-        .map(|topic| OffsetForLeaderTopicResult {
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| {
-                    let found = end_offset(broker, &topic.topic, partition);
-                    let (epoch, end) = found.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
-                    EpochEndOffset {
-                        error_code: found.err().unwrap_or(ErrorCode::None).code(),
-                        partition: partition.partition,
-                        leader_epoch: epoch.0,
-                        end_offset: end.0,
-                    }
-                })
-                .collect(),
-            topic: topic.topic,
-        })
-        .collect();
+    let access = Access::new(broker, context);
+    let is_from_broker = access.quiet().allows_cluster(Operation::ClusterAction);
+    let (mut topics, mut denied) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    for topic in request.topics {
+        let authorized = match is_from_broker {
+            true => Ok(()),
+            false => access.check(Operation::Describe, ResourceType::Topic, &topic.topic),
+        };
+        let partitions = topic.partitions.iter().map(|partition| {
+            let found = authorized.and_then(|()| end_offset(broker, &topic.topic, partition));
+            let (epoch, end) = found.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
+            EpochEndOffset {
+                error_code: found.err().unwrap_or(ErrorCode::None).code(),
+                partition: partition.partition,
+                leader_epoch: epoch.0,
+                end_offset: end.0,
+            }
+        });
+        let results = if authorized.is_ok() { &mut topics } else { &mut denied };
+        results.push(OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: topic.topic });
+    }
+    topics.append(&mut denied);
     OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 

@@ -11,6 +11,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_model::{ErrorCode, Millis, Offset, Uuid};
 use ottla_protocol::api::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -20,6 +21,7 @@ use ottla_record::{BatchHeader, validate};
 use tokio::sync::Notify;
 
 use super::{leaders, repeats};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
@@ -88,7 +90,7 @@ pub fn start(
     let broker = Arc::clone(broker);
     let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
-    let (transaction, request_error) = match transaction_of(&broker, &request, context.api_version) {
+    let (transaction, request_error) = match transaction_of(&broker, &context, &request) {
         Ok(transaction) => (transaction, None),
         Err(outcome) => (None, Some(outcome)),
     };
@@ -109,6 +111,8 @@ pub fn start(
     };
     let mut index = 0;
     for (at, topic) in request.topic_data.into_iter().enumerate() {
+        let error =
+            request_error.clone().or_else(|| pending.authorize(&topic).err().map(AppendOutcome::failed));
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         // Copy the name: a slice would retain the request buffer until the last replica has the records.
         pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
@@ -118,7 +122,7 @@ pub fn start(
                 _ => Bytes::new(),
             };
             let entry = Unvalidated { topic: at, partition: data.index, records, index };
-            if let Some(outcome) = &request_error {
+            if let Some(outcome) = &error {
                 pending.ticket.complete(index, outcome.clone());
             } else if pending.has_deferred() || (index > 0 && clock::steady() - began > INLINE_MS) {
                 pending.deferred.push(entry);
@@ -165,8 +169,8 @@ fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
 /// An error fails every partition, because Kafka checks the first batch of each before it does anything else.
 fn transaction_of(
     broker: &Broker,
+    context: &RequestContext,
     request: &ProduceRequest,
-    version: i16,
 ) -> Result<Option<TransactionalRequest>, AppendOutcome> {
     let (mut is_transactional, mut producer, mut has_other_producer) = (false, None, false);
     for data in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
@@ -183,7 +187,8 @@ fn transaction_of(
     if !is_transactional {
         return Ok(None);
     }
-    let Some(transactional_id) = &request.transactional_id else {
+    let is_allowed = |id: &&Str| Access::new(broker, context).allows_transactional_id(Operation::Write, id);
+    let Some(transactional_id) = request.transactional_id.as_ref().filter(is_allowed) else {
         return Err(AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed));
     };
     if has_other_producer {
@@ -195,12 +200,21 @@ fn transaction_of(
     Ok(Some(TransactionalRequest {
         // Copy the id: a slice would retain the request buffer until the last replica has the records.
         transactional_id: transactional_id.detached(),
-        mode: VerificationMode::of(version, ABORTABLE_VERSION),
+        mode: VerificationMode::of(context.api_version, ABORTABLE_VERSION),
         verifier: Arc::downgrade(&broker.verifier) as _,
     }))
 }
 
 impl PendingProduce {
+    /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
+    fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
+        let access = Access::new(&self.broker, &self.context);
+        match self.context.api_version {
+            TOPIC_ID_VERSION.. => access.check_topic_id(&self.broker, Operation::Write, topic.topic_id),
+            _ => access.check(Operation::Write, ResourceType::Topic, &topic.name),
+        }
+    }
+
     /// Queues, fails or defers the batch of one partition.
     fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
         let mut is_deferred = false;

@@ -49,6 +49,12 @@ pub fn keep_last<T>(known: &mut T, later: T) {
     *known = later;
 }
 
+/// Returns the keys that occur more than once.
+pub fn named_twice<'a, K: Clone + Eq + Hash + 'a>(keys: impl IntoIterator<Item = &'a K>) -> HashSet<K> {
+    let mut seen = HashSet::new();
+    keys.into_iter().filter(|key| !seen.insert(*key)).cloned().collect()
+}
+
 /// The partitions that earlier entries of a request have named.
 #[derive(Default)]
 pub struct SeenPartitions(HashMap<(Uuid, Str), HashSet<i32>>);

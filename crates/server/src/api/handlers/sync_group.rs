@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
 use ottla_coordinator::group::Request;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
@@ -25,7 +26,8 @@ pub async fn handle(
     }
     let group_id = request.group_id.clone();
     let request = Request::SyncGroup(request);
-    expect_response!(groups::request(broker, context, &group_id, request).await, SyncGroup, error => {
+    let outcome = groups::request_if_allowed(broker, context, Operation::Read, &group_id, request).await;
+    expect_response!(outcome, SyncGroup, error => {
         // A loading coordinator has lost the rebalance in progress, so the members must rejoin. The Java client treats
         // COORDINATOR_LOAD_IN_PROGRESS as fatal here.
         let is_lost = error == ErrorCode::CoordinatorLoadInProgress;

@@ -1,9 +1,25 @@
 //! The parts that the APIs of the transaction coordinator share.
 
-use ottla_coordinator::transaction::{Producer, Reply, Response};
+use ottla_auth::acl::{self, ResourceType};
+use ottla_coordinator::transaction::{Operation, Producer, Reply, Response};
 use ottla_model::ErrorCode;
+use ottla_protocol::Str;
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::broker::Broker;
+
+/// Passes an operation to the coordinator of a transactional id, if the sender has the right `needed` on the id.
+pub async fn request_if_allowed(
+    broker: &Broker,
+    context: &RequestContext,
+    needed: acl::Operation,
+    transactional_id: &Str,
+    operation: Operation,
+) -> Response {
+    Access::new(broker, context).check(needed, ResourceType::TransactionalId, transactional_id)?;
+    broker.transactions.request(transactional_id, operation).await
+}
 
 /// Returns the code for a client. Before version `fenced_version` of its API, it does not know PRODUCER_FENCED.
 pub fn code_for(context: &RequestContext, fenced_version: i16, code: i16) -> i16 {

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::acl::{Operation, ResourceType};
 use ottla_commit_log::VerificationGuard;
 use ottla_coordinator::TransactionalProducer;
 use ottla_coordinator::group::{Request, Response, append_error};
@@ -22,6 +23,7 @@ use tokio::sync::oneshot;
 
 use super::groups;
 use super::offset_commit::{self, TopicsBy};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
@@ -43,6 +45,12 @@ pub async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let version = context.api_version;
+    let access = Access::new(broker, context);
+    if let Err(error) =
+        access.check(Operation::Write, ResourceType::TransactionalId, &request.transactional_id)
+    {
+        return response_of(offset_commit::failed(offsets_of(request), error), version);
+    }
     let producer = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch));
     let transaction = TransactionalRequest {
         transactional_id: request.transactional_id.detached(),
@@ -51,7 +59,7 @@ pub async fn handle(
     };
     let send = |request| verify_and_commit(broker, context, transaction, producer, request);
     let topics_by = TopicsBy::of(version, TOPIC_ID_VERSION);
-    response_of(offset_commit::commit(broker, topics_by, offsets_of(request), send).await, version)
+    response_of(offset_commit::commit(broker, access, topics_by, offsets_of(request), send).await, version)
 }
 
 async fn verify_and_commit(

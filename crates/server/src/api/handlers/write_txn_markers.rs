@@ -4,18 +4,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_auth::acl::Operation;
+use ottla_model::ErrorCode;
 use ottla_protocol::api::write_txn_markers::{
-    WritableTxnMarkerResult, WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
-    WriteTxnMarkersResponse,
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopic,
+    WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
 use super::repeats;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::{Broker, markers};
 
 pub async fn handle(
     broker: &Arc<Broker>,
-    _: &RequestContext,
+    context: &RequestContext,
     mut request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
     // Write one marker per partition, even if the request repeats the partition.
@@ -30,7 +33,13 @@ pub async fn handle(
             partition_indexes: partitions.into_iter().map(|(index, ())| index).collect(),
         }));
     }
-    let response = markers::write(&broker.partitions, &broker.groups, request).await;
+    let access = Access::new(broker, context);
+    let is_allowed =
+        access.quiet().allows_cluster(Operation::Alter) || access.allows_cluster(Operation::ClusterAction);
+    let response = match is_allowed {
+        true => markers::write(&broker.partitions, &broker.groups, request).await,
+        false => denied(request),
+    };
     // The coordinator expects one result per producer.
     let mut by_producer: BTreeMap<i64, Vec<WritableTxnMarkerTopicResult>> = BTreeMap::new();
     for marker in response.markers.into_iter().filter(|marker| !marker.topics.is_empty()) {
@@ -39,6 +48,20 @@ pub async fn handle(
     let markers = by_producer
         .into_iter()
         .map(|(producer_id, topics)| WritableTxnMarkerResult { producer_id, topics: merge(topics) });
+    WriteTxnMarkersResponse { markers: markers.collect() }
+}
+
+fn denied(request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+    let of_topic = |topic: WritableTxnMarkerTopic| {
+        let of_partition = |partition_index| WritableTxnMarkerPartitionResult { partition_index, error_code };
+        let partitions = topic.partition_indexes.into_iter().map(of_partition).collect();
+        WritableTxnMarkerTopicResult { name: topic.name, partitions }
+    };
+    let markers = request.markers.into_iter().map(|marker| WritableTxnMarkerResult {
+        producer_id: marker.producer_id,
+        topics: marker.topics.into_iter().map(of_topic).collect(),
+    });
     WriteTxnMarkersResponse { markers: markers.collect() }
 }
 

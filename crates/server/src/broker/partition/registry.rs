@@ -40,6 +40,14 @@ impl Partitions {
         found.map_err(|error| unless_known(error, self.image.load().topics.by_name(topic), partition))
     }
 
+    /// Calls `read` with the name of the topic that [`Self::by_id`] finds, if there is one.
+    pub fn with_topic_name<T>(&self, id: Uuid, read: impl FnOnce(&str) -> T) -> Option<T> {
+        match self.table.load().topic_by_id(id) {
+            Some(topic) => Some(read(&topic.name)),
+            None => self.image.load().topics.by_id(id).map(|topic| read(&topic.name)),
+        }
+    }
+
     /// Returns the current table.
     pub fn table(&self) -> Arc<PartitionTable> {
         self.table.load_full()

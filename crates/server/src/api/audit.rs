@@ -1,0 +1,93 @@
+//! The audit log: authorization decisions, and changes to ACLs, users, tokens, quotas and configs.
+//!
+//! Its logger is [`AUDIT`]. Text from a peer appears only in quoted fields, escaped and limited in length. Callers must
+//! not pass secrets.
+
+use std::fmt;
+
+use ottla_auth::acl::{Operation, ResourceType};
+use tracing::Level;
+
+use super::context::RequestContext;
+use crate::authorizer::Authorizer;
+use crate::config::log_levels::AUDIT;
+
+/// The most bytes of a field, before escaping.
+const FIELD_BYTES_MAX: usize = 1024;
+
+/// Logs an entry with the origin of a request and further fields.
+macro_rules! entry {
+    ($level:expr, $context:ident, $message:literal, $($name:ident = $value:expr),+) => {
+        tracing::event!(
+            target: AUDIT,
+            $level,
+            principal = principal_of($context).as_str(),
+            host = %$context.peer.ip().to_canonical(),
+            api = %$context.api_key.name(),
+            listener = %$context.listener,
+            $($name = field($value).as_str(),)+
+            $message
+        )
+    };
+}
+
+/// Whether a decision grants or denies what the client has requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Request,
+    /// The decision filters a listing, computes authorized operations, or has an alternative.
+    Filter,
+}
+
+/// A decision of the authorizer.
+pub struct Verdict<'a> {
+    pub is_allowed: bool,
+    pub operation: Operation,
+    pub resource_type: ResourceType,
+    pub name: &'a str,
+    pub reason: &'a dyn fmt::Display,
+}
+
+/// Logs a change that has succeeded, such as `created ACL ...`.
+pub fn changed(context: &RequestContext, change: fmt::Arguments<'_>) {
+    entry!(Level::INFO, context, "audit: changed", change = change);
+}
+
+/// Logs a decision at Apache Kafka's level: INFO for a denied request, DEBUG for an allowed one, TRACE for a filter.
+pub fn decided(authorizer: &Authorizer, context: &RequestContext, purpose: Purpose, verdict: &Verdict<'_>) {
+    let Verdict { is_allowed, operation, resource_type, name, reason } = verdict;
+    macro_rules! decision {
+        ($level:expr, $message:literal) => {
+            entry!(
+                $level,
+                context,
+                $message,
+                operation = operation,
+                resource = format_args!("{}:{name}", resource_type.camel_name()),
+                reason = reason
+            )
+        };
+    }
+    match (purpose, is_allowed) {
+        (Purpose::Request, false) if authorizer.denials.admit(&principal_of(context)) => {
+            decision!(Level::INFO, "audit: denied")
+        }
+        (Purpose::Request, false) => {}
+        (Purpose::Request, true) => decision!(Level::DEBUG, "audit: allowed"),
+        (Purpose::Filter, false) => decision!(Level::TRACE, "audit: denied"),
+        (Purpose::Filter, true) => decision!(Level::TRACE, "audit: allowed"),
+    }
+}
+
+fn principal_of(context: &RequestContext) -> String {
+    field(format_args!("{}:{}", context.principal.r#type, context.principal.name))
+}
+
+fn field(value: impl fmt::Display) -> String {
+    let mut text = value.to_string();
+    if text.len() > FIELD_BYTES_MAX {
+        text.truncate(text.floor_char_boundary(FIELD_BYTES_MAX));
+        text.push_str("...");
+    }
+    text
+}

@@ -1,0 +1,74 @@
+//! The response to a request that the authorize stage has rejected as a whole.
+
+use ottla_model::ErrorCode;
+use ottla_protocol::api::alter_client_quotas::AlterClientQuotasRequest;
+use ottla_protocol::api::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartitionResponse,
+    ReassignableTopicResponse,
+};
+use ottla_protocol::api::describe_log_dirs::DescribeLogDirsResponse;
+use ottla_protocol::api::elect_leaders::ElectLeadersRequest;
+use ottla_protocol::error_response::{RequestTree, top_level_error};
+use ottla_protocol::{ApiKey, Decoder, Message, Str};
+
+use super::access::denial_message;
+use super::context::RequestContext;
+use super::handlers::{alter_client_quotas, decisions};
+use super::response::{EncodedResponse, IntoReply, Rejected};
+use super::stages;
+
+/// Returns the response that reports `error` where Apache Kafka does. That is the top-level error code or, without
+/// one, each entry; the arms are the exceptions.
+pub fn respond(
+    context: &RequestContext,
+    mut body: Decoder,
+    error: ErrorCode,
+) -> Result<EncodedResponse, Rejected> {
+    let RequestContext { api_key: key, api_version: version, correlation_id, .. } = *context;
+    let message = denial_message(error).unwrap_or(Str::from_static("The node has not loaded the ACLs yet."));
+    let failure = (error.code(), Some(message.clone()));
+    match key {
+        ApiKey::AlterClientQuotas => {
+            let entries = AlterClientQuotasRequest::decode(&mut body, version)?.entries;
+            stages::respond(context, alter_client_quotas::failed(entries, failure).into_reply())
+        }
+        ApiKey::AlterPartitionReassignments => {
+            let request = AlterPartitionReassignmentsRequest::decode(&mut body, version)?;
+            stages::respond(context, failed_reassignments(request, failure).into_reply())
+        }
+        // Clients of the versions without an error code read an empty list as CLUSTER_AUTHORIZATION_FAILED.
+        ApiKey::DescribeLogDirs => {
+            let response = DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
+            stages::respond(context, response.into_reply())
+        }
+        ApiKey::ElectLeaders => {
+            let topics =
+                ElectLeadersRequest::decode(&mut body, version)?.topic_partitions.unwrap_or_default();
+            stages::respond(context, decisions::elect_leaders::failed(topics, version, failure).into_reply())
+        }
+        _ => {
+            let response = match top_level_error(key, version, correlation_id, error, &message) {
+                Some(response) => Some(response),
+                None => RequestTree::decode(key, version, body.rest())?.error_response(correlation_id, error),
+            };
+            Ok(stages::respond_with_bytes(context, response.ok_or(Rejected::Unauthorized(key))?))
+        }
+    }
+}
+
+/// Repeats the error for each partition, because the Java client counts the results.
+fn failed_reassignments(
+    request: AlterPartitionReassignmentsRequest,
+    (error_code, error_message): decisions::Failure,
+) -> AlterPartitionReassignmentsResponse {
+    let responses = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| ReassignablePartitionResponse {
+            partition_index: partition.partition_index,
+            error_code,
+            error_message: error_message.clone(),
+        });
+        ReassignableTopicResponse { name: topic.name, partitions: partitions.collect() }
+    });
+    let responses = responses.collect();
+    AlterPartitionReassignmentsResponse { error_code, error_message, responses, ..Default::default() }
+}

@@ -1,0 +1,205 @@
+//! The node's authorizer: the ACLs of the metadata image as an index that requests read without a lock.
+//!
+//! Invariants: a request sees the ACLs of exactly one image, also when a snapshot replaces all metadata. They are in
+//! force before that image is visible. Until the node has caught up with the quorum, only super users are allowed.
+
+mod denial_budget;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::{ArcSwap, Guard};
+use ottla_auth::acl::{AclBinding, AclIndex, Policy};
+use ottla_metadata::{Acl, AclsImage, MetadataChanges, MetadataImage};
+use ottla_runtime::watch;
+
+use self::denial_budget::DenialBudget;
+use crate::controller::ControllerHandle;
+use crate::metadata::Publisher;
+
+/// The ACLs in force on this node.
+pub struct Authorizer {
+    index: ArcSwap<AclIndex>,
+    is_loaded: AtomicBool,
+    policy: Policy,
+    /// Limits the denials that the audit log records.
+    pub denials: DenialBudget,
+}
+
+impl Authorizer {
+    /// Returns an authorizer that allows only super users.
+    pub fn new(policy: &Policy) -> Arc<Self> {
+        let closed = Policy { allow_everyone_if_no_acl_found: false, ..policy.clone() };
+        Arc::new(Self {
+            index: ArcSwap::from_pointee(AclIndex::new(&closed)),
+            is_loaded: AtomicBool::new(false),
+            policy: policy.clone(),
+            denials: DenialBudget::default(),
+        })
+    }
+
+    /// Returns the current index. Hold the guard only briefly.
+    pub fn index(&self) -> Guard<Arc<AclIndex>> {
+        self.index.load()
+    }
+
+    /// Returns whether the index has the cluster's ACLs.
+    pub fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Ordering::Acquire)
+    }
+}
+
+/// The initial load of the ACLs. Without an authorizer it is complete from the start.
+#[derive(Clone)]
+pub struct AclLoad(Option<watch::Receiver<bool>>);
+
+impl AclLoad {
+    /// Makes the authorizer follow the node's metadata.
+    pub async fn start(authorizer: Option<&Arc<Authorizer>>, controller: &ControllerHandle) -> Self {
+        let Some(authorizer) = authorizer else { return Self(None) };
+        let (publisher, loaded) = AclPublisher::new(authorizer);
+        // If the quorum thread has exited, the load never completes, and the node reports that fault.
+        let _ = controller.add_publisher(Box::new(publisher)).await;
+        Self(Some(loaded))
+    }
+
+    /// Waits until the ACLs are loaded. Returns `false` if the node stops first.
+    pub async fn completed(self) -> bool {
+        match self.0 {
+            Some(mut loaded) => loaded.wait_for(|is_loaded| *is_loaded).await.is_ok(),
+            None => true,
+        }
+    }
+}
+
+/// Converts an ACL of the metadata image.
+pub fn binding_of(acl: &Acl) -> AclBinding {
+    let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } =
+        acl.clone();
+    AclBinding::from_ids(
+        resource_type,
+        resource_name,
+        pattern_type,
+        principal,
+        host,
+        operation,
+        permission_type,
+    )
+}
+
+/// Applies each image's changes to a private index, and then replaces the authorizer's index with a clone of it.
+struct AclPublisher {
+    authorizer: Arc<Authorizer>,
+    index: AclIndex,
+    /// The ACLs that `index` contains.
+    indexed: AclsImage,
+    loaded: watch::Sender<bool>,
+}
+
+impl AclPublisher {
+    fn new(authorizer: &Arc<Authorizer>) -> (Self, watch::Receiver<bool>) {
+        let (loaded, receiver) = watch::channel(false);
+        let index = AclIndex::new(&authorizer.policy);
+        (Self { authorizer: Arc::clone(authorizer), index, indexed: AclsImage::default(), loaded }, receiver)
+    }
+}
+
+impl Publisher for AclPublisher {
+    fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
+        if changes.acls.is_empty() {
+            return;
+        }
+        for id in &changes.acls {
+            let (before, after) = (self.indexed.get(*id), image.acls.get(*id));
+            if before != after {
+                before.inspect(|acl| self.index.remove(&binding_of(acl)));
+                self.index.extend(after.map(|acl| binding_of(acl)));
+            }
+        }
+        self.indexed = image.acls.clone();
+        if self.authorizer.is_loaded() {
+            self.authorizer.index.store(Arc::new(self.index.clone()));
+        }
+    }
+
+    fn precedes_image(&self) -> bool {
+        true
+    }
+
+    fn caught_up(&mut self) {
+        self.authorizer.index.store(Arc::new(self.index.clone()));
+        self.authorizer.is_loaded.store(true, Ordering::Release);
+        self.loaded.send_replace(true);
+        tracing::info!("the authorizer has loaded {} ACLs", self.indexed.iter().count());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_auth::acl::{Operation, PermissionType, Requester, ResourceType};
+    use ottla_metadata::{MetadataDelta, Provenance};
+    use ottla_model::Uuid;
+    use ottla_protocol::records::metadata::AccessControlEntryRecord;
+
+    use super::*;
+
+    /// Publishes a snapshot with one ACL on reading per id, topic and permission.
+    fn load_snapshot(
+        publisher: &mut AclPublisher,
+        before: &MetadataImage,
+        acls: &[(u128, &str, PermissionType)],
+    ) -> Arc<MetadataImage> {
+        let mut delta = MetadataDelta::from_snapshot(before);
+        for &(id, topic, permission) in acls {
+            let record = AccessControlEntryRecord {
+                id: Uuid::from_u128(id),
+                resource_type: ResourceType::Topic.id(),
+                resource_name: topic.into(),
+                pattern_type: 3,
+                principal: "User:*".into(),
+                host: "*".into(),
+                operation: Operation::Read.id(),
+                permission_type: permission.id(),
+            };
+            delta.replay(&record.into()).unwrap();
+        }
+        delta.finish_snapshot().unwrap();
+        let image = Arc::new(delta.apply(Provenance::NONE));
+        publisher.publish(delta.changes(), &image);
+        image
+    }
+
+    fn readable(index: &AclIndex, principal: &str) -> Vec<&'static str> {
+        let requester = Requester::parse(principal, [127, 0, 0, 1].into()).unwrap();
+        let is_readable =
+            |topic: &&str| index.decide(&requester, Operation::Read, ResourceType::Topic, topic).is_allowed();
+        ["a", "b", "c"].into_iter().filter(is_readable).collect()
+    }
+
+    #[test]
+    fn only_super_users_are_allowed_until_the_node_has_caught_up() {
+        let policy = Policy { super_users: vec!["User:root".into()], allow_everyone_if_no_acl_found: true };
+        let authorizer = Authorizer::new(&policy);
+        let (mut publisher, _) = AclPublisher::new(&authorizer);
+        let acls = [(1, "a", PermissionType::Allow), (2, "b", PermissionType::Deny)];
+        load_snapshot(&mut publisher, &MetadataImage::default(), &acls);
+        assert!(!authorizer.is_loaded() && readable(&authorizer.index(), "User:alice").is_empty());
+        assert_eq!(readable(&authorizer.index(), "User:root"), ["a", "b", "c"]);
+        publisher.caught_up();
+        assert_eq!(readable(&authorizer.index(), "User:alice"), ["a", "c"]);
+    }
+
+    #[test]
+    fn snapshot_replaces_all_acls_in_one_step() {
+        use PermissionType::{Allow, Deny};
+        let authorizer = Authorizer::new(&Policy::default());
+        let (mut publisher, _) = AclPublisher::new(&authorizer);
+        publisher.caught_up();
+        let acls = [(1, "a", Allow), (2, "b", Allow), (3, "c", Allow), (4, "c", Deny)];
+        let first = load_snapshot(&mut publisher, &MetadataImage::default(), &acls);
+        let in_use = authorizer.index();
+        load_snapshot(&mut publisher, &first, &[(5, "b", Allow), (3, "c", Allow)]);
+        assert_eq!(readable(&in_use, "User:alice"), ["a", "b"]);
+        assert_eq!(readable(&authorizer.index(), "User:alice"), ["b", "c"]);
+    }
+}

@@ -1,0 +1,98 @@
+//! The limit on the denials that the audit log records, so that a flood of them cannot fill a disk.
+//!
+//! The first denial opens a window. When the window ends, the log reports how many denials it has omitted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::config::log_levels::AUDIT;
+
+const WINDOW: Duration = Duration::from_secs(10);
+/// The most denials that are logged per window, and the most principals whose denials are counted separately.
+const DENIALS_MAX: usize = 200;
+/// The most denials of one principal that are logged per window. The rest of the budget remains for the others.
+const PRINCIPAL_DENIALS_MAX: usize = 50;
+
+/// The denials of the current window, if one is open.
+#[derive(Default)]
+pub struct DenialBudget(Arc<Mutex<Option<Window>>>);
+
+#[derive(Default)]
+struct Window {
+    logged: usize,
+    by_principal: BTreeMap<String, Counts>,
+    /// The denials of the principals that `by_principal` had no room for.
+    omitted_of_others: usize,
+}
+
+#[derive(Default)]
+struct Counts {
+    logged: usize,
+    omitted: usize,
+}
+
+impl DenialBudget {
+    /// Counts a denial, and returns whether it may be logged. Must be called inside a runtime.
+    pub fn admit(&self, principal: &str) -> bool {
+        let mut window = self.0.lock();
+        let window = window.get_or_insert_with(|| {
+            let shared = Arc::clone(&self.0);
+            tokio::spawn(async move {
+                tokio::time::sleep(WINDOW).await;
+                let ended = shared.lock().take();
+                drop(ended);
+            });
+            Window::default()
+        });
+        if window.by_principal.len() < DENIALS_MAX && !window.by_principal.contains_key(principal) {
+            window.by_principal.insert(principal.to_owned(), Counts::default());
+        }
+        match window.by_principal.get_mut(principal) {
+            Some(counts) if counts.logged < PRINCIPAL_DENIALS_MAX && window.logged < DENIALS_MAX => {
+                counts.logged += 1;
+                window.logged += 1;
+                return true;
+            }
+            Some(counts) => counts.omitted += 1,
+            None => window.omitted_of_others += 1,
+        }
+        false
+    }
+}
+
+/// Reports the omitted denials, also if the node stops before the window ends.
+impl Drop for Window {
+    fn drop(&mut self) {
+        for (principal, counts) in self.by_principal.iter().filter(|(_, counts)| counts.omitted > 0) {
+            let (principal, count) = (principal.as_str(), counts.omitted);
+            tracing::warn!(target: AUDIT, principal, count, "audit: omitted denials of the last {WINDOW:?}");
+        }
+        if let count @ 1.. = self.omitted_of_others {
+            tracing::warn!(target: AUDIT, count, "audit: omitted denials of other principals of the last {WINDOW:?}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn flood_is_limited_per_principal_and_in_total_until_the_window_ends() {
+        let budget = DenialBudget::default();
+        assert_eq!((0..1000).filter(|_| budget.admit("User:noisy")).count(), PRINCIPAL_DENIALS_MAX);
+        let of_others = (0..1000).filter(|number| budget.admit(&format!("User:{number}"))).count();
+        assert_eq!(of_others, DENIALS_MAX - PRINCIPAL_DENIALS_MAX);
+        let counted = budget.0.lock().as_ref().map(|window| {
+            let omitted: usize = window.by_principal.values().map(|counts| counts.omitted).sum();
+            (window.by_principal.len(), window.logged + omitted + window.omitted_of_others)
+        });
+        assert_eq!(counted, Some((DENIALS_MAX, 2000)));
+        // The clock is paused, so this takes no time.
+        tokio::time::sleep(2 * WINDOW).await;
+        assert!(budget.admit("User:noisy"));
+    }
+}
