@@ -2,57 +2,62 @@
 //!
 //! Frames are slices of the receive buffer, so their contents are not copied.
 
-use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::{fmt, io};
 
 use bytes::Bytes;
-use ottla_transport::{Connection, FrameError, Received};
+use ottla_transport::{Connection, Received};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::diagnosis;
-
-/// A framed socket that counts the bytes queued on it.
-#[derive(Debug)]
+/// A framed socket that counts the bytes queued on it, and can withhold them.
 pub(crate) struct Channel {
     socket: Connection,
     queued_bytes: u64,
-    pause: Option<Pause>,
-}
-
-/// A period in which newly queued bytes are withheld from the socket.
-#[derive(Debug)]
-struct Pause {
-    end: Pin<Box<Sleep>>,
+    /// The end of a throttle. Newly queued bytes are withheld until then.
+    pause: Option<Pin<Box<Sleep>>>,
+    /// Whether bytes are withheld for a re-authentication.
+    pub is_suspended: bool,
     held: Vec<Bytes>,
     held_bytes: u64,
 }
 
 impl Channel {
     pub fn new(socket: Connection) -> Self {
-        Self { socket, queued_bytes: 0, pause: None }
+        Self { socket, queued_bytes: 0, pause: None, is_suspended: false, held: Vec::new(), held_bytes: 0 }
+    }
+
+    pub fn is_tls(&self) -> bool {
+        self.socket.is_tls()
     }
 
     /// Queues part of a request. The next [`Self::poll_flush`] or [`Self::poll_frame`] sends it.
     pub fn push(&mut self, bytes: Bytes) {
         self.queued_bytes += bytes.len() as u64;
-        match &mut self.pause {
-            None => self.socket.outgoing().push_bytes(bytes),
-            Some(pause) => {
-                pause.held_bytes += bytes.len() as u64;
-                pause.held.push(bytes);
-            }
+        if self.pause.is_some() || self.is_suspended || self.has_held() {
+            self.held_bytes += bytes.len() as u64;
+            self.held.push(bytes);
+        } else {
+            self.socket.outgoing().push_bytes(bytes);
         }
+    }
+
+    /// Queues part of a request ahead of the withheld bytes. It is not counted.
+    pub fn push_ahead(&mut self, bytes: Bytes) {
+        self.socket.outgoing().push_bytes(bytes);
     }
 
     /// Withholds the bytes that are queued from now on until `end`. Bytes that were queued earlier are still sent.
     pub fn pause_until(&mut self, end: Instant) {
         match &mut self.pause {
-            Some(pause) => pause.end.as_mut().reset(end),
-            None => {
-                self.pause = Some(Pause { end: Box::pin(sleep_until(end)), held: Vec::new(), held_bytes: 0 })
-            }
+            Some(pause) => pause.as_mut().reset(end),
+            None => self.pause = Some(Box::pin(sleep_until(end))),
         }
+    }
+
+    /// Returns whether any bytes are withheld.
+    pub fn has_held(&self) -> bool {
+        !self.held.is_empty()
     }
 
     /// Returns the number of bytes ever queued, whether sent or not.
@@ -60,45 +65,54 @@ impl Channel {
         self.queued_bytes
     }
 
-    /// Returns the number of bytes ever written to the socket.
+    /// Returns the number of those bytes that have been written to the socket. It is too low while bytes from
+    /// [`Self::push_ahead`] are unsent.
     pub fn sent_bytes(&mut self) -> u64 {
-        self.queued_bytes - self.socket.outgoing().len() - self.held_bytes()
+        (self.queued_bytes - self.held_bytes).saturating_sub(self.socket.outgoing().len())
     }
 
-    fn held_bytes(&self) -> u64 {
-        self.pause.as_ref().map_or(0, |pause| pause.held_bytes)
-    }
-
-    /// Writes queued bytes to the socket. Ready when all are written, including those that a pause has withheld.
+    /// Writes queued bytes to the socket. Ready when all are written, including the withheld ones.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if let Some(ended) = self.pause.take_if(|pause| pause.end.as_mut().poll(cx).is_ready()) {
-            ended.held.into_iter().for_each(|bytes| self.socket.outgoing().push_bytes(bytes));
+        self.pause.take_if(|pause| pause.as_mut().poll(cx).is_ready());
+        if self.has_held() && self.pause.is_none() && !self.is_suspended {
+            self.held_bytes = 0;
+            self.held.drain(..).for_each(|bytes| self.socket.outgoing().push_bytes(bytes));
         }
         ready!(self.socket.poll_flush(cx))?;
-        if self.held_bytes() == 0 { Poll::Ready(Ok(())) } else { Poll::Pending }
+        if self.has_held() { Poll::Pending } else { Poll::Ready(Ok(())) }
     }
 
     /// Sends queued bytes and returns the next frame, without its length prefix. Fails with `UnexpectedEof` if the peer
     /// closed the connection.
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
-        self.poll_frame_undiagnosed(cx).map_err(|error| {
-            let frame_error = error.get_ref().and_then(|inner| inner.downcast_ref::<FrameError>()).copied();
-            frame_error.map_or(error, diagnosis::of_frame)
-        })
-    }
-
-    fn poll_frame_undiagnosed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         loop {
             if let Some(frame) = self.socket.next_frame()? {
                 return Poll::Ready(Ok(frame));
             }
             // Responses may arrive while later requests still wait for room in the socket.
-            let _ = self.poll_flush(cx)?;
+            if let Poll::Ready(Err(error)) = self.poll_flush(cx) {
+                // A TLS peer sends an alert with the cause before it closes. The receive then ends with that.
+                let is_closed =
+                    matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+                if !(is_closed && self.is_tls()) {
+                    return Poll::Ready(Err(error));
+                }
+            }
             if ready!(self.socket.poll_receive(cx))? == Received::Closed {
                 let closed = io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection");
                 return Poll::Ready(Err(closed));
             }
         }
+    }
+}
+
+/// Omits the buffers, which may hold credentials.
+impl fmt::Debug for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Channel")
+            .field("queued_bytes", &self.queued_bytes)
+            .field("held_bytes", &self.held_bytes)
+            .finish_non_exhaustive()
     }
 }
 

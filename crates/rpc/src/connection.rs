@@ -5,8 +5,12 @@
 //!
 //! After a response with a throttle time, new requests stay queued until that time has passed (KIP-219). The peer does
 //! not read the requests in flight either, so a timeout must not start before [`Connection::throttled_until`].
+//!
+//! When a SASL session is about to expire, new requests stay queued in the same way until it has been renewed. The
+//! requests of the re-authentication are pipelined after those in flight, and the owner does not see them.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -17,7 +21,10 @@ use ottla_protocol::{ApiKey, Decoder, EncodeError, Segment, Str, Versions};
 use tokio::time::Instant;
 
 use crate::channel::Channel;
+use crate::diagnosis;
 use crate::error::RpcError;
+use crate::sasl::{Action, Session};
+use crate::security::ConfigNames;
 use crate::throttle;
 use crate::versions::common_version;
 
@@ -34,6 +41,10 @@ pub struct Connection<T> {
     /// Oldest first.
     in_flight: VecDeque<InFlight<T>>,
     throttled_until: Option<Instant>,
+    sasl: Option<Box<Session>>,
+    names: ConfigNames,
+    /// Whether the peer has accepted ApiVersions, which it does without SASL, and nothing else so far.
+    may_lack_sasl: bool,
 }
 
 /// Whether the peer responds to a request.
@@ -77,17 +88,44 @@ impl<T> InFlight<T> {
 
 impl Connection<()> {
     /// Creates a connection for the handshake. The peer's versions are not known yet.
-    pub(crate) fn new(channel: Channel, client_id: Str) -> Self {
+    pub(crate) fn new(channel: Channel, client_id: Str, names: ConfigNames) -> Self {
         let (peer, in_flight) = Default::default();
-        Self { channel, client_id, peer, correlation_id: 0, in_flight, throttled_until: None }
+        Self {
+            channel,
+            client_id,
+            peer,
+            correlation_id: 0,
+            in_flight,
+            throttled_until: None,
+            sasl: None,
+            names,
+            may_lack_sasl: false,
+        }
+    }
+
+    /// Performs the first authentication of `session`.
+    pub(crate) async fn authenticate(&mut self, session: Box<Session>) -> Result<(), RpcError> {
+        self.sasl = Some(session);
+        poll_fn(|cx| self.poll_event(cx)).await.map(drop)
     }
 
     /// Ends the handshake and makes the connection ready for the owner's requests.
     pub(crate) fn established<T>(self, peer: ApiVersionsResponse) -> Connection<T> {
-        let Self { channel, client_id, correlation_id, in_flight, throttled_until, .. } = self;
+        let Self { channel, client_id, correlation_id, in_flight, throttled_until, sasl, names, .. } = self;
         assert!(in_flight.is_empty(), "the handshake left a request in flight");
         let (peer, in_flight) = (Arc::new(peer), VecDeque::new());
-        Connection { channel, client_id, peer, correlation_id, in_flight, throttled_until }
+        let may_lack_sasl = sasl.is_none();
+        Connection {
+            channel,
+            client_id,
+            peer,
+            correlation_id,
+            in_flight,
+            throttled_until,
+            sasl,
+            names,
+            may_lack_sasl,
+        }
     }
 }
 
@@ -130,35 +168,83 @@ impl<T> Connection<T> {
         expect: Expect,
         encode: impl FnOnce(&T, i32, Str) -> Result<Vec<Segment>, EncodeError>,
     ) -> Result<(), (T, EncodeError)> {
-        self.correlation_id = self.correlation_id.wrapping_add(1) & i32::MAX;
-        let correlation_id = self.correlation_id;
+        let correlation_id = next_id(&mut self.correlation_id);
         let segments = match encode(&attachment, correlation_id, self.client_id.clone()) {
             Ok(segments) => segments,
             Err(error) => return Err((attachment, error)),
         };
+        self.renew_session_if_due();
         let begin = self.channel.queued_bytes();
-        for segment in segments {
-            match segment {
-                Segment::Bytes(bytes) => self.channel.push(bytes),
-                Segment::External { .. } => unreachable!("requests carry no file ranges"),
-            }
-        }
+        segments.into_iter().for_each(|segment| self.channel.push(bytes_of(segment)));
         let end = self.channel.queued_bytes();
         self.in_flight.push_back(InFlight { attachment, correlation_id, key, version, expect, begin, end });
         Ok(())
     }
 
     /// Writes queued requests to the socket. Ready when all of them are written, which a throttle delays.
+    /// A [re-authentication](Self::is_authenticating) delays it too, and only [`Self::poll_response`] advances that.
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.channel.has_held() {
+            self.renew_session_if_due();
+        }
         self.channel.poll_flush(cx)
     }
 
+    /// Returns whether requests are waiting for a re-authentication.
+    pub fn is_authenticating(&self) -> bool {
+        self.channel.is_suspended
+    }
+
+    fn renew_session_if_due(&mut self) {
+        if self.sasl.as_mut().is_some_and(|session| session.renew_if_due()) {
+            self.channel.is_suspended = true;
+        }
+    }
+
     /// Writes queued requests to the socket and returns the next response with its request's attachment. Must
-    /// be polled inside a tokio runtime, which provides the timer for a throttle.
+    /// be polled inside a tokio runtime, which provides the timer for a throttle and the threads for a login.
     pub fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<Completed<T>, RpcError>> {
-        let frame = ready!(self.channel.poll_frame(cx))?;
-        // The correlation id is the first field in every version of the response header.
-        let found = Decoder::new(frame.clone()).i32()?;
+        loop {
+            if let Some(completed) = ready!(self.poll_event(cx))? {
+                return Poll::Ready(Ok(completed));
+            }
+        }
+    }
+
+    /// Returns the next response to the owner, or `None` when an authentication has completed.
+    fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Completed<T>>, RpcError>> {
+        loop {
+            // The session may have run out during a throttle.
+            if self.channel.has_held() {
+                self.renew_session_if_due();
+            }
+            if let Some(session) = &mut self.sasl
+                && let Poll::Ready(action) =
+                    session.poll_action(&self.client_id, || next_id(&mut self.correlation_id), cx)?
+            {
+                let Action::Send(request) = action else {
+                    self.channel.is_suspended = false;
+                    return Poll::Ready(Ok(None));
+                };
+                request.into_iter().for_each(|segment| self.channel.push_ahead(bytes_of(segment)));
+            }
+            let frame = ready!(self.channel.poll_frame(cx)).map_err(|error| self.diagnose(error))?;
+            // The correlation id is the first field in every version of the response header.
+            let found = Decoder::new(frame.clone()).i32()?;
+            match &mut self.sasl {
+                Some(session) if session.awaits(found) => session.on_response(frame)?,
+                _ => return Poll::Ready(self.complete_next(found, frame).map(Some)),
+            }
+        }
+    }
+
+    fn diagnose(&self, error: io::Error) -> RpcError {
+        let is_first_request = self.may_lack_sasl && !self.in_flight.is_empty();
+        diagnosis::of_stream(error, is_first_request, self.names)
+    }
+
+    /// Completes the oldest request that expects a response, which must have the correlation id `found`.
+    fn complete_next(&mut self, found: i32, frame: Bytes) -> Result<Completed<T>, RpcError> {
         let next = self.in_flight.iter().position(|request| request.expect == Expect::Response);
         let expected = next.map_or(-1, |index| self.in_flight[index].correlation_id);
         let request = next.filter(|_| expected == found).and_then(|index| self.in_flight.remove(index));
@@ -170,7 +256,8 @@ impl<T> Connection<T> {
                 self.channel.pause_until(until);
             }
         }
-        Poll::Ready(Ok(request.complete(frame)))
+        self.may_lack_sasl = false;
+        Ok(request.complete(frame))
     }
 
     /// Reports how far the in-flight requests have been written. Call it after polling.
@@ -197,10 +284,21 @@ impl<T> Connection<T> {
     }
 }
 
+/// Advances a correlation id and returns it.
+fn next_id(last: &mut i32) -> i32 {
+    *last = last.wrapping_add(1) & i32::MAX;
+    *last
+}
+
+fn bytes_of(segment: Segment) -> Bytes {
+    match segment {
+        Segment::Bytes(bytes) => bytes,
+        Segment::External { .. } => unreachable!("requests carry no file ranges"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-
     use ottla_protocol::api::api_versions::ApiVersionsRequest;
     use ottla_protocol::encode_request;
 

@@ -45,4 +45,15 @@ pub enum RpcError {
     /// The peer responded to ApiVersions with this error.
     #[error("the peer rejected ApiVersions: {0}")]
     Refused(ErrorCode),
+    /// One side has rejected the other in the TLS handshake or in a SASL authentication. Another attempt fails in the
+    /// same way until a config or a credential changes. Contains the cause and the config to check.
+    #[error("{0}")]
+    Authentication(String),
+}
+
+impl RpcError {
+    /// Returns whether this is an [`RpcError::Authentication`].
+    pub fn is_authentication(&self) -> bool {
+        matches!(self, Self::Authentication(_))
+    }
 }

@@ -1,4 +1,4 @@
-//! Sets up a connection: opens the socket and negotiates API versions.
+//! Sets up a connection: opens the socket, starts TLS, negotiates API versions and authenticates with SASL.
 //!
 //! Every step that must precede the first request belongs in [`connect`].
 
@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use ottla_protocol::{ApiKey, Str, Versions, decode_response, encode_request};
+use ottla_tls::ClientTls;
 use tokio::time::{Instant, timeout};
 
 use crate::channel::Channel;
@@ -16,6 +17,8 @@ use crate::connection::{Connection, Expect};
 use crate::diagnosis;
 use crate::error::RpcError;
 use crate::network::{NodeAddress, RpcNetwork};
+use crate::sasl::Session;
+use crate::security::{ConfigNames, Security};
 use crate::versions::common_version;
 
 /// The time allowed for setting up a connection.
@@ -23,7 +26,7 @@ use crate::versions::common_version;
 pub enum SetupTimeout {
     /// One limit for the whole setup, such as a client's `socket.connection.setup.timeout.ms`.
     Total(Duration),
-    /// The same limit for opening the socket and again for each response, such as a node's request timeout.
+    /// The same limit for opening the socket and again for each later step, such as a node's request timeout.
     PerStep(Duration),
 }
 
@@ -40,14 +43,20 @@ impl SetupTimeout {
             Self::PerStep(limit) => limit,
         }
     }
+
+    /// Returns the error for a step that took too long. `missing` says what has not happened.
+    fn expired(self, missing: &str) -> io::Error {
+        io::Error::new(io::ErrorKind::TimedOut, format!("{missing} within {} ms", self.limit().as_millis()))
+    }
 }
 
-/// Connects to `address` and negotiates API versions.
+/// Connects to `address` with the security of `network`, and negotiates API versions.
 ///
 /// # Errors
 ///
 /// - [`RpcError::Io`] if the peer is unreachable or does not speak Kafka's protocol. The message says what the peer
 ///   appears to be.
+/// - [`RpcError::Authentication`] if either side rejects the other in TLS or SASL.
 /// - [`RpcError::HandshakeTimedOut`] if it accepts the connection but does not respond.
 /// - [`RpcError::Refused`] if it rejects ApiVersions.
 /// - [`RpcError::Encode`] if `client_id` is too long for the request header.
@@ -58,15 +67,35 @@ pub async fn connect<T>(
     setup: SetupTimeout,
 ) -> Result<Connection<T>, RpcError> {
     let began = Instant::now();
-    let socket = timeout(setup.limit(), network.open(address)).await.map_err(|_| {
-        io::Error::new(
-            io::ErrorKind::TimedOut,
-            format!("not connected within {} ms", setup.limit().as_millis()),
-        )
-    })??;
-    let mut connection = Connection::new(Channel::new(socket), client_id);
-    let peer = negotiate(&mut connection, setup, began).await.map_err(diagnosis::of_handshake)?;
+    let Security { tls, sasl, names } = network.security();
+    let mut socket =
+        timeout(setup.limit(), network.open(address)).await.map_err(|_| setup.expired("not connected"))??;
+    if let Some(tls) = &tls {
+        let handshake = timeout(setup.remaining(began), start_tls(&mut socket, tls, &address.host, names));
+        handshake.await.map_err(|_| setup.expired("connected, but the TLS handshake did not complete"))??;
+    }
+    let mut connection = Connection::new(Channel::new(socket), client_id, names);
+    let peer = negotiate(&mut connection, setup, began).await;
+    let peer = peer.map_err(|error| diagnosis::of_api_versions(error, tls.is_some(), names))?;
+    if let Some(login) = sasl {
+        let session = Session::new(login, &address.host, names, &peer)?;
+        let login = timeout(setup.remaining(began), connection.authenticate(session)).await;
+        login
+            .map_err(|_| setup.expired("connected, but the SASL authentication did not complete"))?
+            .map_err(diagnosis::of_first_login)?;
+    }
     Ok(connection.established(peer))
+}
+
+async fn start_tls(
+    socket: &mut ottla_transport::Connection,
+    tls: &ClientTls,
+    host: &str,
+    names: ConfigNames,
+) -> Result<(), RpcError> {
+    tls.reload_if_changed();
+    let name = ottla_tls::server_name(host).map_err(|error| RpcError::Authentication(error.to_string()))?;
+    socket.connect_tls(tls.config(), name).await.map_err(|error| diagnosis::of_tls_handshake(error, names))
 }
 
 /// Sends ApiVersions in the newest version. A peer that does not support it returns UNSUPPORTED_VERSION in version 0

@@ -1,11 +1,12 @@
 //! The outbound Kafka connection, used by nodes to reach each other and by the client to reach brokers.
 //!
 //! [`Connection`] is the poll-based core. It connects, negotiates API versions, assigns correlation ids, matches
-//! responses to requests and pauses when the peer throttles it. [`NodeClient`] is a thin async layer on it for a task
-//! that owns its connection.
+//! responses to requests and pauses when the peer throttles it. It uses TLS and SASL as the [`Security`] of its
+//! [`RpcNetwork`] demands, and re-authenticates by itself. [`NodeClient`] is a thin async layer on it for a task that
+//! owns its connection.
 //!
-//! This crate knows how requests are framed, not what they mean. Retries and reconnects are the caller's decision. It
-//! reads only tokio's clock and uses no randomness, so it is deterministic in the simulator.
+//! This crate knows how requests are framed, not what they mean. Retries and reconnects are the caller's decision.
+//! Without TLS and SASL it reads only tokio's clock and uses no randomness, so it is deterministic in the simulator.
 
 #![warn(missing_docs)]
 
@@ -18,6 +19,10 @@ mod handshake;
 mod mock_peer;
 mod network;
 mod node_client;
+mod sasl;
+#[cfg(test)]
+mod secured_tests;
+mod security;
 mod throttle;
 mod versions;
 
@@ -26,4 +31,5 @@ pub use error::RpcError;
 pub use handshake::{SetupTimeout, api_versions_request, connect};
 pub use network::{NodeAddress, RpcNetwork};
 pub use node_client::NodeClient;
+pub use security::{ConfigNames, Security};
 pub use versions::{common_version, range_of};

@@ -1,9 +1,11 @@
-//! Addresses of peers, and the network and memory that a set of outbound connections shares.
+//! Addresses of peers, and the network, memory and security that a set of outbound connections shares.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
 use ottla_transport::{Budget, BufferPool, Connection, ConnectionLimits, Network, Tcp};
+
+use crate::security::Security;
 
 /// Unused receive buffers that a node keeps.
 const NODE_POOL_BYTES_MAX: usize = 16 << 20;
@@ -19,12 +21,14 @@ const LIMITS: ConnectionLimits = ConnectionLimits {
     large_first_bytes: 16 << 20,
 };
 
-/// The network, buffer pool and memory budget shared by the outbound connections of one node or client.
+/// The network, buffer pool, memory budget and security shared by outbound connections. A client has one, and a node
+/// has one for each listener that it connects to.
 #[derive(Debug)]
 pub struct RpcNetwork {
     network: Arc<dyn Network>,
     pool: Arc<BufferPool>,
     budget: Arc<Budget>,
+    security: Mutex<Security>,
 }
 
 impl RpcNetwork {
@@ -41,7 +45,24 @@ impl RpcNetwork {
     /// Connects over `network` and receives into buffers from `pool`. A large response is charged to `budget` for as
     /// long as any part of it is held.
     pub fn with_memory(network: Arc<dyn Network>, pool: Arc<BufferPool>, budget: Arc<Budget>) -> Arc<Self> {
-        Arc::new(Self { network, pool, budget })
+        Arc::new(Self { network, pool, budget, security: Mutex::default() })
+    }
+
+    /// Returns a network that shares this one's memory and secures its connections with `security`.
+    pub fn secured(&self, security: Security) -> Arc<Self> {
+        let secured =
+            Self::with_memory(Arc::clone(&self.network), Arc::clone(&self.pool), Arc::clone(&self.budget));
+        secured.set_security(security);
+        secured
+    }
+
+    /// Replaces the security of future connections. Open ones keep theirs, also when they re-authenticate.
+    pub fn set_security(&self, security: Security) {
+        *self.security.lock().unwrap_or_else(PoisonError::into_inner) = security;
+    }
+
+    pub(crate) fn security(&self) -> Security {
+        self.security.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Resolves the address and opens a socket to it.

@@ -1,6 +1,7 @@
 //! An async interface to a connection that one task owns. Nodes use it for requests to other nodes.
 
 use std::future::poll_fn;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
@@ -22,8 +23,8 @@ pub struct NodeClient {
 }
 
 impl NodeClient {
-    /// Connects and negotiates API versions. `request_timeout` limits opening the socket and each wait for a response,
-    /// during the handshake and after it. Time in which the peer throttles the connection does not count.
+    /// Connects, negotiates API versions and authenticates. `request_timeout` limits each of these steps and each later
+    /// wait for a response. Time in which the peer throttles the connection does not count.
     pub async fn connect(
         network: &RpcNetwork,
         address: &NodeAddress,
@@ -69,9 +70,14 @@ impl NodeClient {
         self.connection.in_flight().len()
     }
 
-    /// Sends the queued requests without waiting for a response.
+    /// Sends the queued requests without waiting for a response. Those that need a re-authentication first are sent by
+    /// the next receive.
     pub async fn flush(&mut self) -> Result<(), RpcError> {
-        Ok(poll_fn(|cx| self.connection.poll_flush(cx)).await?)
+        let flush = |cx: &mut Context<'_>| match self.connection.poll_flush(cx) {
+            Poll::Pending if self.connection.is_authenticating() => Poll::Ready(Ok(())),
+            flushed => flushed,
+        };
+        Ok(poll_fn(flush).await?)
     }
 
     /// Waits for the response to the oldest in-flight request, which must be an `R`. Cancel safe.
