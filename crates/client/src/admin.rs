@@ -1,9 +1,10 @@
-//! The admin client: topics, replica placement, configs, quotas, groups, offsets, producers and the cluster itself.
+//! The admin client: topics, replica placement, configs, groups, offsets, producers, security and the cluster itself.
 //!
 //! An [`Admin`] routes each request to the right node (any broker, the partition leader, the coordinator or the
 //! controller), retries retriable errors and converts error codes to [`Error`]s. It has no state apart from its
 //! [`Client`].
 
+mod acls;
 mod cluster;
 mod configs;
 mod features;
@@ -11,6 +12,8 @@ mod groups;
 mod offsets;
 mod quotas;
 mod reassignments;
+mod scram;
+mod tokens;
 mod topics;
 mod transactions;
 
@@ -31,9 +34,13 @@ pub use cluster::{ClusterDescription, LogDir, QuorumDescription, VoterEndpoint};
 pub use configs::{ConfigChange, ConfigEntry, Resource};
 pub use features::{FeatureUpdate, Features, UpgradeType};
 pub use groups::{GroupDescription, GroupListing, GroupMember};
+pub use ottla_auth::acl::{AclBinding, AclFilter, Operation, PatternType, PermissionType, ResourceType};
+pub use ottla_auth::{ScramMechanism, Secret};
 pub use ottla_model::ConfigResourceType;
 pub use quotas::{QuotaEntity, QuotaMatch};
 pub use reassignments::{ElectionType, OngoingReassignment, ReplicationFactorChange};
+pub use scram::ScramIterations;
+pub use tokens::{DelegationToken, NewDelegationToken};
 pub use topics::NewTopic;
 pub use transactions::{
     ActiveProducer, OpenTransaction, TransactionDescription, TransactionFilter, TransactionListing,
@@ -49,6 +56,9 @@ pub type PartitionResults = BTreeMap<TopicPartition, Result<()>>;
 /// [`Error::TimedOut`]. A method that sends several requests applies the timeout to each. Other error codes in a
 /// response are returned as [`Error::Broker`], and an API that the broker does not support as [`Error::Unsupported`].
 /// An option that the broker is too old for fails with UNSUPPORTED_VERSION.
+///
+/// A change that exceeds the controller mutation quota is retried after the broker's throttle time. If the timeout
+/// expires first, the error is THROTTLING_QUOTA_EXCEEDED.
 ///
 /// # Cancel safety
 /// Dropping a method's future stops the retries. A request that was already sent may still take effect.
@@ -133,7 +143,14 @@ impl Admin {
                 checked => checked.map(Ok),
             }
         };
-        self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await?
+        match self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await {
+            Err(Error::TimedOut { last: Some(last), .. })
+                if last.code() == Some(ErrorCode::ThrottlingQuotaExceeded) =>
+            {
+                Err(Arc::unwrap_or_clone(last))
+            }
+            result => result?,
+        }
     }
 
     /// Sends a request to the partition's current leader. Fails immediately if the partition does not exist or has no

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use ottla_model::{NodeId, Offset, ProducerId, TopicPartition, Uuid};
+use ottla_model::{Millis, NodeId, Offset, ProducerId, TopicPartition, Uuid};
 
 use super::block_on;
 use crate::admin::*;
@@ -79,6 +80,17 @@ calls! {
     fence_producer(id: &str) -> Result<(ProducerId, i16)>;
     describe_client_quotas(filter: &[(String, QuotaMatch)], strict: bool) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>;
     alter_client_quotas(entity: &QuotaEntity, changes: &[(String, Option<f64>)]) -> Result<()>;
+    create_acls(acls: &[AclBinding]) -> Result<Vec<Result<()>>>;
+    describe_acls(filter: &AclFilter) -> Result<Vec<AclBinding>>;
+    delete_acls(filters: &[AclFilter]) -> Result<Vec<Result<Vec<AclBinding>>>>;
+    authorized_operations(kind: ResourceType, name: &str) -> Result<Vec<Operation>>;
+    describe_scram_credentials(users: &[&str]) -> Result<BTreeMap<String, ScramIterations>>;
+    set_scram_credential(user: &str, mechanism: ScramMechanism, password: &str, iterations: i32) -> Result<()>;
+    delete_scram_credential(user: &str, mechanism: ScramMechanism) -> Result<()>;
+    create_delegation_token(token: &NewDelegationToken) -> Result<DelegationToken>;
+    describe_delegation_tokens(principals: &[&str]) -> Result<Vec<DelegationToken>>;
+    renew_delegation_token(hmac: &Secret, period: Option<Duration>) -> Result<Millis>;
+    expire_delegation_token(hmac: &Secret, after: Option<Duration>) -> Result<Millis>;
     describe_features() -> Result<Features>;
     update_features(updates: &[FeatureUpdate], validate_only: bool) -> Result<()>;
     describe_cluster() -> Result<ClusterDescription>;

@@ -7,9 +7,15 @@
 use ottla_model::ErrorCode;
 use ottla_protocol::api::add_partitions_to_txn::AddPartitionsToTxnRequest;
 use ottla_protocol::api::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
+use ottla_protocol::api::create_delegation_token::{
+    CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
+use ottla_protocol::api::describe_delegation_token::{
+    DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
+};
 use ottla_protocol::api::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::api::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use ottla_protocol::api::elect_leaders::ElectLeadersRequest;
@@ -84,27 +90,38 @@ impl Portable for api::add_offsets_to_txn::AddOffsetsToTxnRequest {}
 impl Portable for api::add_raft_voter::AddRaftVoterRequest {}
 impl Portable for api::alter_client_quotas::AlterClientQuotasRequest {}
 impl Portable for api::alter_replica_log_dirs::AlterReplicaLogDirsRequest {}
+impl Portable for api::alter_user_scram_credentials::AlterUserScramCredentialsRequest {}
 impl Portable for api::api_versions::ApiVersionsRequest {}
 impl Portable for api::consumer_group_describe::ConsumerGroupDescribeRequest {}
+impl Portable for api::create_acls::CreateAclsRequest {}
 impl Portable for api::create_partitions::CreatePartitionsRequest {}
+impl Portable for api::delete_acls::DeleteAclsRequest {}
 impl Portable for api::delete_groups::DeleteGroupsRequest {}
 impl Portable for api::delete_records::DeleteRecordsRequest {}
+impl Portable for api::describe_acls::DescribeAclsRequest {}
 impl Portable for api::describe_client_quotas::DescribeClientQuotasRequest {}
 impl Portable for api::describe_configs::DescribeConfigsRequest {}
 impl Portable for api::describe_producers::DescribeProducersRequest {}
 impl Portable for api::describe_quorum::DescribeQuorumRequest {}
 impl Portable for api::describe_transactions::DescribeTransactionsRequest {}
+impl Portable for api::describe_user_scram_credentials::DescribeUserScramCredentialsRequest {}
 impl Portable for api::end_txn::EndTxnRequest {}
+impl Portable for api::expire_delegation_token::ExpireDelegationTokenRequest {}
 impl Portable for api::fetch::FetchRequest {}
 impl Portable for api::incremental_alter_configs::IncrementalAlterConfigsRequest {}
 impl Portable for api::list_groups::ListGroupsRequest {}
 impl Portable for api::list_partition_reassignments::ListPartitionReassignmentsRequest {}
 impl Portable for api::offset_delete::OffsetDeleteRequest {}
 impl Portable for api::remove_raft_voter::RemoveRaftVoterRequest {}
+impl Portable for api::renew_delegation_token::RenewDelegationTokenRequest {}
 impl Portable for api::unregister_broker::UnregisterBrokerRequest {}
 impl Portable for api::write_txn_markers::WriteTxnMarkersRequest {}
 
 impl Portable for MetadataRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        reject_if(version < 8 && self.include_topic_authorized_operations, "authorized operations", "2.3")
+    }
+
     fn upgrade(response: &mut MetadataResponse, version: i16) {
         // Brokers before 2.4 report stale leader epochs during a reassignment, and would reject fetches that use them.
         if version < 9 {
@@ -258,6 +275,10 @@ impl Portable for TxnOffsetCommitRequest {
 }
 
 impl Portable for DescribeGroupsRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        reject_if(version < 3 && self.include_authorized_operations, "authorized operations", "2.3")
+    }
+
     /// Reports a missing group with an error code. Brokers before 4.0 describe it as a group in the state `Dead`.
     fn upgrade(response: &mut DescribeGroupsResponse, version: i16) {
         for group in &mut response.groups {
@@ -356,6 +377,31 @@ impl Portable for UpdateFeaturesRequest {
     }
 }
 
+impl Portable for CreateDelegationTokenRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        let has_owner = self.owner_principal_name.as_ref().is_some_and(|name| !name.is_empty());
+        reject_if(version < 3 && has_owner, "creating a delegation token for another owner", "3.3")
+    }
+
+    /// Names the owner as the requester, which it always is before version 3.
+    fn upgrade(response: &mut CreateDelegationTokenResponse, version: i16) {
+        if version < 3 {
+            response.token_requester_principal_type = response.principal_type.clone();
+            response.token_requester_principal_name = response.principal_name.clone();
+        }
+    }
+}
+
+impl Portable for DescribeDelegationTokenRequest {
+    /// Names the owner as the requester, which it always is before version 3.
+    fn upgrade(response: &mut DescribeDelegationTokenResponse, version: i16) {
+        for token in response.tokens.iter_mut().filter(|_| version < 3) {
+            token.token_requester_principal_type = token.principal_type.clone();
+            token.token_requester_principal_name = token.principal_name.clone();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_protocol::api::metadata::{MetadataResponsePartition, MetadataResponseTopic};
@@ -406,6 +452,25 @@ mod tests {
         assert_eq!([init(-1), init(7)].each_ref().map(first_version), [0, 3]);
         let commit = |id: &str| TxnOffsetCommitRequest { member_id: id.into(), ..Default::default() };
         assert_eq!([commit(""), commit("m")].each_ref().map(first_version), [0, 3]);
+    }
+
+    #[test]
+    fn token_for_another_owner_needs_version_3_and_older_tokens_are_requested_by_their_owner() {
+        let request = |name: &str| CreateDelegationTokenRequest {
+            owner_principal_name: Some(name.into()),
+            ..Default::default()
+        };
+        assert_eq!([request(""), request("bob")].each_ref().map(first_version), [1, 3]);
+        let mut response = CreateDelegationTokenResponse { principal_name: "a".into(), ..Default::default() };
+        CreateDelegationTokenRequest::upgrade(&mut response, 2);
+        assert_eq!(response.token_requester_principal_name, "a");
+    }
+
+    #[test]
+    fn authorized_operations_need_the_versions_that_have_them() {
+        let topics = MetadataRequest { include_topic_authorized_operations: true, ..Default::default() };
+        let groups = DescribeGroupsRequest { include_authorized_operations: true, ..Default::default() };
+        assert_eq!((first_version(&topics), first_version(&groups)), (8, 3));
     }
 
     #[test]
