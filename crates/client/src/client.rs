@@ -157,25 +157,26 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// Validates the config and starts the I/O thread. Connections are opened on first use.
+    /// Validates the config, reads its key stores and JAAS file, and starts the I/O thread. Connections are opened on
+    /// first use.
     ///
     /// # Errors
     ///
-    /// [`Error::Config`] if the bootstrap addresses are missing or malformed. [`Error::Invalid`] if both
-    /// `bootstrap.servers` and `bootstrap.controllers` are set, or if the thread cannot be started.
+    /// [`Error::Config`] if the bootstrap addresses are missing or malformed, or the TLS or SASL configs cannot be
+    /// used. [`Error::Invalid`] if both `bootstrap.servers` and `bootstrap.controllers` are set, or if the thread
+    /// cannot be started.
     pub fn new(config: &ClientConfig) -> Result<Self> {
         let (peers, bootstrap) = bootstrap(config)?;
         let idle = config.int("connections.max.idle.ms");
         let refresh = Arc::new(Refresh::new(config));
         // Unlimited, because the application may keep records, and with them their frames, for as long as it likes.
         let budget = Budget::new(u64::MAX);
+        let network =
+            RpcNetwork::with_memory(Arc::new(Sockets::new(config)), BufferPool::new(POOL_BYTES_MAX), budget);
+        network.set_security(config.load_security()?);
         let shared = Shared {
             client_id: config.text("client.id").into(),
-            network: RpcNetwork::with_memory(
-                Arc::new(Sockets::new(config)),
-                BufferPool::new(POOL_BYTES_MAX),
-                budget,
-            ),
+            network,
             setup: Backoff::new(
                 config.millis("socket.connection.setup.timeout.ms"),
                 config.millis("socket.connection.setup.timeout.max.ms"),
@@ -221,6 +222,7 @@ impl Client {
     ///
     /// - [`Error::Disconnected`] if the broker is unknown or unreachable, the connection breaks, or no response arrives
     ///   within `request.timeout.ms`. The broker may have received the request.
+    /// - [`Error::Authentication`] if TLS or SASL fails.
     /// - [`Error::Unsupported`] if the two sides have no version of the API in common.
     /// - [`Error::Invalid`] if the request cannot be encoded in the chosen version.
     /// - [`Error::Malformed`] if the response cannot be decoded.
@@ -459,8 +461,8 @@ impl Client {
     /// # Errors
     ///
     /// [`Error::TimedOut`], with the last failure, if no request succeeds within `default.api.timeout.ms`.
-    /// [`Error::Closed`] if the client is closed. Fails immediately if the request cannot be encoded or the node does
-    /// not support it.
+    /// [`Error::Closed`] if the client is closed. Fails immediately if the request cannot be encoded, the node does
+    /// not support it, or the client is not authenticated or authorized.
     pub async fn updated_metadata(&self) -> Result<Arc<Metadata>> {
         self.updated_metadata_within(self.inner.api_timeout).await
     }
@@ -482,6 +484,16 @@ impl Client {
     /// Returns the error of the latest metadata update, or `None` if it succeeded or none has finished yet.
     pub fn metadata_failure(&self) -> Option<Error> {
         self.inner.refresh.failure()
+    }
+
+    /// Returns the [`Error::Authentication`] of the latest metadata update, if it had one, with the update's number.
+    pub(crate) fn authentication_failure(&self) -> Option<(u64, Error)> {
+        self.inner.refresh.authentication_failure()
+    }
+
+    /// Subscribes to the metadata updates that fail in a way that retrying does not fix.
+    pub(crate) fn subscribe_rejections(&self) -> watch::Receiver<Option<(u64, Error)>> {
+        self.inner.refresh.subscribe_rejections()
     }
 
     /// Applies leader information from a response. A hint with an older leader epoch than the cached one is ignored.

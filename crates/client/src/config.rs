@@ -6,13 +6,19 @@
 
 mod builder;
 mod file;
+mod security;
 mod table;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 pub use builder::{Acks, Compression, ConfigBuilder, OffsetReset};
-pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, refusal, setting};
+use ottla_auth::Secret;
+pub use ottla_auth::{ScramMechanism, SecurityProtocol};
+pub use ottla_login::{OAuthToken, TokenProvider};
+use security::Tokens;
+pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, is_secret, refusal, setting};
 
 /// An error in a client's configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,12 +69,18 @@ pub enum ConfigError {
         /// The provider, variable, file or key that is missing.
         reason: String,
     },
+    /// The TLS or SASL configs conflict, or a key store, trust store or JAAS file cannot be loaded.
+    #[error("{reason}")]
+    Security {
+        /// The config and the cause. It contains no secret.
+        reason: String,
+    },
 }
 
 /// The configuration of a producer, consumer or admin client, using Kafka's config names.
 ///
 /// Unset configs have the defaults of Apache Kafka's Java clients, except that socket buffer sizes are left to the
-/// operating system and `enable.metrics.push` is `false`.
+/// operating system and `enable.metrics.push` is `false`. The `Debug` output hides [secrets](is_secret).
 ///
 /// ```
 /// use ottla_client::ClientConfig;
@@ -79,16 +91,26 @@ pub enum ConfigError {
 /// assert!(ClientConfig::from_pairs([("linger", "20")]).unwrap_err().to_string().contains("linger.ms"));
 /// # Ok::<(), ottla_client::ConfigError>(())
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClientConfig {
-    values: BTreeMap<&'static str, String>,
+    values: BTreeMap<&'static str, Secret>,
+    tokens: Option<Tokens>,
+}
+
+impl fmt::Debug for ClientConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = |name, value| if is_secret(name) { "[hidden]" } else { Secret::expose(value) };
+        let values: BTreeMap<_, _> =
+            self.values.iter().map(|(name, value)| (name, shown(name, value))).collect();
+        f.debug_struct("ClientConfig").field("values", &values).field("tokens", &self.tokens).finish()
+    }
 }
 
 impl ClientConfig {
     /// Creates a configuration with `bootstrap.servers` set to a comma-separated list of `host:port` addresses. The
     /// addresses are validated when a client is created.
     pub fn new(bootstrap_servers: &str) -> Self {
-        Self { values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.to_owned())]) }
+        Self { values: BTreeMap::from([("bootstrap.servers", bootstrap_servers.into())]), tokens: None }
     }
 
     /// Creates a configuration from name-value pairs. A later pair overrides an earlier one with the same name.
@@ -117,7 +139,7 @@ impl ClientConfig {
             None => unknown(name),
         })?;
         let value = check(setting, value.to_string().trim())?;
-        self.values.insert(setting.name, value);
+        self.values.insert(setting.name, value.into());
         Ok(self)
     }
 
@@ -138,7 +160,7 @@ impl ClientConfig {
     /// Panics if `name` is not in [`SETTINGS`].
     pub fn text(&self, name: &str) -> &str {
         let setting = setting(name).unwrap_or_else(|| panic!("unknown config {name}"));
-        self.values.get(name).map_or(setting.default, String::as_str)
+        self.values.get(name).map_or(setting.default, Secret::expose)
     }
 
     /// Returns the value of a numeric config, in the unit that its name indicates, such as `.ms` or `.bytes`.
@@ -252,10 +274,10 @@ mod tests {
         assert_eq!(error("acks", "2"), "acks=2: must be one of all, -1, 0, 1");
         assert_eq!(error("linger.ms", "soon"), "linger.ms=soon: must be a number of at least 0");
         assert_eq!(error("batch.size", "-1"), "batch.size=-1: must be a number from 0 to 2147483647");
-        assert!(error("security.protocol", "SASL_SSL").contains("TLS and SASL are not implemented"));
         assert!(
-            error("ssl.protocol", "TLS").contains("ssl.protocol is not supported: TLS is not implemented")
+            error("security.protocol", "TLS").contains("one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL")
         );
+        assert!(error("ssl.keystore.path", "x").contains("did you mean ssl.keystore.password?"));
         assert!(error("key.serializer", "x").contains("keys and values are bytes"));
         assert_eq!(
             error("compression.gzip.level", "0"),

@@ -289,6 +289,7 @@ impl Consumer {
     ///   be read (INVALID_TOPIC_EXCEPTION, TOPIC_AUTHORIZATION_FAILED).
     /// - With `auto.offset.reset=none`: OFFSET_OUT_OF_RANGE, [`Error::Truncated`], or [`Error::Invalid`] for a
     ///   partition without a committed offset.
+    /// - [`Error::Authentication`] if a connection is rejected. Later polls continue once it is accepted.
     /// - [`Error::Malformed`] for corrupt records, and [`Error::Closed`] if the client was closed.
     ///
     /// # Cancel safety
@@ -319,6 +320,7 @@ impl Consumer {
             if !records.is_empty() {
                 return Ok(records);
             }
+            shared.check_authentication()?;
             let left = timeout.saturating_sub(begun.elapsed());
             if left.is_zero() {
                 drop(polling);
@@ -418,7 +420,7 @@ impl Consumer {
         };
         let error = |topic: Arc<str>| Some((topic.clone(), metadata.topic(&topic)?.error?));
         let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
-        if failed.values().any(|code| code.is_retriable()) {
+        if failed.values().any(|code| code.is_retriable() || *code == ErrorCode::TopicAuthorizationFailed) {
             self.shared.client.poll_for_missing_metadata();
         }
         failed.retain(|_, code| !code.is_retriable());
@@ -574,6 +576,7 @@ impl Consumer {
                     return Err(error);
                 }
             }
+            self.shared.check_access(partition)?;
             let left = deadline.saturating_duration_since(Instant::now());
             if self.shared.client.timeout(left, ready).await.is_none() {
                 let after = self.shared.client.api_timeout();

@@ -111,6 +111,15 @@ pub enum Error {
     /// The transactional producer cannot be used any more, for example because it was fenced. Contains the cause.
     #[error("the transactional producer cannot continue: {0}")]
     Fatal(Arc<Error>),
+    /// The broker and this client did not accept each other in TLS or SASL. The call is not retried, but the client
+    /// stays usable: later calls connect again, and succeed once the credentials are valid.
+    #[error("cannot authenticate to {node}: {reason}")]
+    Authentication {
+        /// The node's `host:port`.
+        node: Arc<str>,
+        /// The cause, and the config to check.
+        reason: Arc<str>,
+    },
 }
 
 impl Error {
@@ -155,6 +164,17 @@ impl Error {
             Self::Unsupported { .. } => true,
             Self::Abortable(cause) | Self::Fatal(cause) => cause.is_unsupported(),
             _ => self.code() == Some(ErrorCode::UnsupportedVersion),
+        }
+    }
+
+    /// Returns whether this is an [`Error::Authentication`], or has one as its cause.
+    pub fn is_authentication(&self) -> bool {
+        match self {
+            Self::Authentication { .. } => true,
+            Self::Abortable(cause) | Self::Fatal(cause) | Self::TimedOut { last: Some(cause), .. } => {
+                cause.is_authentication()
+            }
+            _ => false,
         }
     }
 
@@ -219,6 +239,7 @@ mod tests {
             (old, false, false),
             (ErrorCode::ClusterAuthorizationFailed.into(), false, false),
             (Error::invalid("no"), false, false),
+            (Error::Authentication { node: "a:1".into(), reason: "no".into() }, false, false),
         ] {
             assert_eq!((error.is_retriable(), error.is_fatal()), (retriable, fatal), "{error}");
             assert!(!error.is_abortable(), "{error}");

@@ -7,7 +7,7 @@
 //! - [`Client`] holds the connections and metadata, and can be shared between them.
 //!
 //! Each [`Client`] runs its sockets and timers on its own I/O thread, so the async methods work on any executor. The
-//! [`blocking`] module offers the same API for programs without an executor. TLS and SASL are not implemented.
+//! [`blocking`] module offers the same API for programs without an executor.
 //! `docs/rust-client.md` in the repository is a guide with examples.
 //!
 //! The crate has the version of the Ottla workspace and follows semantic versioning. `cargo semver-checks -p

@@ -208,14 +208,15 @@ impl Producer {
     /// - [`Error::RecordTooLarge`] if the record exceeds `max.request.size` or `buffer.memory`.
     /// - [`Error::TimedOut`] after `max.block.ms`, with the reason for the wait.
     /// - [`Error::Invalid`] if the chosen partition does not exist, or a transactional producer has no transaction.
-    /// - [`Error::Broker`] for a non-retriable topic error, such as INVALID_TOPIC_EXCEPTION.
+    /// - [`Error::Broker`] for a non-retriable topic error, such as TOPIC_AUTHORIZATION_FAILED.
+    /// - [`Error::Authentication`] if the topic's metadata is needed and TLS or SASL fails.
     /// - [`Error::Closed`] if the producer is closed.
     /// - [`Error::Abortable`] or [`Error::Fatal`] if the transaction has failed. The other errors do not affect it.
     ///
     /// # Cancel safety
     /// If the future is dropped before it completes, the record is not sent.
     pub async fn send(&self, record: Record<'_>) -> Result<Receipt> {
-        match self.try_send(record) {
+        match self.shared.append(&record, |_, _| {}) {
             Ok(receipt) => Ok(receipt),
             Err(TrySendError::Failed(error)) => Err(error),
             Err(TrySendError::WouldWait(_)) => self.send_waiting(record, &mut None).await,
@@ -322,7 +323,23 @@ impl Producer {
     /// [`TrySendError::WouldWait`] if the buffer is full or the metadata is missing, as it is on the first send to a
     /// topic. [`TrySendError::Failed`] for the other errors of [`Self::send`].
     pub fn try_send(&self, record: Record<'_>) -> Result<Receipt, TrySendError> {
-        self.shared.append(&record, |_, _| {})
+        self.shared.append(&record, |_, _| {}).map_err(|error| match error {
+            TrySendError::WouldWait(Error::Invalid(_)) => {
+                self.metadata_error(record.topic).map_or(error, Into::into)
+            }
+            error => error,
+        })
+    }
+
+    /// Returns the error that [`Self::send`] would probably get instead of the metadata of `topic`.
+    #[cold]
+    fn metadata_error(&self, topic: &str) -> Option<Error> {
+        let client = &self.owner.client;
+        let code =
+            client.metadata().topic(topic).and_then(|topic| topic.error).filter(|code| !code.is_retriable());
+        let error = client.authentication_failure().map(|(_, error)| error);
+        // The cause may be gone by the next call.
+        error.or(code.map(|code| Error::broker(code, Some(topic)))).inspect(|_| client.refresh_metadata())
     }
 
     /// Sends all buffered records without lingering, and waits until every record accepted before this call has been

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Instant;
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
-use ottla_rpc::{Completed, Expect};
+use ottla_rpc::{Completed, Expect, RpcError};
 
 use super::request::{Outgoing, unencodable};
 use crate::error::Error;
@@ -128,7 +128,7 @@ impl Connection {
             }
             match ready!(response) {
                 Ok(completed) => complete(completed, &self.address),
-                Err(error) => return Poll::Ready(disconnected(&self.address, error)),
+                Err(error) => return Poll::Ready(connection_error(&self.address, error)),
             }
         }
     }
@@ -152,6 +152,16 @@ impl Connection {
 
 fn complete(completed: Completed<InFlight>, address: &str) {
     completed.attachment.request.complete(Ok(completed.frame), completed.version, address);
+}
+
+/// Converts an error that has ended a connection or prevented one.
+pub(super) fn connection_error(address: &Arc<str>, error: RpcError) -> Error {
+    match error {
+        RpcError::Authentication(reason) => {
+            Error::Authentication { node: Arc::clone(address), reason: reason.into() }
+        }
+        error => disconnected(address, error),
+    }
 }
 
 pub(super) fn disconnected(address: &Arc<str>, reason: impl std::fmt::Display) -> Error {

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Sleep, sleep, timeout_at};
 
-use super::connection::{Connection, disconnected};
+use super::connection::{Connection, connection_error, disconnected};
 use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
 use crate::error::{Error, Result};
@@ -161,7 +161,12 @@ impl NodeTask {
                     }
                 }
                 Err(error) => {
-                    tracing::debug!(node = %self.address, %error, "cannot connect");
+                    let previous = self.state.failure.lock().as_ref().map(|failure| failure.error.clone());
+                    if error.is_authentication() && previous.as_ref() != Some(&error) {
+                        tracing::warn!("{error}");
+                    } else {
+                        tracing::debug!(node = %self.address, %error, "cannot connect");
+                    }
                     let retry_at = self.failed(&error, failures);
                     failures += 1;
                     first.complete(Err(error.clone()), 0, &self.address);
@@ -201,7 +206,7 @@ impl NodeTask {
             Ok(rpc) => Ok(Connection::new(rpc, Arc::clone(&self.address))),
             Err(RpcError::Refused(code)) => Err(code.into()),
             Err(RpcError::Encode(error)) => Err(unencodable(ApiKey::ApiVersions, error)),
-            Err(error) => Err(disconnected(&self.address, error)),
+            Err(error) => Err(connection_error(&self.address, error)),
         }
     }
 

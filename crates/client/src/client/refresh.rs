@@ -210,6 +210,14 @@ impl Refresh {
     pub fn failure(&self) -> Option<Error> {
         self.state.lock().failure.clone()
     }
+
+    pub fn authentication_failure(&self) -> Option<(u64, Error)> {
+        self.failure().filter(Error::is_authentication).and_then(|_| self.rejected.borrow().clone())
+    }
+
+    pub fn subscribe_rejections(&self) -> watch::Receiver<Option<(u64, Error)>> {
+        self.rejected.subscribe()
+    }
 }
 
 /// Runs until the client's thread ends.
@@ -247,13 +255,16 @@ pub(super) async fn run(inner: Arc<Inner>) {
                     failing_since = None;
                     inner.forget_brokers();
                 }
-                if error.is_unsupported() || matches!(error, Error::Invalid(_)) {
-                    refresh.rejected.send_replace(Some((number, error.clone())));
-                }
                 {
                     let mut state = refresh.state.lock();
                     state.requested = state.begun + 1;
-                    state.failure = Some(error);
+                    state.failure = Some(error.clone());
+                }
+                if error.is_unsupported()
+                    || matches!(error, Error::Invalid(_) | Error::Authentication { .. })
+                    || error.code() == Some(ErrorCode::ClusterAuthorizationFailed)
+                {
+                    refresh.rejected.send_replace(Some((number, error)));
                 }
                 // Every known server is tried once before the first pause.
                 let known = inner.bootstrap.len() + inner.metadata.load().brokers.len();

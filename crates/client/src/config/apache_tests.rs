@@ -14,7 +14,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("*", "receive.buffer.bytes", "the system's buffers grow with need, Kafka's 32 and 64 KiB do not"),
     ("*", "send.buffer.bytes", "the same"),
     ("*", "enable.metrics.push", "no metrics are pushed, and so none are promised"),
-    ("*", "security.protocol", "one of Kafka's four ways"),
     ("*", "group.protocol", "one of Kafka's two ways"),
     ("*", "partition.assignment.strategy", "names instead of Java's classes"),
     ("*", "bootstrap.servers", "may be set later than the other settings"),
@@ -60,7 +59,10 @@ fn every_apache_client_config_is_supported_or_rejected_with_a_reason() {
     }
     for ours in SETTINGS.into_iter().flatten() {
         let known = rows.iter().any(|row| row.name == ours.name);
-        assert!(known != OWN.contains(&ours.name), "{}", ours.name);
+        let is_read =
+            [ottla_tls::LIBRDKAFKA_CONFIGS, ottla_login::CLIENT_CONFIGS].concat().contains(&ours.name);
+        let is_librdkafkas = is_read && !known;
+        assert!(known != (OWN.contains(&ours.name) || is_librdkafkas), "{}", ours.name);
     }
     for (_, name, _) in DIFFERENT {
         assert!(setting(name).is_some(), "{name} is no setting any more");
@@ -84,12 +86,16 @@ fn defaults_and_bounds_are_apaches() {
         match (ours.kind, row.kind) {
             (Kind::Bool, "BOOLEAN") | (Kind::List, "LIST") => {}
             (Kind::Text, "STRING") => assert_eq!(row.allowed, "null", "{place}"),
+            (Kind::Text, "PASSWORD") => assert!(is_secret(row.name), "{place}"),
+            // The table has no kinds for classes, fractions and optional numbers. The code that uses them checks them.
+            (Kind::Text, "CLASS" | "DOUBLE") => {}
+            (Kind::Text, "INT") => assert_eq!(row.default, "null", "{place}"),
             (Kind::Name, "STRING") => assert_eq!(row.allowed, "non-empty string", "{place}"),
             // Java validates these numbers later or not at all; our bounds only have to fit the type.
             (Kind::Int(min, max), "INT" | "LONG") if row.allowed == "null" => {
                 assert!(min >= type_min && max <= type_max, "{place}");
             }
-            (Kind::Int(min, max), "INT" | "LONG") => {
+            (Kind::Int(min, max), "SHORT" | "INT" | "LONG") => {
                 let bounds: Vec<i64> = row
                     .allowed
                     .trim_matches(['[', ']'])

@@ -64,7 +64,7 @@ pub enum OffsetReset {
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ConfigBuilder {
-    config: ClientConfig,
+    pub(super) config: ClientConfig,
     /// The first error, which `build` returns.
     failed: Option<ConfigError>,
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use ottla_model::{properties, text};
 use ottla_providers::{Providers, is_provider_config};
 
-use super::{COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, setting};
+use super::{COMMON, CONSUMER, ClientConfig, ConfigError, PRODUCER, Setting, is_secret, setting};
 
 /// An unsupported config that determines where a producer writes, so that it cannot be ignored.
 const REQUIRED_BY_PRODUCERS: &str = "partitioner.class";
@@ -44,10 +44,11 @@ impl ClientConfig {
     ///
     /// `clients` holds [`PRODUCER`], [`CONSUMER`], both, or neither for an admin client. The configs of other clients
     /// are skipped. Unknown and unsupported configs are skipped with a warning. References to `config.providers` are
-    /// resolved in the rest. A later pair overrides an earlier one with the same name.
+    /// resolved in the rest. A later pair overrides an earlier one with the same name. With `PLAINTEXT`, an `ssl.*` or
+    /// `sasl.*` config that has an error is skipped with a warning too.
     ///
     /// # Errors
-    /// - [`ConfigError::Invalid`] for an invalid value, including any `security.protocol` except `PLAINTEXT`.
+    /// - [`ConfigError::Invalid`] for an invalid value.
     /// - [`ConfigError::Refused`] for a producer's `partitioner.class`.
     /// - [`ConfigError::Provider`] for a reference that cannot be resolved.
     pub fn load(
@@ -59,13 +60,22 @@ impl ClientConfig {
         let is_used =
             |name: &str| clients.iter().copied().flatten().chain(COMMON).any(|row| row.name == name);
         let is_producer = is_used("partitioner");
+        let is_plaintext =
+            pairs.get("security.protocol").is_none_or(|name| name.trim().eq_ignore_ascii_case("PLAINTEXT"));
+        let has_secret = pairs.keys().any(|name| is_secret(name));
         let (mut config, mut warnings, mut ignored) = (Self::default(), Vec::new(), Vec::new());
         for (name, written) in pairs.iter().filter(|(name, _)| !is_provider_config(name)) {
             let is_empty = written.trim().is_empty();
             let is_required = is_producer && name == REQUIRED_BY_PRODUCERS && !is_empty;
             if setting(name).is_none() && !is_required {
+                // If a key or a JAAS entry lacks its line continuations, parts of it are read as names.
+                let may_be_secret = has_secret && !name.contains('.');
                 // Escaping shows invisible characters that keep a name from being recognised.
-                ignored.push(name.escape_default().to_string());
+                ignored.push(if may_be_secret {
+                    "[hidden]".to_owned()
+                } else {
+                    name.escape_default().to_string()
+                });
             }
             // This client pushes no metrics, whatever the file says.
             if (!is_used(name) && !is_required) || name == "enable.metrics.push" {
@@ -75,26 +85,42 @@ impl ClientConfig {
             if name == "transactional.id" && is_empty {
                 continue;
             }
-            let unresolved = |reason| ConfigError::Provider { name: name.clone(), reason };
-            let resolved = providers.resolve(written).map_err(unresolved)?;
-            warnings.extend(resolved.warnings.iter().map(|warning| format!("{name}: {warning}")));
-            if name == "group.protocol" && resolved.value.trim().eq_ignore_ascii_case("consumer") {
-                warnings
-                    .push("group.protocol=consumer is not supported; using the classic protocol".to_owned());
-                continue;
-            }
-            config.set(name, resolved.value).map_err(|mut error| {
-                // A provided value may be a secret, so report the reference instead.
-                if let ConfigError::Invalid { value, .. } = &mut error {
-                    written.trim().clone_into(value);
+            match config.set_resolved(name, written, &providers, &mut warnings) {
+                Err(_) if is_plaintext && (name.starts_with("ssl.") || name.starts_with("sasl.")) => {
+                    ignored.push(name.clone());
                 }
-                error
-            })?;
+                result => result?,
+            }
         }
+        ignored.dedup();
         if !ignored.is_empty() {
             warnings.push(format!("ignoring unknown or unsupported configs: {}", ignored.join(", ")));
         }
         Ok((config, warnings))
+    }
+
+    /// Sets a config to the value that is `written` in a file, after resolving its references.
+    fn set_resolved(
+        &mut self,
+        name: &str,
+        written: &str,
+        providers: &Providers,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ConfigError> {
+        let unresolved = |reason| ConfigError::Provider { name: name.into(), reason };
+        let resolved = providers.resolve(written).map_err(unresolved)?;
+        warnings.extend(resolved.warnings.iter().map(|warning| format!("{name}: {warning}")));
+        if name == "group.protocol" && resolved.value.trim().eq_ignore_ascii_case("consumer") {
+            warnings.push("group.protocol=consumer is not supported; using the classic protocol".to_owned());
+            return Ok(());
+        }
+        self.set(name, resolved.value).map(drop).map_err(|mut error| {
+            // A provided value may be a secret, so report the reference instead.
+            if let ConfigError::Invalid { value, .. } = &mut error {
+                written.trim().clone_into(value);
+            }
+            error
+        })
     }
 }
 
@@ -134,6 +160,13 @@ mod tests {
     }
 
     #[test]
+    fn lines_of_a_key_without_continuations_do_not_reach_the_warning() {
+        let text = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHAgEA\nAwEHBG0w\nschema.registry.url=x";
+        let (_, warnings) = load(text, &[]).unwrap();
+        assert_eq!(warnings, ["ignoring unknown or unsupported configs: [hidden], schema.registry.url"]);
+    }
+
+    #[test]
     fn producer_takes_the_transactional_id_unless_it_is_empty() {
         for id in ["t", ""] {
             let (config, _) = load(&format!("transactional.id={id}"), &[PRODUCER]).unwrap();
@@ -144,7 +177,11 @@ mod tests {
     #[test]
     fn configs_that_cannot_be_honoured_fail_without_showing_provided_values() {
         let error = |text, clients| load(text, clients).unwrap_err().to_string();
-        assert!(error("security.protocol=SASL_SSL", &[]).contains("TLS and SASL are not implemented"));
+        assert!(error("security.protocol=TLS", &[]).contains("must be one of PLAINTEXT, SSL"));
+        assert_eq!(
+            error("security.protocol=SASL_SSL\nsasl.jaas.config=${env:NOT_SET}", &[]),
+            "sasl.jaas.config: environment variable NOT_SET is not set"
+        );
         assert!(error("partitioner.class=x.Y", &[PRODUCER]).contains("Java classes cannot be loaded"));
         assert_eq!(
             error("group.id=${env:NOT_SET}", &[CONSUMER]),

@@ -1,5 +1,5 @@
 //! The config table: every config of the producer, consumer and admin client, with its type, default and valid values.
-//! Names and defaults follow Apache Kafka's Java clients 4.4.
+//! Names and defaults follow Apache Kafka's Java clients 4.4. TLS and SASL can be configured by librdkafka's names too.
 //!
 //! The values that a user sets are stored in [`ClientConfig`](super::ClientConfig).
 
@@ -54,7 +54,7 @@ pub const SETTINGS: [&[Setting]; 3] = [COMMON, PRODUCER, CONSUMER];
 pub const COMMON: &[Setting] = &[
     row("bootstrap.servers", List, "", "host:port of the brokers from which the rest of the cluster is discovered"),
     row("bootstrap.controllers", List, "", "host:port of controllers, for an Admin that bypasses the brokers (KIP-919)"),
-    row("client.dns.lookup", OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"]), "use_all_dns_ips", "with either value all addresses of a host name are tried; canonical names matter only to TLS and SASL"),
+    row("client.dns.lookup", OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"]), "use_all_dns_ips", "with either value all addresses of a host name are tried; canonical names are not resolved"),
     row("client.id", Text, "", "the name that identifies this client in broker logs, metrics and quotas"),
     row("client.rack", Text, "", "the rack of this client; a consumer can fetch from a replica in the same rack"),
     row("connections.max.idle.ms", Int(-1, LONG), "540000", "idle time after which a connection is closed; -1: never"),
@@ -70,10 +70,102 @@ pub const COMMON: &[Setting] = &[
     row("retries", Int(0, INT), "2147483647", "how often the producer resends a batch; prefer delivery.timeout.ms as the limit"),
     row("retry.backoff.ms", Int(0, LONG), "100", "initial delay before retrying a request; it doubles after each failure"),
     row("retry.backoff.max.ms", Int(0, LONG), "1000", "maximum delay before retrying a request"),
-    row("security.protocol", AnyCase(&["PLAINTEXT"]), "PLAINTEXT", "the security protocol; TLS and SASL are not implemented"),
+    row("security.protocol", AnyCase(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), "PLAINTEXT", "whether connections use TLS and SASL"),
     row("socket.connection.setup.timeout.ms", Int(0, LONG), "10000", "initial timeout for establishing a connection; it doubles after each failure"),
     row("socket.connection.setup.timeout.max.ms", Int(0, LONG), "30000", "maximum timeout for establishing a connection"),
     row("enable.metrics.push", OneOf(&["false"]), "false", "this client does not push metrics"),
+
+    // TLS and SASL. Their values are checked further when a client that uses them is created.
+    row("security.providers", Text, "", "Java providers cannot be loaded; must be unset"),
+    row("ssl.truststore.location", Text, "", "the file with the trusted certificates; without a trust store, those of the operating system"),
+    row("ssl.truststore.password", Text, "", "the password of that file"),
+    row("ssl.truststore.type", Text, "JKS", "JKS, PKCS12 or PEM"),
+    row("ssl.truststore.certificates", Text, "", "the trusted certificates as PEM text"),
+    row("ssl.keystore.location", Text, "", "the file with the client's key and certificate chain, for mutual TLS"),
+    row("ssl.keystore.password", Text, "", "the password of that file"),
+    row("ssl.keystore.type", Text, "JKS", "JKS, PKCS12 or PEM"),
+    row("ssl.keystore.key", Text, "", "the client's private key as PEM text"),
+    row("ssl.keystore.certificate.chain", Text, "", "the client's certificate chain as PEM text"),
+    row("ssl.key.password", Text, "", "the password of the private key"),
+    row("ssl.endpoint.identification.algorithm", Text, "https", "https: the broker's certificate must name its host; empty or none: no such check"),
+    row("ssl.protocol", Text, "TLSv1.3", "the highest TLS version"),
+    row("ssl.enabled.protocols", List, "TLSv1.2,TLSv1.3", "the allowed TLS versions"),
+    row("ssl.cipher.suites", List, "", "the allowed cipher suites; empty: all that are supported"),
+    row("ssl.engine.factory.class", Text, "", "only Apache Kafka's own classes are accepted"),
+    row("ssl.provider", Text, "", "only Java's own provider is accepted"),
+    row("ssl.keymanager.algorithm", Text, "SunX509", "only Java's own algorithms are accepted"),
+    row("ssl.trustmanager.algorithm", Text, "PKIX", "only Java's own algorithms are accepted"),
+    row("ssl.secure.random.implementation", Text, "", "has no effect here"),
+    row("sasl.mechanism", Text, "GSSAPI", "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, or GSSAPI with the cargo feature gssapi"),
+    row("sasl.jaas.config", Text, "", "the login module with its options; without it, sasl.username or the JAAS file of KAFKA_OPTS"),
+    row("sasl.client.callback.handler.class", Text, "", "only Apache Kafka's own classes are accepted"),
+    row("sasl.login.callback.handler.class", Text, "", "only Apache Kafka's own classes are accepted"),
+    row("sasl.login.class", Text, "", "only Apache Kafka's own classes are accepted"),
+    row("sasl.login.connect.timeout.ms", Text, "", "the timeout for connecting to the token endpoint"),
+    row("sasl.login.read.timeout.ms", Text, "", "the timeout for the token endpoint's response"),
+    row("sasl.login.retry.backoff.ms", Int(0, LONG), "100", "initial delay before a request to the token endpoint is retried"),
+    row("sasl.login.retry.backoff.max.ms", Int(0, LONG), "10000", "maximum delay before a request to the token endpoint is retried"),
+    row("sasl.login.refresh.window.factor", Text, "0.8", "the part of a token's lifetime after which it is refreshed"),
+    row("sasl.login.refresh.window.jitter", Text, "0.05", "the largest random addition to that part"),
+    row("sasl.login.refresh.min.period.seconds", Int(0, 900), "60", "the least time before a token is refreshed"),
+    row("sasl.login.refresh.buffer.seconds", Int(0, 3600), "300", "the least time between the refresh of a token and its expiry"),
+    row("sasl.kerberos.service.name", Text, "", "the first part of the brokers' Kerberos principal"),
+    row("sasl.kerberos.kinit.cmd", Text, "/usr/bin/kinit", "has no effect here"),
+    row("sasl.kerberos.min.time.before.relogin", Int(0, LONG), "60000", "has no effect here"),
+    row("sasl.kerberos.ticket.renew.jitter", Text, "0.05", "has no effect here"),
+    row("sasl.kerberos.ticket.renew.window.factor", Text, "0.8", "has no effect here"),
+    row("sasl.oauthbearer.token.endpoint.url", Text, "", "the URL from which tokens are requested, or the file: URL of a token"),
+    row("sasl.oauthbearer.client.credentials.client.id", Text, "", "the client id for the token endpoint"),
+    row("sasl.oauthbearer.client.credentials.client.secret", Text, "", "the client secret for the token endpoint"),
+    row("sasl.oauthbearer.scope", Text, "", "the scope to request from the token endpoint"),
+    row("sasl.oauthbearer.header.urlencode", Bool, "false", "whether the client id and secret are URL-encoded in the Authorization header"),
+    row("sasl.oauthbearer.scope.claim.name", Text, "scope", "the claim that holds a token's scope"),
+    row("sasl.oauthbearer.sub.claim.name", Text, "sub", "the claim that holds a token's subject"),
+    row("sasl.oauthbearer.jwt.retriever.class", Text, "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", "only Apache Kafka's own classes are accepted"),
+    row("sasl.oauthbearer.jwt.validator.class", Text, "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", "only Apache Kafka's own classes are accepted"),
+    row("sasl.oauthbearer.assertion.file", Text, "", "the file with a signed assertion for the token endpoint"),
+    row("sasl.oauthbearer.assertion.algorithm", AnyCase(&["ES256", "RS256"]), "RS256", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.aud", Text, "", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.exp.seconds", Int(0, 86_400), "300", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.iss", Text, "", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.jti.include", Bool, "false", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.nbf.seconds", Int(0, 3600), "60", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.claim.sub", Text, "", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.private.key.file", Text, "", "signing assertions is not implemented; must be unset"),
+    row("sasl.oauthbearer.assertion.private.key.passphrase", Text, "", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.assertion.template.file", Text, "", "signing assertions is not implemented"),
+    row("sasl.oauthbearer.allow.unverified.audience", Bool, "false", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.allow.unverified.issuer", Bool, "false", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.clock.skew.seconds", Int(0, INT), "30", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.expected.audience", List, "", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.expected.issuer", Text, "", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.jwks.endpoint.refresh.ms", Int(0, LONG), "3600000", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Int(0, LONG), "10000", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Int(0, LONG), "100", "for brokers; has no effect here"),
+    row("sasl.oauthbearer.jwks.endpoint.url", Text, "", "for brokers; has no effect here"),
+
+    // TLS and SASL by librdkafka's names.
+    row("ssl.ca.location", Text, "", "a PEM file with the trusted certificates"),
+    row("ssl.ca.pem", Text, "", "the trusted certificates as PEM text"),
+    row("ssl.certificate.location", Text, "", "a PEM file with the client's certificate chain"),
+    row("ssl.certificate.pem", Text, "", "the client's certificate chain as PEM text"),
+    row("ssl.key.location", Text, "", "a PEM file with the client's private key"),
+    row("ssl.key.pem", Text, "", "the client's private key as PEM text"),
+    row("ssl.crl.location", Text, "", "revocation lists are not implemented; must be unset"),
+    row("enable.ssl.certificate.verification", Bool, "true", "whether the broker's certificate is verified at all"),
+    row("sasl.mechanisms", Text, "", "the same as sasl.mechanism"),
+    row("sasl.username", Text, "", "the user for PLAIN and SCRAM"),
+    row("sasl.password", Text, "", "the password for PLAIN and SCRAM"),
+    row("sasl.kerberos.keytab", Text, "", "the keytab for GSSAPI"),
+    row("sasl.kerberos.principal", Text, "", "the client's Kerberos principal"),
+    row("sasl.oauthbearer.method", AnyCase(&["default", "oidc"]), "default", "oidc: tokens come from the token endpoint"),
+    row("sasl.oauthbearer.client.id", Text, "", "the client id for the token endpoint"),
+    row("sasl.oauthbearer.client.secret", Text, "", "the client secret for the token endpoint"),
+    row("sasl.oauthbearer.extensions", List, "", "SASL extensions as name=value"),
+    row("sasl.oauthbearer.config", Text, "", "the claims of an unsecured token, such as principal=alice"),
+    row("enable.sasl.oauthbearer.unsecure.jwt", Bool, "false", "whether to create unsecured tokens from sasl.oauthbearer.config"),
+    row("https.ca.location", Text, "", "a PEM file with the trusted certificates for the token endpoint"),
+    row("https.ca.pem", Text, "", "those certificates as PEM text"),
 ];
 
 /// The configs of a producer, in addition to [`COMMON`].
@@ -130,6 +222,20 @@ pub fn setting(name: &str) -> Option<&'static Setting> {
     SETTINGS.into_iter().flatten().find(|setting| setting.name == name)
 }
 
+/// Returns whether the value of a config must be kept out of logs and messages.
+pub fn is_secret(name: &str) -> bool {
+    const TLS: &[&str] = &[
+        "ssl.key.password",
+        "ssl.key.pem",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.keystore.password",
+        "ssl.truststore.certificates",
+        "ssl.truststore.password",
+    ];
+    TLS.contains(&name) || ottla_login::SECRET_CONFIGS.contains(&name)
+}
+
 /// The configs of Apache Kafka's clients that this client rejects because they would have no effect, each with the
 /// reason. A name that ends with a dot is a prefix. A properties file may contain most of them; see
 /// [`ClientConfig::load`](super::ClientConfig::load).
@@ -148,10 +254,7 @@ pub const REFUSED: &[(&str, &str)] = &[
     ("metrics.", "this client does not collect metrics"),
     ("partitioner.class", "Java classes cannot be loaded; use the partitioner config or Producer::with_partitioner"),
     ("partitioner.rack.aware", "rack-aware partitioning is not implemented"),
-    ("sasl.", "SASL is not implemented"),
-    ("security.providers", "TLS and SASL are not implemented"),
     ("share.", "share groups are not implemented"),
-    ("ssl.", "TLS is not implemented"),
     ("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
     ("value.deserializer", "keys and values are bytes; deserialize them in the application"),
     ("value.serializer", "keys and values are bytes; serialize them in the application"),

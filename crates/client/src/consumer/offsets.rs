@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 
 use super::fetcher::start_fetchers;
-use super::shared::Shared;
+use super::shared::{Shared, denial};
 use crate::client::{CoordinatorKey, Target};
 use crate::error::{Error, Result};
 use crate::state::positions::{Due, Position, PositionError};
@@ -67,6 +67,7 @@ pub struct OffsetAndTimestamp {
 /// Resolves positions and starts fetchers until the consumer is closed.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut metadata = shared.client.subscribe_metadata();
+    let mut rejections = shared.client.subscribe_rejections();
     while !shared.is_closed() {
         // Read the time first, so that anything that becomes due during this pass is handled by the next one.
         let now = shared.now();
@@ -91,6 +92,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 Ok(()) => shared.ready.notify_one(),
                 Err(_) => return,
             },
+            // Wake a waiting call so that it reports an authentication failure.
+            Ok(()) = rejections.changed() => shared.ready.notify_one(),
             () = tokio::time::sleep(wait) => {}
         }
     }
@@ -474,6 +477,10 @@ impl Shared {
             };
             let mut by_leader: BTreeMap<NodeId, Vec<(TopicPartition, OffsetSpec)>> = BTreeMap::new();
             for (partition, spec) in requested {
+                // On the first attempt the error may be out of date.
+                if let Some(error) = denial(&metadata, &partition.topic).filter(|_| attempts > 0) {
+                    return Err(error);
+                }
                 let known = metadata.partition(&partition.topic, partition.partition);
                 let leader = known.and_then(|known| known.leader).ok_or(match known {
                     Some(_) => ErrorCode::LeaderNotAvailable,

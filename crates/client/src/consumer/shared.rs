@@ -16,6 +16,7 @@ use super::offsets::Committed;
 use crate::client::{Client, Interest, Lane};
 use crate::error::{Error, Result};
 use crate::state::fetched::{FetchBuffer, Fetched};
+use crate::state::metadata::Metadata;
 use crate::state::positions::{Leader, Positions};
 
 /// Shared through an `Arc`. Locks are held briefly and never across an await.
@@ -43,6 +44,8 @@ pub(super) struct Shared {
     commits: watch::Sender<usize>,
     /// Held by a commit until its request is queued, so that commits are sent in call order.
     pub commit_turn: tokio::sync::Mutex<()>,
+    /// The number of the last metadata update whose authentication failure the application has received.
+    reported_update: AtomicU64,
     started: Instant,
 }
 
@@ -179,6 +182,12 @@ pub(super) fn check_assigned(partition: &TopicPartition, assigned: bool) -> Resu
     }
 }
 
+/// Returns TOPIC_AUTHORIZATION_FAILED if the metadata has that error for `topic`.
+pub(super) fn denial(metadata: &Metadata, topic: &str) -> Option<Error> {
+    let code = metadata.topic(topic)?.error.filter(|code| *code == ErrorCode::TopicAuthorizationFailed)?;
+    Some(Error::broker(code, Some(topic)))
+}
+
 impl Shared {
     pub fn new(
         client: Client,
@@ -207,6 +216,7 @@ impl Shared {
             poll: PollClock { wanted: AtomicBool::new(true), ..Default::default() },
             commits: watch::Sender::new(0),
             commit_turn: tokio::sync::Mutex::new(()),
+            reported_update: AtomicU64::new(0),
             started: Instant::now(),
         })
     }
@@ -261,6 +271,20 @@ impl Shared {
             }),
         };
         failure.or_else(|| code.map(|code| Error::broker(code, Some(partition.to_string()))))
+    }
+
+    /// Fails once for each metadata update that could not authenticate.
+    pub fn check_authentication(&self) -> Result<()> {
+        let failure = self.client.authentication_failure();
+        let is_new =
+            |(number, _): &(u64, Error)| self.reported_update.swap(*number, Ordering::Relaxed) != *number;
+        failure.filter(is_new).map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    /// Fails if the client is not allowed to learn the leader of `partition`.
+    pub fn check_access(&self, partition: &TopicPartition) -> Result<()> {
+        self.check_authentication()?;
+        denial(&self.client.metadata(), &partition.topic).map_or(Ok(()), Err)
     }
 
     /// Makes the current poll return as soon as it has processed the pending notices.

@@ -86,7 +86,11 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client) {
         let result = task.exchange(&request, protocol).await;
         let delay = result.as_ref().err().and_then(|error| task.retry_delay(error, failures));
         let concerns_batches = result.is_err() || matches!(request, Request::AddPartitions(_));
+        let is_rejected = result.as_ref().is_err_and(Error::is_authentication);
         transactional.update(&shared, |state| state.on_response(&request, result));
+        if is_rejected {
+            transactional.settled.notify_waiters();
+        }
         if concerns_batches {
             shared.wake_now();
         }
@@ -192,14 +196,14 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Returns the delay before the next attempt, or `None` if the error is not retriable.
+    /// Returns the delay before the next attempt, or `None` if no attempt follows.
     fn retry_delay(&self, error: &Error, failures: u32) -> Option<Duration> {
         let usual = self.client.retry_backoff().delay(failures, random());
         match error.code() {
             Some(ErrorCode::ConcurrentTransactions) => {
                 Some(Backoff::new(CONCURRENT_BACKOFF, usual).delay(failures, random()))
             }
-            _ => error.is_retriable().then_some(usual),
+            _ => (error.is_retriable() || error.is_authentication()).then_some(usual),
         }
     }
 }

@@ -343,6 +343,7 @@ impl Sender {
         let mut ready: HashSet<NodeId> = HashSet::new();
         let mut by_node: HashMap<NodeId, Vec<usize>> = HashMap::new();
         let (mut leaderless, mut gone) = (false, false);
+        let mut denied = Vec::new();
         for (number, active) in self.partitions.iter_mut().filter(|(_, active)| active.listed) {
             if let Some((id, epoch)) = producer {
                 active.window.set_producer((id, epoch));
@@ -364,6 +365,11 @@ impl Sender {
             if leader.is_none() {
                 let error = topic.and_then(|topic| topic.error);
                 active.failure = Some(Arc::new(error.unwrap_or(ErrorCode::LeaderNotAvailable).into()));
+                // A batch in flight may have been appended, so its response decides.
+                if !active.window.has_in_flight() {
+                    denied
+                        .extend(denial(&self.client, &active.partition, error).map(|error| (*number, error)));
+                }
             }
             let Some(leader) = leader.filter(|id| metadata.broker(*id).is_some()) else {
                 leaderless |= due <= now_ms;
@@ -379,6 +385,9 @@ impl Sender {
         }
         self.shared.availability.lock().retain(|node| by_node.contains_key(&node));
         by_node.retain(|node, _| ready.contains(node));
+        for (number, error) in denied {
+            self.fail_all(&error, |active| active.partition.number == number);
+        }
         if gone {
             let (shared, error) = (Arc::clone(&self.shared), ErrorCode::UnknownTopicOrPartition.into());
             self.fail_all(&error, |active| !shared.topics.has(&active.partition));
@@ -578,6 +587,14 @@ impl Draft {
                 partition_data: vec![data],
             }),
         }
+    }
+}
+
+/// Returns the error for the batches of a partition without a leader, if the client may not learn the leader.
+fn denial(client: &Client, partition: &Partition, topic_error: Option<ErrorCode>) -> Option<Error> {
+    match topic_error {
+        Some(code @ ErrorCode::TopicAuthorizationFailed) => Some(Error::broker(code, Some(&partition.topic))),
+        _ => client.authentication_failure().map(|(_, error)| error),
     }
 }
 

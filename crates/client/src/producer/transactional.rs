@@ -25,7 +25,7 @@ use crate::state::transaction::Transactions;
 /// The methods below wait for up to `max.block.ms`, and their errors say how to continue:
 ///
 /// - [`Error::TimedOut`]: the operation continues in the background. Call the same method again. The same holds if its
-///   future was dropped.
+///   future was dropped, and after [`Error::Authentication`].
 /// - [`Error::Abortable`]: the transaction has failed. Call [`Self::abort_transaction`], and repeat its work.
 /// - [`Error::Fatal`] and [`Error::Closed`]: the producer cannot be used any more, for example because another one has
 ///   the same `transactional.id`. A commit that fails in this way may or may not have taken effect.
@@ -97,8 +97,13 @@ impl Producer {
             .ok_or_else(|| Error::invalid("transactions require a transactional.id"))
     }
 
-    /// Polls a call for up to `max.block.ms`. `what` describes it in the timeout error.
-    async fn call(&self, what: &str, poll: impl FnMut(&mut Transactions) -> Poll<Result<()>>) -> Result<()> {
+    /// Polls a call for up to `max.block.ms`. `what` describes it in the timeout error. An authentication failure ends
+    /// the call like a timeout: its operation continues.
+    async fn call(
+        &self,
+        what: &str,
+        mut poll: impl FnMut(&mut Transactions) -> Poll<Result<()>>,
+    ) -> Result<()> {
         let (transactional, client) = (self.transactional()?, &self.owner.client);
         // A result is reported once, so it must have only one waiter.
         let Ok(_only_call) = transactional.call.try_lock() else {
@@ -107,6 +112,14 @@ impl Producer {
             )));
         };
         let after = self.shared.settings.max_block;
+        // A failure from before this call may have been remedied since.
+        transactional.update(&self.shared, Transactions::take_authentication_failure);
+        let poll = |state: &mut Transactions| match poll(state) {
+            Poll::Pending => {
+                state.take_authentication_failure().map_or(Poll::Pending, |error| Poll::Ready(Err(error)))
+            }
+            ready => ready,
+        };
         match client.timeout(after, self.wait(transactional, poll)).await {
             Some(result) => result,
             None if client.is_closed() => Err(Error::Closed),

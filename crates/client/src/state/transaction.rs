@@ -229,6 +229,11 @@ impl Transactions {
         self.last_failure.as_ref()
     }
 
+    /// Removes and returns that error if it is an [`Error::Authentication`], which the waiting call reports.
+    pub fn take_authentication_failure(&mut self) -> Option<Error> {
+        self.last_failure.take_if(|error| error.is_authentication())
+    }
+
     fn check_fatal(&self) -> Result<()> {
         self.fatal.clone().map_or(Ok(()), Err)
     }
@@ -363,6 +368,13 @@ impl Transactions {
                 self.producer = producer.unwrap_or(self.producer);
                 self.on_success(request);
             }
+            // The credentials may become valid again, and these two requests cannot be replaced by an abort.
+            Err(error @ Error::Authentication { .. })
+                if matches!(request, Request::InitProducerId(_) | Request::End(_)) =>
+            {
+                self.last_failure = Some(error);
+            }
+            Err(error @ Error::Authentication { .. }) => drop(self.fail_abortably(error)),
             Err(error) if error.is_retriable() => {
                 // A request without a response may still arrive, and would then act on the next transaction.
                 self.current.needs_bump |= error.code().is_none();

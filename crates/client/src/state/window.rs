@@ -316,6 +316,11 @@ impl<B> Window<B> {
         Some(whole.batch)
     }
 
+    /// Returns whether a batch is waiting for its response.
+    pub fn has_in_flight(&self) -> bool {
+        self.slots.iter().any(|slot| slot.status == Status::Sent)
+    }
+
     /// Takes out the batches that are too old.
     pub fn expire(&mut self, is_expired: impl Fn(&B) -> bool) -> Vec<B> {
         let mut expired = Vec::new();

@@ -99,6 +99,22 @@ fn version_1_adds_partitions_and_offsets_and_keeps_its_epoch() {
 }
 
 #[test]
+fn authentication_failure_aborts_a_transaction_but_only_delays_its_end() {
+    let rejected = Error::Authentication { node: "a:1".into(), reason: "no".into() };
+    let mut state = begun(capabilities(V1));
+    assert!(!state.add_partition(t(0)));
+    respond(&mut state, Err(rejected.clone()));
+    assert_eq!(error(state.end(Commit)), Error::Abortable(rejected.clone().into()));
+
+    let mut state = writing(capabilities(V1));
+    assert!(state.end(Commit).is_pending());
+    assert_eq!(respond(&mut state, Err(rejected.clone())), "commit 0");
+    assert_eq!([(); 2].map(|()| state.take_authentication_failure()), [Some(rejected), None]);
+    assert_eq!(respond(&mut state, Ok(None)), "commit 0");
+    assert_eq!(state.end(Commit), DONE);
+}
+
+#[test]
 fn version_2_adds_nothing_and_takes_the_producer_from_each_end() {
     let mut state = begun(capabilities(V2));
     assert!(state.add_partition(t(0)));
