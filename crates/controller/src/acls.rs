@@ -53,6 +53,23 @@ pub fn requested_acl(creation: &AclCreation) -> AclBinding {
     )
 }
 
+/// Returns the ACLs that a DeleteAcls response reports as deleted.
+pub fn deleted_acls(response: &DeleteAclsResponse) -> impl Iterator<Item = AclBinding> {
+    let matching = response.filter_results.iter().flat_map(|result| &result.matching_acls);
+    matching.filter(|acl| acl.error_code == 0).map(|acl| {
+        let (name, principal, host) = (&*acl.resource_name, &*acl.principal, &*acl.host);
+        AclBinding::from_ids(
+            acl.resource_type,
+            name,
+            acl.pattern_type,
+            principal,
+            host,
+            acl.operation,
+            acl.permission_type,
+        )
+    })
+}
+
 impl From<InvalidAcl> for Rejection {
     fn from(invalid: InvalidAcl) -> Self {
         Self::new(invalid.code, invalid.message)

@@ -34,7 +34,7 @@ mod tokens;
 mod topic_names;
 mod topics;
 
-pub use acls::{acl_binding, requested_acl};
+pub use acls::{acl_binding, deleted_acls, requested_acl};
 pub use bootstrap::bootstrap_or_default;
 pub use controller::{Controller, ELECTIONS_PER_ROUND};
 pub use features::{FeatureOutcome, kraft_version_rejected};

@@ -6,11 +6,12 @@
 mod denial_budget;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
-use ottla_auth::acl::{AclBinding, AclIndex, Policy};
-use ottla_metadata::{Acl, AclsImage, MetadataChanges, MetadataImage};
+use ottla_auth::acl::{AclIndex, Policy};
+use ottla_controller::acl_binding;
+use ottla_metadata::{AclsImage, MetadataChanges, MetadataImage};
 use ottla_runtime::watch;
 
 use self::denial_budget::DenialBudget;
@@ -20,6 +21,8 @@ use crate::metadata::Publisher;
 /// The ACLs in force on this node.
 pub struct Authorizer {
     index: ArcSwap<AclIndex>,
+    /// The offset of the last image that changed ACLs. It is stored before the index.
+    changed_at: AtomicI64,
     is_loaded: AtomicBool,
     policy: Policy,
     /// Limits the denials that the audit log records.
@@ -32,6 +35,7 @@ impl Authorizer {
         let closed = Policy { allow_everyone_if_no_acl_found: false, ..policy.clone() };
         Arc::new(Self {
             index: ArcSwap::from_pointee(AclIndex::new(&closed)),
+            changed_at: AtomicI64::new(-1),
             is_loaded: AtomicBool::new(false),
             policy: policy.clone(),
             denials: DenialBudget::default(),
@@ -41,6 +45,11 @@ impl Authorizer {
     /// Returns the current index. Hold the guard only briefly.
     pub fn index(&self) -> Guard<Arc<AclIndex>> {
         self.index.load()
+    }
+
+    /// Returns whether `image` has all ACLs of the index. The index is replaced before its image becomes visible.
+    pub fn is_reflected_by(&self, image: &MetadataImage) -> bool {
+        image.provenance.offset.0 >= self.changed_at.load(Ordering::Acquire)
     }
 
     /// Returns whether the index has the cluster's ACLs.
@@ -72,21 +81,6 @@ impl AclLoad {
     }
 }
 
-/// Converts an ACL of the metadata image.
-pub fn binding_of(acl: &Acl) -> AclBinding {
-    let Acl { resource_type, resource_name, pattern_type, principal, host, operation, permission_type } =
-        acl.clone();
-    AclBinding::from_ids(
-        resource_type,
-        resource_name,
-        pattern_type,
-        principal,
-        host,
-        operation,
-        permission_type,
-    )
-}
-
 /// Applies each image's changes to a private index, and then replaces the authorizer's index with a clone of it.
 struct AclPublisher {
     authorizer: Arc<Authorizer>,
@@ -112,11 +106,12 @@ impl Publisher for AclPublisher {
         for id in &changes.acls {
             let (before, after) = (self.indexed.get(*id), image.acls.get(*id));
             if before != after {
-                before.inspect(|acl| self.index.remove(&binding_of(acl)));
-                self.index.extend(after.map(|acl| binding_of(acl)));
+                before.inspect(|acl| self.index.remove(&acl_binding(acl)));
+                self.index.extend(after.map(|acl| acl_binding(acl)));
             }
         }
         self.indexed = image.acls.clone();
+        self.authorizer.changed_at.store(image.provenance.offset.0, Ordering::Release);
         if self.authorizer.is_loaded() {
             self.authorizer.index.store(Arc::new(self.index.clone()));
         }

@@ -140,6 +140,16 @@ impl AclIndex {
         });
     }
 
+    /// Returns whether the ACL has been added, or `None` if it is not indexed because it can match no request.
+    pub fn contains(&self, binding: &AclBinding) -> Option<bool> {
+        let (kind, name) = binding.principal.split_once(':')?;
+        let rule = (Hosts::parse(&binding.host)?, binding.clone());
+        let names = self.types[binding.resource_type as usize].principals.get(kind);
+        let patterns = names.and_then(|names| names.get(name.as_bytes()));
+        let mut rules = patterns.into_iter().flat_map(|patterns| patterns.matching(&binding.resource_name));
+        Some(rules.any(|Rules(rules)| rules.binary_search(&rule).is_ok()))
+    }
+
     pub fn is_super_user(&self, requester: &Requester<'_>) -> bool {
         self.policy.super_users.iter().any(|principal| {
             let rest = principal.strip_suffix(requester.principal_name);

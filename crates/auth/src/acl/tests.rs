@@ -80,6 +80,12 @@ fn removing_one_acl_leaves_the_others_of_the_resource_and_earlier_clones() {
     index.remove(&acl(absent));
     let before = index.clone();
     index.remove(&acl(deny));
+    let contained =
+        [allow, deny, other, "ALLOW User:* READ LITERAL t name"].map(|it| before.contains(&acl(it)));
+    assert_eq!(
+        (contained, index.contains(&acl(deny))),
+        ([Some(true), Some(true), Some(false), None], Some(false))
+    );
     assert_eq!(decide(&before, Read, "t"), Decision::Acl(&acl(deny)));
     assert_eq!(decide(&index, Read, "t"), Decision::Acl(&acl(allow)));
     assert_eq!(decide(&index, Write, "t"), Decision::NoMatchingAcl);

@@ -1,18 +1,17 @@
 //! The requests that a broker sends to a remote controller for a client. They travel in an Envelope, so that the
 //! controller authorizes the client and not the broker.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_auth::acl::AclBinding;
+use ottla_controller::{deleted_acls, requested_acl};
 use ottla_protocol::api::create_acls::CreateAclsRequest;
 use ottla_protocol::api::delete_acls::DeleteAclsRequest;
 use ottla_protocol::{ApiKey, Decoder, Message, Request, decode_response};
 
 use super::context::RequestContext;
 use super::envelope;
-use crate::authorizer::binding_of;
 use crate::broker::Broker;
 use crate::controller::ControllerError;
 use crate::roles::Node;
@@ -54,14 +53,14 @@ pub async fn await_acls(node: &Node, context: &RequestContext, request: Bytes, r
         ApiKey::DeleteAcls => (deleted(context.api_version, response.clone()), false),
         _ => return,
     };
-    let Some(changed) = changed.filter(|changed| !changed.is_empty()) else { return };
+    let (Some(changed), Some(authorizer)) = (changed, &node.broker().context.authorizer) else { return };
     let mut metadata = node.metadata().clone();
     let applied = async {
         loop {
             let image = metadata.image();
-            let existing = image.acls.iter().map(|(_, acl)| binding_of(acl));
-            let found = existing.filter(|binding| changed.contains(binding)).count();
-            if (should_exist && found >= changed.len()) || (!should_exist && found == 0) {
+            let is_applied =
+                |binding| authorizer.index().contains(binding).is_none_or(|it| it == should_exist);
+            if changed.iter().all(is_applied) && authorizer.is_reflected_by(&image) {
                 return;
             }
             metadata.changed().await;
@@ -70,40 +69,14 @@ pub async fn await_acls(node: &Node, context: &RequestContext, request: Bytes, r
     let _ = tokio::time::timeout(ACLS_WAIT_MAX, applied).await;
 }
 
-fn created(version: i16, request: Bytes, response: Bytes) -> Option<HashSet<AclBinding>> {
+fn created(version: i16, request: Bytes, response: Bytes) -> Option<Vec<AclBinding>> {
     let creations = CreateAclsRequest::decode(&mut Decoder::new(request), version).ok()?.creations;
     let results = decode_response::<CreateAclsRequest>(response, version).ok()?.1.results;
     let created = creations.into_iter().zip(results).filter(|(_, result)| result.error_code == 0);
-    let bindings = created.map(|(it, _)| {
-        let (name, principal, host) = (&*it.resource_name, &*it.principal, &*it.host);
-        let pattern = it.resource_pattern_type;
-        AclBinding::from_ids(
-            it.resource_type,
-            name,
-            pattern,
-            principal,
-            host,
-            it.operation,
-            it.permission_type,
-        )
-    });
-    Some(bindings.collect())
+    Some(created.map(|(creation, _)| requested_acl(&creation)).collect())
 }
 
-fn deleted(version: i16, response: Bytes) -> Option<HashSet<AclBinding>> {
-    let results = decode_response::<DeleteAclsRequest>(response, version).ok()?.1.filter_results;
-    let deleted = results.into_iter().flat_map(|result| result.matching_acls).filter(|it| it.error_code == 0);
-    let bindings = deleted.map(|it| {
-        let (name, principal, host) = (&*it.resource_name, &*it.principal, &*it.host);
-        AclBinding::from_ids(
-            it.resource_type,
-            name,
-            it.pattern_type,
-            principal,
-            host,
-            it.operation,
-            it.permission_type,
-        )
-    });
-    Some(bindings.collect())
+fn deleted(version: i16, response: Bytes) -> Option<Vec<AclBinding>> {
+    let response = decode_response::<DeleteAclsRequest>(response, version).ok()?.1;
+    Some(deleted_acls(&response).collect())
 }
