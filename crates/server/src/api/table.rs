@@ -200,6 +200,10 @@ api_table! {
     EndTxn: filtered, inline(1_000, MIB), local(end_txn::handle), none;
     WriteTxnMarkers: filtered, inline(50_000, 16 * MIB), local(write_txn_markers::handle), none;
     TxnOffsetCommit: filtered, inline(100_000, 32 * MIB), local(txn_offset_commit::handle), none;
+    DescribeAcls: [Describe Cluster], offloaded(1_000, MIB),
+        local(describe_acls::handle), local(describe_acls::handle);
+    CreateAcls: [Alter Cluster], offloaded(50_000, 16 * MIB), forward, local(create_acls::handle);
+    DeleteAcls: [Alter Cluster], offloaded(50_000, 16 * MIB), forward, local(delete_acls::handle);
     DescribeConfigs: filtered, offloaded(250_000, 32 * MIB),
         encoded(config_descriptions::handle), encoded(config_descriptions::handle);
     AlterConfigs: filtered, offloaded(50_000, 16 * MIB),
@@ -209,6 +213,14 @@ api_table! {
     DescribeLogDirs: [Describe Cluster], offloaded(500_000, 32 * MIB), local(describe_log_dirs::handle), none;
     SaslAuthenticate: open, inline(1_000, MIB), local(sasl_authenticate::handle), none;
     CreatePartitions: filtered, offloaded(100_000, 32 * MIB), forward, local(create_partitions::handle);
+    CreateDelegationToken: owner, offloaded(1_000, MIB),
+        local(delegation_tokens::create), local(delegation_tokens::create);
+    RenewDelegationToken: owner, offloaded(1_000, MIB),
+        local(delegation_tokens::renew), local(delegation_tokens::renew);
+    ExpireDelegationToken: owner, offloaded(1_000, MIB),
+        local(delegation_tokens::expire), local(delegation_tokens::expire);
+    DescribeDelegationToken: owner, offloaded(10_000, MIB),
+        local(delegation_tokens::describe), local(delegation_tokens::describe);
     DeleteGroups: filtered, offloaded(100_000, 32 * MIB), local(delete_groups::handle), none;
     ElectLeaders: [Alter Cluster], offloaded(250_000, 32 * MIB),
         forward, local(decisions::elect_leaders::handle);
@@ -223,6 +235,10 @@ api_table! {
         local(describe_client_quotas::handle), none;
     AlterClientQuotas: [AlterConfigs Cluster], offloaded(50_000, 16 * MIB),
         forward, local(alter_client_quotas::handle);
+    DescribeUserScramCredentials: [Describe Cluster], offloaded(100_000, 32 * MIB),
+        local(describe_user_scram_credentials::handle), local(describe_user_scram_credentials::handle);
+    AlterUserScramCredentials: [Alter Cluster], offloaded(50_000, 16 * MIB),
+        forward, local(alter_user_scram_credentials::handle);
     Vote: [ClusterAction Cluster], inline(1_000, MIB), none, local(quorum::handle::<VoteRequest>);
     BeginQuorumEpoch: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(quorum::handle::<BeginQuorumEpochRequest>);

@@ -25,8 +25,10 @@ use ottla_protocol::api::unregister_broker::{UnregisterBrokerRequest, Unregister
 use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::controller::{ControllerError, ControllerHandle};
+use crate::roles::Node;
 
 /// The error code and message of a request that the controller has not processed.
 pub type Failure = (i16, Option<Str>);
@@ -41,6 +43,18 @@ pub(super) async fn within<R>(
         return Err((ErrorCode::RequestTimedOut.code(), Some(message)));
     }
     decision.await.map_err(|error| (error.error_code().code(), Some(Str::from(error.to_string()))))
+}
+
+/// Runs a controller request that changes ACLs, unless the node has no authorizer.
+pub(super) async fn with_authorizer<R>(
+    node: &Node,
+    context: &RequestContext,
+    decision: impl Future<Output = Result<R, ControllerError>>,
+) -> Result<R, Failure> {
+    if !Access::new(node.broker(), context).is_enabled() {
+        return Err((ErrorCode::SecurityDisabled.code(), Some("No Authorizer is configured.".into())));
+    }
+    within(0, decision).await
 }
 
 /// Declares one handler per entry. An entry names the controller's method, the request's timeout field if Kafka honours

@@ -1,0 +1,38 @@
+//! AlterUserScramCredentials (51): version 0 (KIP-554).
+
+use std::collections::BTreeMap;
+
+use ottla_auth::ScramMechanism;
+use ottla_protocol::Str;
+use ottla_protocol::api::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
+};
+
+use super::decisions::within;
+use crate::api::audit;
+use crate::api::context::RequestContext;
+use crate::controller::ControllerHandle;
+
+pub async fn handle(
+    controller: &ControllerHandle,
+    context: &RequestContext,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
+    let deletions = request.deletions.iter().map(|it| (it.name.clone(), ("deleted", it.mechanism)));
+    let upsertions = request.upsertions.iter().map(|it| (it.name.clone(), ("set", it.mechanism)));
+    // A user with more than one change fails.
+    let changes: BTreeMap<Str, (&str, i8)> = deletions.chain(upsertions).collect();
+    let decided = within(0, controller.alter_user_scram_credentials(request)).await;
+    let response = decided.unwrap_or_else(|(error_code, error_message)| {
+        let failed =
+            |user| AlterUserScramCredentialsResult { user, error_code, error_message: error_message.clone() };
+        let results = changes.keys().cloned().map(failed).collect();
+        AlterUserScramCredentialsResponse { results, ..Default::default() }
+    });
+    for user in response.results.iter().filter(|result| result.error_code == 0).map(|result| &result.user) {
+        let (change, mechanism) = changes[user];
+        let mechanism = ScramMechanism::from_id(mechanism).map_or("SCRAM", ScramMechanism::name);
+        audit::changed(context, format_args!("{change} the {mechanism} credential of user {user}"));
+    }
+    response
+}
