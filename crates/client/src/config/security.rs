@@ -115,8 +115,8 @@ impl ConfigBuilder {
 
     /// Authenticates with OAUTHBEARER, using tokens from an endpoint's client credentials grant.
     ///
-    /// The configs are `sasl.mechanism`, `sasl.oauthbearer.token.endpoint.url`, and the client id and secret under
-    /// `sasl.oauthbearer.client.credentials`.
+    /// The configs are `sasl.mechanism`, `sasl.oauthbearer.method`, `sasl.oauthbearer.token.endpoint.url`, and the
+    /// client id and secret under `sasl.oauthbearer.client.credentials`.
     pub fn oauth_client_credentials(
         self,
         token_endpoint_url: &str,
@@ -124,6 +124,7 @@ impl ConfigBuilder {
         client_secret: &str,
     ) -> Self {
         self.set("sasl.mechanism", "OAUTHBEARER")
+            .set("sasl.oauthbearer.method", "oidc")
             .set("sasl.oauthbearer.token.endpoint.url", token_endpoint_url)
             .set("sasl.oauthbearer.client.credentials.client.id", client_id)
             .set("sasl.oauthbearer.client.credentials.client.secret", client_secret)
