@@ -1,5 +1,10 @@
 //! GSSAPI (RFC 4752) through the system's Kerberos library, if the cargo feature `gssapi` is enabled.
 
+#[cfg(feature = "gssapi")]
+mod environment;
+#[cfg(feature = "gssapi")]
+mod library;
+
 use ottla_auth::sasl::Rejection;
 use parking_lot::Mutex;
 use tokio::task::JoinError;
@@ -7,8 +12,12 @@ use tokio::task::JoinError;
 use crate::blocking::Blocking;
 use crate::{ClientStep, LoginError, ServerStep};
 
+#[cfg(feature = "gssapi")]
+pub use environment::restart_if_kerberos_requires;
+#[cfg(feature = "gssapi")]
+pub use library::{acceptor, initiator};
 #[cfg(not(feature = "gssapi"))]
-pub use without_feature::{acceptor, initiator};
+pub use without_feature::{acceptor, initiator, restart_if_kerberos_requires};
 
 /// Starts a server's login.
 pub type Acceptor = Box<dyn Fn() -> ServerContext + Send + Sync>;
@@ -42,6 +51,9 @@ mod without_feature {
     use crate::ConfigError;
     use crate::configs::Configs;
     use crate::jaas::Jaas;
+
+    /// Does nothing, because this build has no GSSAPI.
+    pub fn restart_if_kerberos_requires(_error: &str) {}
 
     pub fn acceptor(_: &Configs<'_>, _: &Jaas) -> Result<Acceptor, ConfigError> {
         unreachable!("`Mechanism::parse` rejects GSSAPI")

@@ -19,6 +19,7 @@ mod system_properties;
 pub use client::{ClientExchange, ClientLogin};
 pub use configs::{CLIENT_CONFIGS, Lookup, SECRET_CONFIGS};
 pub use error::{ConfigError, LoginError};
+pub use kerberos::restart_if_kerberos_requires;
 pub use oauth::{OAuthToken, TokenProvider};
 pub use ottla_auth::{CredentialStore, Identity, TokenOwner};
 pub use server::{Phase, ServerExchange, ServerLogin};
