@@ -4,11 +4,14 @@
 
 mod checkpoint;
 mod index_recovery;
+mod jaas;
 mod key_store;
 mod log_dir;
 mod properties;
 mod record_batch;
 mod request;
+mod sasl_client;
+mod sasl_server;
 mod segment_recovery;
 
 /// The memory that a byte of input may cost, in addition to the base of its target.
@@ -26,17 +29,32 @@ pub struct Target {
 pub const CHECKPOINT: Target = Target { name: "checkpoint", check: checkpoint::check, memory_base: 64 << 10 };
 pub const INDEX_RECOVERY: Target =
     Target { name: "index_recovery", check: index_recovery::check, memory_base: 4 << 20 };
+pub const JAAS: Target = Target { name: "jaas", check: jaas::check, memory_base: 64 << 10 };
 pub const KEY_STORE: Target = Target { name: "key_store", check: key_store::check, memory_base: 64 << 10 };
 pub const PROPERTIES: Target = Target { name: "properties", check: properties::check, memory_base: 64 << 10 };
 pub const RECORD_BATCH: Target =
     Target { name: "record_batch", check: record_batch::check, memory_base: 32 << 20 };
 pub const REQUEST: Target = Target { name: "request", check: request::check, memory_base: 1 << 20 };
+pub const SASL_CLIENT: Target =
+    Target { name: "sasl_client", check: sasl_client::check, memory_base: 64 << 10 };
+pub const SASL_SERVER: Target =
+    Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 7] =
-    [CHECKPOINT, INDEX_RECOVERY, KEY_STORE, PROPERTIES, RECORD_BATCH, REQUEST, SEGMENT_RECOVERY];
+pub const TARGETS: [Target; 10] = [
+    CHECKPOINT,
+    INDEX_RECOVERY,
+    JAAS,
+    KEY_STORE,
+    PROPERTIES,
+    RECORD_BATCH,
+    REQUEST,
+    SASL_CLIENT,
+    SASL_SERVER,
+    SEGMENT_RECOVERY,
+];
 
 impl Target {
     /// Runs the target's check, and panics if it fails or holds more memory than the input justifies.
