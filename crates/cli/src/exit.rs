@@ -69,7 +69,9 @@ pub fn end(outcome: anyhow::Result<()>) -> ExitCode {
 
 /// Prints an error on stderr. Each of its lines, such as one per invalid config, gets the prefix `error:`.
 pub fn report(error: &anyhow::Error) {
-    for line in text(error).lines() {
+    let text = text(error);
+    ottla_login::restart_if_kerberos_requires(&text);
+    for line in text.lines() {
         eprintln!("error: {line}");
     }
 }

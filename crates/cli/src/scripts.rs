@@ -127,6 +127,7 @@ fn ended(outcome: Outcome, help: &str) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(Exit::Status(status)) => status.into(),
         Err(Exit::Failed(message)) => {
+            ottla_login::restart_if_kerberos_requires(&message);
             eprintln!("{message}");
             ExitCode::FAILURE
         }

@@ -67,6 +67,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "admin",
             "auth",
             "tls",
+            "login",
         ],
     ),
     (
