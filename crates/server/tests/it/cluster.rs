@@ -59,7 +59,7 @@ fn new_id() -> String {
 }
 
 /// Reserves a port by binding it without listening. A node can still bind it, but the OS assigns it to no other socket.
-fn hold_port() -> TcpSocket {
+pub fn hold_port() -> TcpSocket {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -157,7 +157,7 @@ impl Cluster {
     }
 
     /// Waits for the active controller.
-    async fn active(&self) -> usize {
+    pub async fn active(&self) -> usize {
         let mut waits = JoinSet::new();
         for (node, running) in self.running() {
             let mut leader = running.node.controller().leader().clone();

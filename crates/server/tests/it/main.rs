@@ -1,5 +1,7 @@
 //! The server crate from outside, on real files.
 
+mod acl_loading;
+mod acls_in_force;
 mod audit_log;
 mod authorization;
 mod cleaner;
