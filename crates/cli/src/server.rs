@@ -7,6 +7,7 @@
 use std::future::pending;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Instant;
 use std::{fs, thread};
 
@@ -14,8 +15,9 @@ use anyhow::{Context, Result, bail};
 use ottla_commit_log::RealDisk;
 use ottla_runtime::memory;
 use ottla_server::config::{self, MemoryBudgets, ServerConfig};
-use ottla_server::environment::Environment;
+use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
+use ottla_server::security::Security;
 use ottla_server::storage;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
@@ -65,13 +67,18 @@ pub fn start<Stop: Future<Output = &'static str>>(
         warn!("{warning}");
     }
     raise_descriptors_max();
-    if file.is_none() && storage::format_if_new(&RealDisk, &config)? {
+    let environment =
+        Environment { system_properties: SystemProperties::from_env(), ..Environment::default() };
+    if file.is_none() && !storage::has_formatted_directory(&RealDisk, &config)? {
+        // The node checks its key stores and JAAS entries too, but only after the directory has been formatted.
+        Security::new(&Arc::new(config.clone()), environment.system_properties.clone(), &environment.network)
+            .load()?;
+        storage::format_if_new(&RealDisk, &config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
     let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
-    let environment =
-        Environment { quorum_runtime: Some(quorum_runtime.handle().clone()), ..Environment::default() };
+    let environment = Environment { quorum_runtime: Some(quorum_runtime.handle().clone()), ..environment };
     let outcome = runtime.block_on(serve(environment, config, ready));
     // A thread that is blocked on the network or a disk must not keep the process alive.
     runtime.shutdown_background();

@@ -23,6 +23,7 @@ mod table;
 
 pub use access::Acl;
 pub use context::{RequestContext, anonymous};
+pub(crate) use handlers::api_versions;
 pub use handlers::broker_heartbeat::broker_of as heartbeat_sender;
 pub use handlers::produce::PendingProduce;
 pub use hook::{Intervention, RequestHook};

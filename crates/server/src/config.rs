@@ -10,6 +10,7 @@ mod authorizer;
 pub mod dynamic;
 mod encoding;
 mod error;
+mod fragments;
 mod ignored;
 mod listeners;
 pub mod log_levels;
@@ -20,6 +21,7 @@ mod providers;
 mod reference;
 mod resources;
 mod rules;
+pub mod security;
 mod support;
 #[cfg(test)]
 mod support_tests;
@@ -39,6 +41,8 @@ pub use resources::{MemoryBudgets, ResourceConfig};
 use std::path::Path;
 
 use ottla_model::text::decode_as_java;
+
+use self::providers::{Reference, Unresolved};
 
 /// The properties used when no file is given: one node with both roles, listening on loopback only.
 pub const DEFAULT_PROPERTIES: &str = "\
@@ -67,17 +71,23 @@ pub fn load(
         None => Properties::parse("built-in default", DEFAULT_PROPERTIES)?,
         Some(path) => parse_file(path)?,
     };
+    let mut warnings = Vec::new();
+    fragments::remove(&mut properties, &mut warnings);
     for argument in overrides {
         let Some((name, value)) = argument.split_once('=') else {
-            return Err(ServerConfigError::one(format!("--override {argument}: expected name=value")));
+            let shown = if properties::names_secret(argument) { "[hidden]" } else { argument };
+            return Err(ServerConfigError::one(format!("--override {shown}: expected name=value")));
         };
         properties.set("--override", name.trim(), value.trim());
     }
-    let mut warnings = Vec::new();
-    let problems = providers::resolve(&mut properties, &mut warnings);
+    let Unresolved { problems, if_secured } = providers::resolve(&mut properties, &mut warnings);
     if !problems.is_empty() {
         return Err(ServerConfigError { problems });
     }
+    if !if_secured.is_empty() && security::may_be_secured(&properties) {
+        return Err(ServerConfigError { problems: if_secured.iter().map(Reference::problem).collect() });
+    }
+    warnings.extend(if_secured.iter().map(Reference::warning));
     encoding::keep_utf8_directories(&mut properties, &mut warnings);
     match ServerConfig::from_properties(&properties) {
         Ok((config, ignored)) => Ok((config, [warnings, ignored].concat())),

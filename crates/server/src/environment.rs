@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use ottla_commit_log::{Disk, RealDisk};
+pub use ottla_login::SystemProperties;
 use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
@@ -19,12 +20,20 @@ pub struct Environment {
     /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
     /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
+    /// The `-D` options of `KAFKA_OPTS`, which name the JAAS file and the allowed OAuth URLs. The default has none.
+    pub system_properties: SystemProperties,
     /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
 }
 
 impl Default for Environment {
     fn default() -> Self {
-        Self { disk: Arc::new(RealDisk), network: Arc::new(Tcp), quorum_runtime: None, hook: None }
+        Self {
+            disk: Arc::new(RealDisk),
+            network: Arc::new(Tcp),
+            quorum_runtime: None,
+            system_properties: SystemProperties::default(),
+            hook: None,
+        }
     }
 }

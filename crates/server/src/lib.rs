@@ -1,7 +1,7 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
 //! Modules import downwards only, in this order: `node`, `environment`, `net`, `api`, `roles`, `broker`, `authorizer`,
-//! `controller`, `metadata`, `storage`, `quorum`, `config`. `cargo xtask tidy` checks it.
+//! `controller`, `metadata`, `storage`, `quorum`, `security`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 pub mod authorizer;
@@ -14,4 +14,5 @@ mod net;
 pub mod node;
 pub mod quorum;
 mod roles;
+pub mod security;
 pub mod storage;

@@ -1,10 +1,15 @@
-//! Listeners and their connections. Passes each request to the pipeline in [`crate::api`].
+//! Listeners and their connections. Authenticates each connection, and passes its requests to the pipeline in
+//! [`crate::api`].
 
 mod connection;
 mod descriptors;
 mod dynamic;
+mod gate;
 mod limits;
 mod listeners;
+mod login_failure;
+mod pending_logins;
+mod sasl;
 mod stopping;
 mod unsent;
 

@@ -1,9 +1,9 @@
 //! The startup and shutdown order of a node, and the state that its roles share.
 //!
-//! Ports are bound first, so that a port conflict is detected before anything is modified. Controller ports listen from
-//! then on and are served as soon as the quorum thread runs, because other nodes need them for elections. Client ports
-//! listen only after the logs are loaded, because an open port is taken to mean a working broker. They are served last,
-//! when the authorizer has the current ACLs.
+//! Key stores and JAAS entries are read first and ports are bound next, so that a mistake in either is detected before
+//! anything is modified. Controller ports listen from then on and are served as soon as the quorum thread runs, because
+//! other nodes need them for elections. Client ports listen only after the logs are loaded, because an open port is
+//! taken to mean a working broker. They are served last, when the authorizer has the current ACLs.
 //!
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
@@ -31,7 +31,7 @@ use crate::broker::Broker;
 use crate::broker::context::BrokerContext;
 use crate::broker::lifecycle::{self, BrokerRole, Registration};
 use crate::broker::log_dirs::BrokerDir;
-use crate::config::{Endpoint, ServerConfig};
+use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
 use crate::metadata::MetadataHandle;
@@ -41,6 +41,7 @@ use crate::net::{
 };
 use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
+use crate::security::Security;
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{loops, random};
@@ -53,6 +54,9 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// An error that prevents a node from starting.
 #[derive(Debug, Error)]
 pub enum StartError {
+    /// A key store, a JAAS entry or another file that the configs name cannot be used.
+    #[error(transparent)]
+    Config(#[from] ServerConfigError),
     #[error(transparent)]
     Listen(#[from] ListenError),
     #[error(transparent)]
@@ -86,10 +90,12 @@ impl RunningNode {
 
     /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment { disk, network: machine, quorum_runtime, hook } = environment;
+        let Environment { disk, network: machine, quorum_runtime, system_properties, hook } = environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
+        let security = Security::new(&config, system_properties, &machine);
+        loops::run_long_here(|| security.load())?;
         let (budgets, descriptors) = (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
         let quotas = ConnectionQuotas::new(descriptors, config.layers());
         let network = Arc::new(Network::new(&config.network, &budgets, quotas));
@@ -102,7 +108,6 @@ impl RunningNode {
         };
         let directories = storage::open(&context, &config, random::uuid)?;
         let incarnation = random::uuid();
-        let rpc_network = RpcNetwork::over(Arc::clone(&machine));
         let quorum_guard = quorum_runtime.enter();
         let running = controller::start(controller::Options {
             config: &config,
@@ -110,13 +115,15 @@ impl RunningNode {
             incarnation,
             seed: [random::u64(), random::u64()],
             opened_ports: opened_ports.clone(),
-            network: Arc::clone(&rpc_network),
+            network: security.to_controllers(),
         })?;
         drop(quorum_guard);
-        let client = ControllerClient::new(&config, running.controller.clone(), rpc_network);
+        security.set_stored_users(running.stored_users);
+        let client = ControllerClient::new(&config, running.controller.clone(), security.to_controllers());
         let broker =
-            new_broker(&config, &directories, client.clone(), Arc::clone(&machine), &running.metadata);
-        let node = Node::new(broker, running.metadata.clone(), running.controller.clone());
+            new_broker(&config, &directories, client.clone(), security.to_brokers(), &running.metadata);
+        let node =
+            Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
         let serve = {
             let (node, network) = (Arc::clone(&node), Arc::clone(&network));
             move |ports| serve(&node, &network, ports, hook.as_ref())
@@ -141,9 +148,9 @@ impl RunningNode {
         drop(quorum_guard);
         let mut fault = running.fault;
         let mut broker_role = None;
-        let publisher = ConfigPublisher::new(&node.broker().context, &network);
+        let publisher = ConfigPublisher::new(&node.broker().context, &network, &security);
         if config.roles.broker {
-            let mut listeners = DynamicListeners::new(&node.broker().context, &network, machine);
+            let mut listeners = DynamicListeners::new(&node.broker().context, &network, &security, machine);
             let changed = Arc::clone(&publisher.changed);
             let (role, clients) =
                 start_broker(&node, registration, publisher, &mut listeners, clients, &mut fault).await?;
@@ -248,14 +255,14 @@ fn new_broker(
     config: &Arc<ServerConfig>,
     directories: &Directories,
     controller: ControllerClient,
-    machine: Arc<dyn ottla_transport::Network>,
+    network: Arc<RpcNetwork>,
     metadata: &MetadataHandle,
 ) -> Arc<Broker> {
     let data = directories.data.iter().filter(|_| config.roles.broker);
     let dirs = data.map(|directory| BrokerDir::new(directory.id, directory.log_dir.clone())).collect();
     let context =
         BrokerContext::new(Arc::clone(config), &directories.cluster_id, controller, metadata.shared());
-    Broker::new(context, RpcNetwork::over(machine), dirs, directories.offline.clone())
+    Broker::new(context, network, dirs, directories.offline.clone())
 }
 
 /// Starts the broker role and opens the client ports. Fails early if the quorum thread of this node exits.
@@ -270,9 +277,9 @@ async fn start_broker(
     let start = async {
         let mut role =
             BrokerRole::start(node.broker(), registration, node.metadata(), node.controller()).await?;
-        node.controller().add_publisher(publisher).await.map_err(lifecycle::StartError::from)?;
-        // Dynamic listeners are known only now that the metadata is current.
+        // Dynamic listeners and their configs are known only now that the metadata is current.
         listeners.apply_at_start(&mut clients).await;
+        node.controller().add_publisher(publisher).await.map_err(lifecycle::StartError::from)?;
         role.advertise(advertised(&node.broker().context.config, &clients)).await?;
         // Listen before the broker is announced, so that an early client waits briefly instead of failing to connect.
         let clients = open(clients)?;
@@ -362,7 +369,7 @@ fn advertised(config: &ServerConfig, ports: &[ClosedPort]) -> Vec<Endpoint> {
     let with_port = |endpoint: &Endpoint| {
         let bound = ports.iter().find(|port| port.endpoint.listener == endpoint.listener)?;
         let port = if endpoint.port == 0 { bound.address.port() } else { endpoint.port };
-        Some(Endpoint { port, ..endpoint.clone() })
+        Some(Endpoint { port, protocol: bound.endpoint.protocol, ..endpoint.clone() })
     };
     endpoints.into_iter().filter_map(with_port).collect()
 }

@@ -13,12 +13,14 @@ use crate::broker::Broker;
 use crate::config::ResourceConfig;
 use crate::controller::ControllerHandle;
 use crate::metadata::MetadataHandle;
+use crate::security::Security;
 
 /// The broker, controller and metadata of one node.
 pub struct Node {
     broker: Arc<Broker>,
     metadata: MetadataHandle,
     controller: ControllerHandle,
+    security: Arc<Security>,
     broker_capacity: Capacity,
     controller_capacity: Capacity,
 }
@@ -50,10 +52,15 @@ impl Capacity {
 }
 
 impl Node {
-    pub fn new(broker: Arc<Broker>, metadata: MetadataHandle, controller: ControllerHandle) -> Arc<Self> {
+    pub fn new(
+        broker: Arc<Broker>,
+        metadata: MetadataHandle,
+        controller: ControllerHandle,
+        security: Arc<Security>,
+    ) -> Arc<Self> {
         let resources = broker.context.config.resources;
         let (broker_capacity, controller_capacity) = (Capacity::new(&resources), Capacity::new(&resources));
-        Arc::new(Self { broker, metadata, controller, broker_capacity, controller_capacity })
+        Arc::new(Self { broker, metadata, controller, security, broker_capacity, controller_capacity })
     }
 
     pub fn capacity(&self, listener: Listener) -> &Capacity {
@@ -73,6 +80,11 @@ impl Node {
 
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.metadata.peek()
+    }
+
+    /// Returns the node's TLS and SASL state.
+    pub fn security(&self) -> &Arc<Security> {
+        &self.security
     }
 
     /// Returns the handle to the latest metadata image.

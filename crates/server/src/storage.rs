@@ -20,14 +20,22 @@ use ottla_commit_log::{Disk, IoContext};
 
 use crate::config::ServerConfig;
 
-/// Formats the directories of a node on its first start, as a new cluster with this node as the only voter. Does
-/// nothing if any directory is already formatted. Returns whether it formatted.
-pub fn format_if_new(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, FormatError> {
+/// Returns whether any directory of a node is formatted.
+pub fn has_formatted_directory(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, FormatError> {
     for path in directories(config) {
         let formatted = is_formatted(disk, &path);
         if formatted.during("read", || path)? {
-            return Ok(false);
+            return Ok(true);
         }
+    }
+    Ok(false)
+}
+
+/// Formats the directories of a node on its first start, as a new cluster with this node as the only voter. Does
+/// nothing if any directory is already formatted. Returns whether it formatted.
+pub fn format_if_new(disk: &dyn Disk, config: &ServerConfig) -> Result<bool, FormatError> {
+    if has_formatted_directory(disk, config)? {
+        return Ok(false);
     }
     let quorum = if config.quorum.voters.is_empty() { Quorum::Standalone } else { Quorum::Configured };
     let options = FormatOptions { cluster_id: random_id().to_string(), quorum, ..FormatOptions::default() };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::{
     ApiKey, DecodeError, Decoder, EncodeError, EncodeErrorKind, Encoder, Message, ResponseHeader, Segment,
+    encode_response,
 };
 use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
@@ -122,6 +123,16 @@ impl EncodedResponse {
             encoded => encoded?,
         }
         Ok(Self { segments: e.finish_frame()?, files: reply.files.into_iter().map(Some).collect() })
+    }
+
+    /// Encodes a response that does not pass the pipeline, because its connection is still logging in.
+    pub fn of(
+        key: ApiKey,
+        version: i16,
+        correlation_id: i32,
+        response: &impl Message,
+    ) -> Result<Self, Rejected> {
+        Ok(Self { segments: encode_response(key, version, correlation_id, response)?, ..Self::default() })
     }
 
     /// Starts a response frame with its header. The caller encodes the body and calls [`Self::finish`].

@@ -188,7 +188,7 @@ api_table! {
     SyncGroup: filtered, inline(100_000, 32 * MIB), local(sync_group::handle), none;
     DescribeGroups: filtered, offloaded(250_000, 32 * MIB), local(describe_groups::handle), none;
     ListGroups: filtered, offloaded(100, MIB), local(list_groups::handle), none;
-    SaslHandshake: open, inline(1_000, MIB), local(sasl_handshake::handle), none;
+    SaslHandshake: open, inline(1_000, MIB), local(sasl_handshake::handle), local(sasl_handshake::handle);
     ApiVersions: open, inline(1_000, MIB), local(api_versions::handle), local(api_versions::handle);
     CreateTopics: filtered, offloaded(50_000, 16 * MIB), forward, local(create_topics::handle);
     DeleteTopics: filtered, offloaded(100_000, 32 * MIB), forward, local(delete_topics::handle);
@@ -211,7 +211,8 @@ api_table! {
     AlterReplicaLogDirs: [Alter Cluster], offloaded(100_000, 32 * MIB),
         local(alter_replica_log_dirs::handle), none;
     DescribeLogDirs: [Describe Cluster], offloaded(500_000, 32 * MIB), local(describe_log_dirs::handle), none;
-    SaslAuthenticate: open, inline(1_000, MIB), local(sasl_authenticate::handle), none;
+    SaslAuthenticate: open, inline(1_000, MIB),
+        local(sasl_authenticate::handle), local(sasl_authenticate::handle);
     CreatePartitions: filtered, offloaded(100_000, 32 * MIB), forward, local(create_partitions::handle);
     CreateDelegationToken: owner, offloaded(1_000, MIB),
         local(delegation_tokens::create), local(delegation_tokens::create);

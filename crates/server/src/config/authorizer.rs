@@ -22,9 +22,7 @@ pub struct AuthorizerConfig {
 impl AuthorizerConfig {
     /// Returns `None` if `authorizer.class.name` is empty or not set.
     pub(super) fn read(properties: &Properties, problems: &mut Vec<String>) -> Option<Self> {
-        let mut reject = |Property { name, value, place }: &Property, why: &str| {
-            problems.push(format!("{place}: {name}={value}: {why}"));
-        };
+        let mut reject = |property: &Property, why: &str| problems.push(format!("{property}: {why}"));
         let class = properties.get("authorizer.class.name").filter(|class| !class.value.trim().is_empty())?;
         if class.value.trim() != STANDARD_AUTHORIZER {
             reject(

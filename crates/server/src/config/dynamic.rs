@@ -11,6 +11,7 @@ use ottla_metadata::configs::{
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
 use super::properties::Properties;
+use super::security::{is_store_config, listener_prefix, per_listener};
 
 /// May at most double or halve in one step.
 const THREAD_COUNTS: &[&str] = &[
@@ -34,14 +35,16 @@ pub(super) const NOT_WHILE_RUNNING: &[&str] = &["num.network.threads"];
 /// The dynamic configs that determine a broker's listeners.
 pub const LISTENER_CONFIGS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
-/// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers. The error
+/// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers, and returns
+/// the new layers. A listener for which `is_open` is false could not be opened, and may be changed freely. The error
 /// text is returned to the client with INVALID_REQUEST.
 pub fn check_broker_change(
     config: &ServerConfig,
     now: &Layers,
     target: BrokerTarget,
     after: &ConfigMap,
-) -> Result<(), String> {
+    is_open: &dyn Fn(&Endpoint) -> bool,
+) -> Result<Layers, String> {
     let reject = |reason, why: &str| reject_names(target, after, reason, why);
     reject(NotDynamic::ReadOnly, "Cannot update these configs dynamically")?;
     reject(
@@ -67,13 +70,14 @@ pub fn check_broker_change(
             ));
         }
     }
-    // A problem that exists already, such as a TLS listener that Apache Kafka stored, must not block other changes.
+    // A problem that exists already, such as a value that Apache Kafka stored, must not block other changes.
     let known = problems(config, now);
     if let Some(problem) = problems(config, &next).into_iter().find(|problem| !known.contains(problem)) {
         return Err(problem.strip_prefix("dynamic configuration: ").unwrap_or(&problem).to_owned());
     }
-    check_listeners(config, now, &next)?;
-    check_threads(now, &next)
+    check_listeners(config, now, &next, is_open)?;
+    check_threads(now, &next)?;
+    Ok(next)
 }
 
 /// Returns `config` with the dynamic values of [`LISTENER_CONFIGS`], and a message for each invalid entry. A listener
@@ -114,18 +118,43 @@ fn properties_of(configs: &ConfigMap) -> Properties {
     properties
 }
 
-/// Checks, as Kafka does, that no advertised listener is removed and that every listener still accepts connections.
-fn check_listeners(config: &ServerConfig, now: &Layers, next: &Layers) -> Result<(), String> {
+/// Checks, as Kafka does, that no advertised listener is removed, that an open listener keeps its security, and that
+/// every listener still accepts connections.
+fn check_listeners(
+    config: &ServerConfig,
+    now: &Layers,
+    next: &Layers,
+    is_open: &dyn Fn(&Endpoint) -> bool,
+) -> Result<(), String> {
     let (old, new) = (with_dynamic_listeners(config, now).0, with_dynamic_listeners(config, next).0);
-    for Endpoint { listener, protocol, .. } in &old.advertised_listeners {
-        let is_kept = new.listeners.iter().any(|endpoint| endpoint.listener == *listener);
-        if !is_kept && *protocol == SecurityProtocol::Plaintext {
-            return Err(format!("listener {listener} cannot be removed, because the broker advertises it"));
+    // Kafka compares the configs of open listeners only in a request that also changes one of these.
+    let changes_listeners = configs::all_broker()
+        .filter(|def| LISTENER_CONFIGS.contains(&def.name) || per_listener(def.name).is_some())
+        .any(|def| now.dynamic_broker.get(def.name) != next.dynamic_broker.get(def.name));
+    for open @ Endpoint { listener, protocol, .. } in old.listeners.iter().filter(|it| is_open(it)) {
+        let Some(kept) = new.listeners.iter().find(|endpoint| endpoint.listener == *listener) else {
+            if old.advertised_listeners.iter().any(|endpoint| endpoint.listener == *listener) {
+                return Err(format!(
+                    "listener {listener} cannot be removed, because the broker advertises it"
+                ));
+            }
+            continue;
+        };
+        if kept.protocol != *protocol {
+            return wrapped(format!(
+                "Security protocol cannot be updated for existing listener ListenerName({listener})"
+            ));
+        }
+        if changes_listeners && fixed_configs(open, now) != fixed_configs(open, next) {
+            return wrapped(format!(
+                "Configs cannot be updated dynamically for existing listener ListenerName({listener}), restart broker \
+                 or create a new listener for update"
+            ));
         }
     }
     for endpoint in new.broker_listeners() {
         for base in ["max.connections", "max.connection.creation.rate"] {
-            let name = format!("listener.name.{}.{base}", endpoint.listener.to_ascii_lowercase());
+            let name = listener_prefix(&endpoint.listener) + base;
             let is_zero = |layers: &Layers| layers.broker(&name) == Some(ConfigValue::Int(0));
             if is_zero(next) && !is_zero(now) {
                 return wrapped(format!("Invalid {base} 0"));
@@ -135,12 +164,27 @@ fn check_listeners(config: &ServerConfig, now: &Layers, next: &Layers) -> Result
     Ok(())
 }
 
-/// Returns an error that is wrapped twice as in Kafka. Clients may match on the inner text.
-fn wrapped(text: String) -> Result<(), String> {
-    Err(format!(
+/// Returns the security configs with the prefix of a secured listener that it reads only when it is opened.
+fn fixed_configs(endpoint: &Endpoint, layers: &Layers) -> ConfigMap {
+    let prefix = listener_prefix(&endpoint.listener);
+    let is_fixed = |base: &str| per_listener(base).is_some() && !is_store_config(base);
+    let all = layers.static_broker.iter().chain(&layers.dynamic_broker);
+    all.filter(|_| endpoint.protocol != SecurityProtocol::Plaintext)
+        .filter(|(name, _)| name.strip_prefix(&prefix).is_some_and(is_fixed))
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Returns an error text that is wrapped twice as in Kafka. Clients may match on the inner text.
+pub fn invalid_dynamic(text: &str) -> String {
+    format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {text} for configuration Invalid dynamic \
          configuration"
-    ))
+    )
+}
+
+fn wrapped(text: String) -> Result<(), String> {
+    Err(invalid_dynamic(&text))
 }
 
 fn check_threads(now: &Layers, next: &Layers) -> Result<(), String> {
@@ -236,7 +280,7 @@ mod tests {
                 BrokerTarget::AllBrokers => now.dynamic_default.clone(),
             };
             apply_change(&mut after, name, AlterOperation::Set, value)?;
-            check_broker_change(&config, &now, target, &after)
+            check_broker_change(&config, &now, target, &after, &|_| true).map(drop)
         };
         let (one, all) = (BrokerTarget::ThisBroker, BrokerTarget::AllBrokers);
         for (target, name, value) in [

@@ -18,7 +18,15 @@ const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cord
 pub(super) fn keep_utf8_directories(properties: &mut Properties, warnings: &mut Vec<String>) {
     let non_ascii = |property: &&Property| !property.value.is_ascii() && has_effect(&property.name);
     let affected: Vec<Property> = properties.iter().filter(non_ascii).cloned().collect();
-    for Property { name, value, place } in affected {
+    for property @ Property { name, value, place, .. } in &affected {
+        if property.shown() != value && !DIRECTORIES.contains(&name.as_str()) {
+            if !property.is_resolved() && reread_as_utf8(value).is_some() {
+                warnings.push(format!(
+                    "{place}: {name} is read as ISO 8859-1, as in Apache Kafka; write non-ASCII characters as \\uXXXX"
+                ));
+            }
+            continue;
+        }
         let mut entries: Vec<String> = value.split(',').map(str::to_owned).collect();
         for entry in &mut entries {
             let java = entry.trim_ascii();
@@ -36,7 +44,7 @@ pub(super) fn keep_utf8_directories(properties: &mut Properties, warnings: &mut 
                 ));
             }
         }
-        properties.set(&place, &name, &entries.join(","));
+        properties.set(place, name, &entries.join(","));
     }
 }
 

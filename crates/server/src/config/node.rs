@@ -1,5 +1,6 @@
 //! The typed configs of a node, grouped by the component that uses them. Names carry the unit; -1 has Kafka's meaning.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use super::resources::ResourceConfig;
 
 /// The static configuration of a node. Read dynamic configs (all `log.*` defaults of topics, connection limits, thread
 /// counts) from [`ServerConfig::layers`] combined with the metadata image.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ServerConfig {
     pub node_id: NodeId,
     pub roles: Roles,
@@ -49,6 +50,18 @@ pub struct ServerConfig {
     pub tokens: TokenConfig,
     /// All properties as written: the layer above the defaults.
     pub static_broker: ConfigMap,
+}
+
+impl fmt::Debug for ServerConfig {
+    /// Omits the properties, which include passwords.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("ServerConfig");
+        fields
+            .field("node_id", &self.node_id)
+            .field("roles", &self.roles)
+            .field("listeners", &self.listeners);
+        fields.finish_non_exhaustive()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -574,7 +587,7 @@ impl<'a> Values<'a> {
     /// Formats the place, name and value of a config for messages.
     fn place(&self, name: &str) -> String {
         match self.properties.get(name) {
-            Some(property) => format!("{}: {name}={}", property.place, property.value),
+            Some(property) => property.to_string(),
             None => format!("{name} (default)"),
         }
     }

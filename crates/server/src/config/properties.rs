@@ -1,16 +1,57 @@
 //! A node's properties as text, each with the place where it was set.
 
+use std::fmt;
+
+use ottla_metadata::configs::{self, ConfigDef};
 use ottla_model::properties::parse;
 
 use super::error::ServerConfigError;
 
 /// One property as written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Property {
     pub name: String,
     pub value: String,
     /// Where it was set, for messages: `server.properties, line 12` or `--override`.
     pub place: String,
+    /// The value as written, if config providers have replaced it.
+    reference: Option<String>,
+}
+
+impl Property {
+    /// Returns the value for a message. It is never a password, nor a value from a config provider.
+    pub fn shown(&self) -> &str {
+        match configs::broker_or_listener(&self.name).is_some_and(ConfigDef::is_sensitive)
+            || names_secret(&self.name)
+        {
+            true => "[hidden]",
+            false => self.reference.as_deref().unwrap_or(&self.value),
+        }
+    }
+
+    /// Returns whether the value comes from a config provider.
+    pub(super) fn is_resolved(&self) -> bool {
+        self.reference.is_some()
+    }
+}
+
+/// Returns whether `text` contains a word that marks the name of a secret, also one that only a plugin knows.
+pub(super) fn names_secret(text: &str) -> bool {
+    ["password", "passphrase", "secret", "jaas.config", "keystore.key"].iter().any(|word| text.contains(word))
+}
+
+impl fmt::Display for Property {
+    /// Formats the place, the name and the [shown](Self::shown) value.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}={}", self.place, self.name, self.shown())
+    }
+}
+
+impl fmt::Debug for Property {
+    /// Omits the value, which may be the secret of a plugin.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.place, self.name)
+    }
 }
 
 /// Properties in the order of their first appearance. A later one with the same name replaces the value.
@@ -32,10 +73,23 @@ impl Properties {
 
     /// Sets or replaces a property.
     pub fn set(&mut self, place: &str, name: &str, value: &str) {
-        let property = Property { name: name.to_owned(), value: value.to_owned(), place: place.to_owned() };
+        let property = Property {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            place: place.to_owned(),
+            reference: None,
+        };
         match self.entries.iter_mut().find(|entry| entry.name == name) {
             Some(entry) => *entry = property,
             None => self.entries.push(property),
+        }
+    }
+
+    /// Replaces the value of a property with the one that its references to config providers yield.
+    pub(super) fn resolve(&mut self, name: &str, value: String) {
+        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.name == name && entry.value != value)
+        {
+            entry.reference = Some(std::mem::replace(&mut entry.value, value));
         }
     }
 

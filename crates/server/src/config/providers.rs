@@ -6,19 +6,44 @@ use ottla_model::text::reread_as_utf8;
 use ottla_providers::{Providers, is_provider_config};
 
 use super::properties::{Properties, Property};
+use super::security::needs_secured_listener;
 use super::support::has_effect;
 
-/// Replaces the references in all values. Removes a config without effect whose reference cannot be resolved. Returns a
-/// message for each other unresolved reference.
-pub(super) fn resolve(properties: &mut Properties, warnings: &mut Vec<String>) -> Vec<String> {
+/// The references that could not be resolved in configs that have an effect.
+#[derive(Default)]
+pub(super) struct Unresolved {
+    pub problems: Vec<String>,
+    /// Those in configs that have an effect only if the node uses TLS or SASL. The configs have been removed.
+    pub if_secured: Vec<Reference>,
+}
+
+/// A reference that could not be resolved.
+pub(super) struct Reference {
+    place: String,
+    name: String,
+    why: String,
+}
+
+impl Reference {
+    pub fn problem(&self) -> String {
+        format!("{}: {}: {}", self.place, self.name, self.why)
+    }
+
+    pub fn warning(&self) -> String {
+        format!("{}: {} has no effect and is ignored: {}", self.place, self.name, self.why)
+    }
+}
+
+/// Replaces the references in all values. Removes a config without effect whose reference cannot be resolved.
+pub(super) fn resolve(properties: &mut Properties, warnings: &mut Vec<String>) -> Unresolved {
     let providers = Providers::new(properties.iter().map(|property| (&property.name, &property.value)));
     let as_utf8 = |property: &Property| reread_as_utf8(&property.value).unwrap_or(property.value.clone());
     let utf8_providers =
         Providers::new(properties.iter().map(|property| (&property.name, as_utf8(property))));
     let has_reference = |p: &&Property| p.value.contains("${") && !is_provider_config(&p.name);
     let referring: Vec<Property> = properties.iter().filter(has_reference).cloned().collect();
-    let mut problems = Vec::new();
-    for Property { name, value, place } in referring {
+    let mut unresolved = Unresolved::default();
+    for Property { name, value, place, .. } in referring {
         // A non-ASCII path or key may exist only in UTF-8.
         let resolved = providers.resolve(&value).or_else(|why| {
             let utf8 = reread_as_utf8(&value).and_then(|value| utf8_providers.resolve(&value).ok());
@@ -29,16 +54,21 @@ pub(super) fn resolve(properties: &mut Properties, warnings: &mut Vec<String>) -
         match resolved {
             Ok(resolved) => {
                 warnings.extend(resolved.warnings.iter().map(|why| format!("{place}: {name}: {why}")));
-                properties.set(&place, &name, &resolved.value);
+                properties.resolve(&name, resolved.value);
             }
-            Err(why) if has_effect(&name) => problems.push(format!("{place}: {name}: {why}")),
+            Err(why) if has_effect(&name) && !needs_secured_listener(&name) => {
+                unresolved.problems.push(Reference { place, name, why }.problem());
+            }
             Err(why) => {
-                warnings.push(format!("{place}: {name} has no effect and is ignored: {why}"));
                 properties.remove(&name);
+                match has_effect(&name) {
+                    true => unresolved.if_secured.push(Reference { place, name, why }),
+                    false => warnings.push(Reference { place, name, why }.warning()),
+                }
             }
         }
     }
-    problems
+    unresolved
 }
 
 #[cfg(test)]
@@ -51,7 +81,8 @@ mod tests {
              config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
         let mut properties = Properties::parse("f", &format!("{text}\n{declared}")).unwrap();
         let mut warnings = Vec::new();
-        let problems = resolve(&mut properties, &mut warnings);
+        let Unresolved { problems, if_secured } = resolve(&mut properties, &mut warnings);
+        warnings.extend(if_secured.iter().map(Reference::warning));
         (properties, warnings, problems)
     }
 

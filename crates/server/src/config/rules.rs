@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use super::listeners::Endpoint;
 use super::node::ServerConfig;
 use super::properties::Properties;
+use super::security;
 
 /// Adds a message for each broken rule.
 pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &mut Vec<String>) {
     let mut reject = |setting: &str, why: String| {
         problems.push(match properties.get(setting) {
-            Some(property) => format!("{}: {setting}={}: {why}", property.place, property.value),
+            Some(property) => format!("{property}: {why}"),
             None => format!("{setting}: {why}"),
         });
     };
@@ -23,6 +24,7 @@ pub(super) fn check(config: &ServerConfig, properties: &Properties, problems: &m
     if config.roles.broker {
         inter_broker(config, properties, &mut reject);
     }
+    security::check(config, &mut reject);
     quorum(config, &mut reject);
     times(config, &mut reject);
     groups(config, &mut reject);

@@ -6,23 +6,35 @@ use ottla_providers::is_provider_config;
 use super::authorizer::POLICY_CONFIGS;
 use super::node::ServerConfig;
 use super::properties::{Properties, Property};
+use super::security;
 
-/// The configs that are honoured with the prefix `listener.name.<listener>.`.
+/// The configs besides those of TLS and SASL that are honoured with the prefix `listener.name.<listener>.`.
 const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 
 /// The only `replica.selector.class` that is built in.
 const RACK_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
+/// Returns the definition of a node's config, with any listener prefix and mechanism prefix.
+pub(super) fn definition(name: &str) -> Option<&'static ConfigDef> {
+    configs::broker_or_listener(name).or_else(|| match split_listener_prefix(name) {
+        (Some(_), base) => security::per_listener(base),
+        (None, _) => None,
+    })
+}
+
 /// Returns a message for each invalid value and each missing required config.
 pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
     let mut problems = Vec::new();
     for property in properties.iter() {
-        let Some(def) = configs::broker_or_listener(&property.name) else { continue };
+        let Some(def) = definition(&property.name) else { continue };
         if let Err(error) = def.parse(&property.value) {
             let text = error.to_string();
             let prefix = format!("Invalid value {} for configuration {}: ", property.value, def.name);
-            let why = text.strip_prefix(&prefix).unwrap_or(&text);
-            problems.push(format!("{}: {why} ({})", shown(property, def), allowed(def)));
+            let why = match property.is_resolved() {
+                true => "the config provider's value is invalid",
+                false => text.strip_prefix(&prefix).unwrap_or(&text),
+            };
+            problems.push(format!("{property}: {why} ({})", allowed(def)));
         }
     }
     if let (Some(Property { name, place, .. }), None) =
@@ -45,17 +57,6 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
 
 /// Adds a message for each unsupported config that is not safe to ignore.
 pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties, problems: &mut Vec<String>) {
-    let opened = config.listeners.iter().map(|endpoint| (endpoint.to_string(), endpoint.protocol));
-    let names = config.controller_listener_names.iter().filter(|_| !config.roles.controller);
-    let reached = names.filter_map(|name| Some((name.clone(), config.security_protocol(name)?)));
-    for (endpoint, protocol) in opened.chain(reached) {
-        if protocol.is_tls() || protocol.is_sasl() {
-            problems.push(format!(
-                "listeners: {endpoint} uses {}, which is not supported, and the listener must not run unprotected",
-                protocol.name()
-            ));
-        }
-    }
     for def in configs::all_broker() {
         let (Support::Rejected(reason), Some(property)) = (def.support, properties.get(def.name)) else {
             continue;
@@ -64,7 +65,7 @@ pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties,
         let applies = def.name != "remote.log.storage.system.enable" || config.roles.broker;
         // An empty class name is the same as no class.
         if applies && def.parse(&property.value).ok() != def.parse(def.default.unwrap_or_default()).ok() {
-            problems.push(format!("{}: {reason}", shown(property, def)));
+            problems.push(format!("{property}: {reason}"));
         }
     }
 }
@@ -73,7 +74,11 @@ pub(super) fn reject_unsupported(config: &ServerConfig, properties: &Properties,
 pub(super) fn has_effect(name: &str) -> bool {
     match split_listener_prefix(name) {
         // Kafka looks for the prefix in lower case only.
-        (Some(listener), base) => PER_LISTENER.contains(&base) && !listener.contains(char::is_uppercase),
+        (Some(listener), _) if listener.contains(char::is_uppercase) => false,
+        (Some(_), base) => {
+            PER_LISTENER.contains(&base)
+                || security::per_listener(base).is_some_and(|def| !def.support.is_ignored())
+        }
         (None, _) if POLICY_CONFIGS.contains(&name) => true,
         (None, _) => configs::broker(name).is_some_and(|def| !def.support.is_ignored()),
     }
@@ -81,9 +86,9 @@ pub(super) fn has_effect(name: &str) -> bool {
 
 /// Returns a warning for each config that is unknown or ignored. Those that only tune the JVM share one warning.
 pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<String> {
-    let (mut warnings, mut tuning) = (Vec::new(), Vec::new());
+    let (mut warnings, mut tuning) = (security::warnings(config, properties), Vec::new());
     for Property { name, place, .. } in properties.iter() {
-        match configs::broker_or_listener(name) {
+        match definition(name) {
             None if POLICY_CONFIGS.contains(&name.as_str()) && config.authorizer.is_none() => {
                 warnings.push(format!("{place}: {name} has no effect without authorizer.class.name"));
             }
@@ -108,11 +113,6 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
             .push(format!("replica.selector.class={class} cannot be loaded and is ignored; using {instead}"));
     }
     warnings
-}
-
-fn shown(property: &Property, def: &ConfigDef) -> String {
-    let value = if def.is_sensitive() { "[hidden]" } else { &property.value };
-    format!("{}: {}={value}", property.place, property.name)
 }
 
 fn allowed(def: &ConfigDef) -> String {

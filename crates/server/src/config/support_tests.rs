@@ -54,9 +54,13 @@ fn jvm_tuning_shares_one_warning() {
 }
 
 #[test]
-fn only_connection_limits_are_honoured_per_listener() {
-    let limits =
-        ["listener.name.plaintext.max.connections=1", "listener.name.a.max.connection.creation.rate=1"];
+fn only_connection_limits_and_security_configs_are_honoured_per_listener() {
+    let limits = [
+        "listener.name.plaintext.max.connections=1",
+        "listener.name.a.max.connection.creation.rate=1",
+        "listener.name.a.ssl.client.auth=none",
+        "listener.name.a.oauthbearer.sasl.oauthbearer.expected.issuer=i",
+    ];
     assert_eq!(warnings(&limits), Vec::<String>::new());
     for name in ["listener.name.PLAINTEXT.max.connections", "listener.name.plaintext.max.connections.per.ip"]
     {

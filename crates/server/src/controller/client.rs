@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::handle::{ControllerError, ControllerHandle, QuorumLeader};
 use crate::config::ServerConfig;
+use crate::security;
 use ottla_rpc::{self as rpc, NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// How long a request is retried.
@@ -209,7 +210,7 @@ impl ControllerClient {
                 Some(client) => client,
                 None => {
                     let (client_id, timeout) = (&inner.client_id, inner.request_timeout);
-                    let client = NodeClient::connect(&inner.network, address, client_id, timeout).await?;
+                    let client = security::connect(&inner.network, address, client_id, timeout).await?;
                     inner.served.store(Some(Arc::new((address.clone(), client.peer().api_keys.clone()))));
                     client
                 }

@@ -25,6 +25,7 @@ use crate::quorum::peers::{OutcomeCallback, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
 use crate::quorum::wire::ask::Requester;
 use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints, open_log};
+use crate::security::StoredUsers;
 use crate::storage::Directories;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
@@ -48,6 +49,8 @@ pub struct Running {
     pub metadata: MetadataHandle,
     /// The fault that stopped the thread, unless [`ControllerHandle::stop`] did. The node must then stop.
     pub fault: watch::Receiver<Option<String>>,
+    /// The SCRAM users on this node's disk, if a controller listener uses SASL.
+    pub stored_users: StoredUsers,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +89,7 @@ pub(super) struct Prepared {
     pub thread: ControllerThread,
     pub controller: ControllerHandle,
     pub metadata: MetadataHandle,
+    pub stored_users: StoredUsers,
 }
 
 /// Opens the metadata log and starts the thread; must be called inside a runtime. If this node is the only voter, it is
@@ -103,7 +107,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
             loops::spawn("metadata-snapshot", async move { work(clock::now()) }).map(drop)
         }),
     };
-    let Prepared { mut thread, controller, metadata } = prepare(&options, surroundings)?;
+    let Prepared { mut thread, controller, metadata, stored_users } = prepare(&options, surroundings)?;
     if options.config.roles.controller {
         thread.syncer = Some(Syncer::spawn(thread.self_sender.clone()).map_err(StartError::Thread)?);
     }
@@ -115,7 +119,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         }
     };
     loops::spawn("controller", run).map_err(StartError::Thread)?;
-    Ok(Running { controller, metadata, fault })
+    Ok(Running { controller, metadata, fault, stored_users })
 }
 
 /// Builds everything without starting the thread.
@@ -142,6 +146,13 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
             crate::quorum::snapshot::read(&**driver.disk(), &from_4_3).map_err(QuorumError::from)?;
         recovered.bootstrap = content.records;
     }
+    let stored_users = match config.controller_listeners().any(|endpoint| endpoint.protocol.is_sasl()) {
+        true => StoredUsers::new(
+            recovered.records.iter().chain(driver.undelivered_records()),
+            &recovered.bootstrap,
+        ),
+        false => StoredUsers::default(),
+    };
 
     let (mut loader, metadata) = MetadataLoader::new();
     if let Some((id, timestamp)) = recovered.snapshot {
@@ -186,7 +197,7 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
     }
     thread.driver.start(now)?;
     thread.settle(now)?;
-    Ok(Prepared { thread, controller, metadata })
+    Ok(Prepared { thread, controller, metadata, stored_users })
 }
 
 fn raft_config(options: &Options<'_>) -> RaftConfig {

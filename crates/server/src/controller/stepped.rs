@@ -44,7 +44,7 @@ impl Stepped {
                 Ok(())
             }),
         };
-        let Prepared { mut thread, controller, metadata } = prepare(options, surroundings)?;
+        let Prepared { mut thread, controller, metadata, .. } = prepare(options, surroundings)?;
         let (syncer, syncs) = Syncer::by_hand();
         thread.syncer = Some(syncer).filter(|_| options.config.roles.controller);
         Ok(Self { thread, controller, metadata, inbox: sender, requests, background, syncs })

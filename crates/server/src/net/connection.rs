@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
-use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Decoder, Str};
 use ottla_transport::{Connection, FrameError, Received};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::gate::{Credentials, Verdict};
+use super::sasl::{self, TLS_ON_PLAINTEXT};
 use super::stopping::Stopping;
 use super::unsent::{NotReading, Unsent};
 use crate::api::limits;
@@ -50,6 +51,7 @@ const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn serve(
     connection: Connection,
     peer: SocketAddr,
+    credentials: Credentials,
     listener: Arc<ListenerContext>,
     idle_max: Duration,
     stopping: Arc<Stopping>,
@@ -59,7 +61,7 @@ pub async fn serve(
         unsent: Unsent::new(&listener.capacity().responses),
         peer,
         listener,
-        principal: api::anonymous(),
+        credentials,
         client_id: None,
         heartbeat_broker: None,
         pending: VecDeque::new(),
@@ -75,8 +77,10 @@ pub async fn serve(
             if error.kind() == io::ErrorKind::InvalidData {
                 let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, session.finish()).await;
             }
-            if error.get_ref().is_some_and(is_limit) {
-                limits::warn(None, peer, session.client_id.as_deref(), &error);
+            if let Some(cause) = error.get_ref().filter(|cause| is_limit(*cause)) {
+                let is_tls = cause.downcast_ref::<FrameError>().is_some_and(|frame| frame.is_tls());
+                let reason = if is_tls { format!("{error}: {TLS_ON_PLAINTEXT}") } else { error.to_string() };
+                limits::warn(None, peer, session.client_id.as_deref(), &reason);
             }
             debug!(%peer, %error, "connection closed");
         }
@@ -96,8 +100,7 @@ struct Session {
     unsent: Unsent,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
-    /// Every listener is PLAINTEXT, so this is always `User:ANONYMOUS`.
-    principal: Arc<DefaultPrincipalData>,
+    credentials: Credentials,
     /// The last client id seen. Clients normally send the same one in every request.
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
@@ -224,6 +227,15 @@ impl Session {
             && let Some(frame) = self.connection.next_frame()?
         {
             let (mut context, mut body) = self.parse(frame)?;
+            if let Some(session) = &self.credentials.session {
+                let verdict = session.check(context.api_key, self.peer);
+                if verdict != Verdict::Serve {
+                    self.enter_shards(entered);
+                    entered = 0;
+                    Box::pin(self.renew_session(verdict, context, body)).await?;
+                    continue;
+                }
+            }
             let mut drop_response = false;
             if let Some(intervention) = pipeline::intervene(&self.listener, &context, &body) {
                 self.enter_shards(entered);
@@ -296,6 +308,24 @@ impl Session {
         self.queue_completed()
     }
 
+    /// Sends the responses to all earlier requests, and then re-authenticates or ends the SASL session.
+    async fn renew_session(
+        &mut self,
+        verdict: Verdict,
+        context: RequestContext,
+        body: Decoder,
+    ) -> io::Result<()> {
+        let Some(session) = self.credentials.session.take().filter(|_| verdict == Verdict::Reauthenticate)
+        else {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the SASL session has expired"));
+        };
+        self.finish().await?;
+        let RequestContext { api_key: key, api_version: version, correlation_id, .. } = context;
+        let handshake = sasl::Request { key, version, correlation_id, body };
+        self.credentials = session.renew(&mut self.connection, self.peer, handshake).await?;
+        Ok(())
+    }
+
     /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile, and
     /// the request is abandoned if the node needs their memory.
     ///
@@ -348,7 +378,7 @@ impl Session {
             correlation_id: header.correlation_id,
             client_id: self.client_id.clone(),
             peer: self.peer,
-            principal: Arc::clone(&self.principal),
+            principal: Arc::clone(&self.credentials.principal),
             listener: Arc::clone(&self.listener.name),
             security_protocol: self.listener.security_protocol,
             is_forwarded: false,

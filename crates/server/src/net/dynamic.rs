@@ -1,12 +1,13 @@
 //! Opens and closes a broker's listeners as its dynamic `listeners` and `listener.security.protocol.map` change.
 //!
-//! As in Apache Kafka, listeners are matched by name, so an open listener keeps its address. One that the file
-//! advertises stays open. A listener with TLS or SASL is never served as plaintext. Errors are logged and do not stop
-//! the node, because the config can be corrected only while the cluster runs.
+//! As in Apache Kafka, listeners are matched by name, so an open listener keeps its address and its TLS and SASL
+//! configs. One that the file advertises stays open. A listener whose TLS or SASL configs cannot be loaded stays closed.
+//! Errors are logged and do not stop the node, because the config can be corrected only while the cluster runs.
 
 use std::sync::Arc;
 
 use ottla_metadata::configs::ConfigValue;
+use ottla_runtime::loops;
 use tokio::sync::Notify;
 use tracing::{error, info, warn};
 
@@ -14,11 +15,13 @@ use super::listeners::{ClosedPort, Network, OpenPort};
 use crate::broker::context::BrokerContext;
 use crate::config::dynamic::{LISTENER_CONFIGS, with_dynamic_listeners};
 use crate::config::{Endpoint, SecurityProtocol};
+use crate::security::Security;
 
 /// The listeners of a broker, without its controller listeners.
 pub struct DynamicListeners {
     broker: Arc<BrokerContext>,
     network: Arc<Network>,
+    security: Arc<Security>,
     machine: Arc<dyn ottla_transport::Network>,
     /// The listeners whose ports are bound.
     bound: Vec<Endpoint>,
@@ -26,22 +29,34 @@ pub struct DynamicListeners {
     applied: [Option<ConfigValue>; 2],
 }
 
+/// When a change is applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Time {
+    Start,
+    Running,
+}
+
 impl DynamicListeners {
     /// Starts with the listeners of the file, which the caller has bound.
     pub fn new(
         broker: &Arc<BrokerContext>,
         network: &Arc<Network>,
+        security: &Arc<Security>,
         machine: Arc<dyn ottla_transport::Network>,
     ) -> Self {
         let bound = broker.config.broker_listeners().cloned().collect();
         let applied = LISTENER_CONFIGS.map(|name| broker.config.layers().broker(name));
-        Self { broker: Arc::clone(broker), network: Arc::clone(network), machine, bound, applied }
+        let (broker, network, security) = (Arc::clone(broker), Arc::clone(network), Arc::clone(security));
+        Self { broker, network, security, machine, bound, applied }
     }
 
     /// Applies the current metadata to the ports of the file, before any of them listens.
     pub async fn apply_at_start(&mut self, ports: &mut Vec<ClosedPort>) {
-        let (removed, added) = self.changes();
-        ports.retain(|port| !removed.contains(&port.endpoint));
+        let (removed, added) = self.changes(Time::Start);
+        removed.iter().for_each(|endpoint| self.security.close(&endpoint.listener));
+        // The listeners of the file have been loaded without their dynamic configs.
+        ports.retain(|port| !removed.contains(&port.endpoint) && self.load(&port.endpoint));
+        self.bound = ports.iter().map(|port| port.endpoint.clone()).collect();
         for endpoint in added {
             ports.extend(self.bind(endpoint, Ok).await);
         }
@@ -55,9 +70,10 @@ impl DynamicListeners {
                 () = self.network.stopped() => return,
                 () = changed.notified() => {}
             }
-            let (removed, added) = self.changes();
+            let (removed, added) = self.changes(Time::Running);
             for endpoint in removed {
                 self.network.close(&endpoint.listener).await;
+                self.security.close(&endpoint.listener);
                 info!("closed listener {endpoint}");
             }
             for endpoint in added {
@@ -69,23 +85,46 @@ impl DynamicListeners {
         }
     }
 
-    /// Binds a port and passes it to `then`. Logs a failure of either.
+    /// Loads the TLS and SASL configs of a listener. Logs a failure, and returns whether the listener can be opened.
+    fn load(&self, endpoint: &Endpoint) -> bool {
+        loop {
+            let layers = self.broker.layers();
+            let loaded = match endpoint.protocol {
+                SecurityProtocol::Plaintext => self.security.open_dynamic(endpoint, &layers),
+                _ => loops::run_long_here(|| self.security.open_dynamic(endpoint, &layers)),
+            };
+            // A change that was published meanwhile has not reached this listener.
+            if self.broker.layers().dynamic_broker == layers.dynamic_broker {
+                return loaded
+                    .inspect_err(|cause| error!("listener {endpoint} is not opened: {cause}"))
+                    .is_ok();
+            }
+        }
+    }
+
+    /// Loads a listener, binds its port and passes that to `then`. Logs a failure of any step.
     async fn bind<T>(
         &mut self,
         endpoint: Endpoint,
         then: impl FnOnce(ClosedPort) -> Result<T, ottla_transport::ListenError>,
     ) -> Option<T> {
+        if !self.load(&endpoint) {
+            return None;
+        }
         let port = self.network.bind(&*self.machine, &endpoint, &self.broker.config.network).await;
         let result = port.and_then(then);
         match &result {
             Ok(_) => self.bound.push(endpoint),
-            Err(error) => error!("cannot open the dynamic listener {endpoint}: {error}"),
+            Err(error) => {
+                error!("cannot open the dynamic listener {endpoint}: {error}");
+                self.security.close(&endpoint.listener);
+            }
         }
         result.ok()
     }
 
     /// Returns the listeners to close, which it removes from `bound`, and those to open.
-    fn changes(&mut self) -> (Vec<Endpoint>, Vec<Endpoint>) {
+    fn changes(&mut self, time: Time) -> (Vec<Endpoint>, Vec<Endpoint>) {
         let (file, layers) = (&self.broker.config, self.broker.layers());
         let values = LISTENER_CONFIGS.map(|name| layers.broker(name));
         if self.applied == values {
@@ -105,19 +144,19 @@ impl DynamicListeners {
                 wanted.push(endpoint.clone());
             }
         }
-        wanted.retain(|endpoint| match effective.security_protocol(&endpoint.listener) {
-            Some(SecurityProtocol::Plaintext) => true,
-            Some(protocol) => {
-                error!(
-                    "listener {endpoint} is not opened: it uses {}, which is not supported",
-                    protocol.name()
-                );
-                false
-            }
-            // The protocol is unknown, unless the file defines the listener.
-            None => named(&file.listeners, endpoint).is_some(),
+        wanted.retain_mut(|endpoint| {
+            // Without an entry in the map the protocol is unknown, unless the file defines the listener.
+            let of_file = named(&file.listeners, endpoint).map(|endpoint| endpoint.protocol);
+            let protocol = effective.security_protocol(&endpoint.listener).or(of_file);
+            protocol.map(|protocol| endpoint.protocol = protocol).is_some()
         });
-        let removed = self.bound.extract_if(.., |open| named(&wanted, open).is_none()).collect();
+        // Only a controller accepts a new protocol for an open listener. That ends plaintext service at once, and
+        // otherwise applies at the next start.
+        let is_removed = |open: &mut Endpoint| {
+            let may_change = time == Time::Start || open.protocol == SecurityProtocol::Plaintext;
+            named(&wanted, open).is_none_or(|wanted| may_change && wanted.protocol != open.protocol)
+        };
+        let removed = self.bound.extract_if(.., is_removed).collect();
         wanted.retain(|endpoint| {
             let open = named(&self.bound, endpoint);
             if let Some(open) = open.filter(|open| (&open.host, open.port) != (&endpoint.host, endpoint.port))

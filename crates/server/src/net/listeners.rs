@@ -14,7 +14,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::limits::{ConnectionQuotas, Peers};
+use super::gate::{Credentials, Gate};
+use super::limits::{ConnectionQuotas, Peers, Scope};
 use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, MemoryBudgets, NetworkConfig};
@@ -119,8 +120,11 @@ impl Network {
             return;
         }
         let (name, stopping) = (Arc::clone(&context.name), Arc::new(Stopping::default()));
+        let security = context.node.security().of(&port.endpoint);
+        let gate = security.map(|security| Gate::start(&context, security, &stopping, self.idle_max));
         let accept_loop =
-            tokio::spawn(Arc::clone(self).accept_loop(port.listener, context, peers, Arc::clone(&stopping)));
+            Arc::clone(self).accept_loop(port.listener, context, gate, peers, Arc::clone(&stopping));
+        let accept_loop = tokio::spawn(accept_loop);
         served.insert(name, Served { peers, stopping, accept_loop });
     }
 
@@ -143,6 +147,7 @@ impl Network {
         self: Arc<Self>,
         listener: Box<dyn Acceptor>,
         context: Arc<ListenerContext>,
+        gate: Option<Arc<Gate>>,
         peers: Peers,
         stopping: Arc<Stopping>,
     ) {
@@ -160,9 +165,23 @@ impl Network {
                     if !delay.is_zero() && tokio::time::timeout(delay, stopping.begun()).await.is_ok() {
                         return;
                     }
+                    let login = match &gate {
+                        None => None,
+                        Some(gate) => tokio::select! {
+                            biased;
+                            () = stopping.begun() => return,
+                            pending = gate.pending.begin() => Some((Arc::clone(gate), pending)),
+                        },
+                    };
                     let admitted = match self.quotas.admit(&context.name, peers, peer.ip()) {
                         Ok(admitted) => admitted,
                         Err((scope, limit)) => {
+                            // Make room for the client's next attempt, unless its own address is at the limit.
+                            if let Some(gate) = &gate
+                                && !matches!(scope, Scope::BrokerPeer(_) | Scope::ControllerPeer(_))
+                            {
+                                gate.pending.evict_stalled();
+                            }
                             // Rate-limit the warning, because rejected clients retry.
                             if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
                                 warned = Some(Instant::now());
@@ -171,7 +190,7 @@ impl Network {
                             continue;
                         }
                     };
-                    let connection = Connection::new(
+                    let mut connection = Connection::new(
                         stream,
                         ConnectionLimits {
                             frame_bytes_max: self.frame_bytes_max,
@@ -183,7 +202,24 @@ impl Network {
                     let (context, stopping) = (Arc::clone(&context), Arc::clone(&stopping));
                     let idle_max = self.idle_max;
                     tokio::spawn(async move {
-                        super::connection::serve(connection, peer, context, idle_max, stopping).await;
+                        let credentials = match login {
+                            None => Some(Credentials::anonymous()),
+                            // Boxed, so that the login's state is not part of every connection's task.
+                            Some((gate, pending)) => {
+                                Box::pin(gate.admit(&mut connection, peer, pending)).await
+                            }
+                        };
+                        if let Some(credentials) = credentials {
+                            super::connection::serve(
+                                connection,
+                                peer,
+                                credentials,
+                                context,
+                                idle_max,
+                                stopping,
+                            )
+                            .await;
+                        }
                         drop(admitted);
                     });
                 }

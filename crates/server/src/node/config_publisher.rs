@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_metadata::{ConfigsImage, MetadataChanges, MetadataImage};
+use ottla_metadata::{ConfigResource, ConfigsImage, MetadataChanges, MetadataImage};
 use ottla_model::ConfigResourceType;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -11,11 +11,13 @@ use crate::broker::context::BrokerContext;
 use crate::config::ignored_dynamic_configs;
 use crate::metadata::Publisher;
 use crate::net::Network;
+use crate::security::Security;
 
 /// A publisher that runs on brokers and on controllers.
 pub struct ConfigPublisher {
     context: Arc<BrokerContext>,
     network: Arc<Network>,
+    security: Arc<Security>,
     /// Notified when a broker config has changed.
     pub changed: Arc<Notify>,
     /// The configs of the last image in which any changed.
@@ -23,9 +25,9 @@ pub struct ConfigPublisher {
 }
 
 impl ConfigPublisher {
-    pub fn new(context: &Arc<BrokerContext>, network: &Arc<Network>) -> Box<Self> {
-        let (context, network) = (Arc::clone(context), Arc::clone(network));
-        Box::new(Self { context, network, changed: Arc::default(), known: ConfigsImage::default() })
+    pub fn new(context: &Arc<BrokerContext>, network: &Arc<Network>, security: &Arc<Security>) -> Box<Self> {
+        let (context, network, security) = (Arc::clone(context), Arc::clone(network), Arc::clone(security));
+        Box::new(Self { context, network, security, changed: Arc::default(), known: ConfigsImage::default() })
     }
 }
 
@@ -40,6 +42,10 @@ impl Publisher for ConfigPublisher {
             warn!("{warning}");
         }
         self.known = image.configs.clone();
+        // The changes do not say which config was written, and writing the same path again must reload its store.
+        if changes.configs.contains(&ConfigResource::broker(self.context.node_id)) {
+            self.security.reload_stores(&self.context.layers_of(image));
+        }
         if changes.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
             self.network.quotas.reconfigure(self.context.layers_of(image));
             self.changed.notify_one();

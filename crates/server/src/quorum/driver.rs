@@ -183,6 +183,11 @@ impl Driver {
         Ok((driver, recovered))
     }
 
+    /// Returns the metadata records in the log that are not known to be committed yet.
+    pub fn undelivered_records(&self) -> impl Iterator<Item = &MetadataRecord> + Clone {
+        self.undelivered.iter().flat_map(|batch| &batch.records)
+    }
+
     /// Takes part in the quorum from now on; an only voter elects itself.
     pub fn start(&mut self, now: Millis) -> Result<(), QuorumError> {
         self.step(now, Event::Start)

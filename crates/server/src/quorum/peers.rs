@@ -3,6 +3,7 @@
 //! Knows sockets but not elections. It reports each request's outcome, and the state machine decides when to retry.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::wire::Reply;
 use super::wire::ask::{RequestError, Requester};
+use crate::security;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 
 /// The callback that receives a request's outcome.
@@ -32,6 +34,28 @@ struct Link {
     client_id: String,
     request_timeout: Duration,
     on_outcome: OutcomeCallback,
+}
+
+/// How far a failed request got. A node that starts with the wrong security protocol gets a warning of its own, although
+/// it was unreachable before.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Refused,
+    Failed,
+    /// A failed authentication, which [`security::connect`] logs.
+    Rejected,
+}
+
+impl Progress {
+    fn of(error: &RequestError) -> Self {
+        match error {
+            RequestError::Rpc(RpcError::Io(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                Self::Refused
+            }
+            RequestError::Rpc(error) if error.is_authentication() => Self::Rejected,
+            _ => Self::Failed,
+        }
+    }
 }
 
 impl Peers {
@@ -73,16 +97,15 @@ impl Link {
         let address = NodeAddress { host: to.host.clone(), port: to.port };
         let mut connection = None;
         // Log each failure only once while it lasts, because requests are retried many times a second.
-        let mut unreachable = false;
+        let mut unreachable = None;
         let mut last_rejection = ErrorCode::None;
         while let Some((id, request)) = requests.recv().await {
             let result = self.request(&address, &mut connection, &request).await;
             match &result {
                 Ok(reply) => {
-                    if unreachable {
+                    if unreachable.take().is_some() {
                         tracing::info!(%address, "quorum node is reachable again");
                     }
-                    unreachable = false;
                     let error = reply.response.error;
                     let is_lasting =
                         matches!(error, ErrorCode::InconsistentClusterId | ErrorCode::InvalidVoterKey);
@@ -92,9 +115,12 @@ impl Link {
                     last_rejection = if is_lasting { error } else { ErrorCode::None };
                 }
                 Err(error) => {
-                    if !unreachable && error.failure() == Failure::Unreachable {
-                        tracing::warn!(%address, node = ?to.node, %error, "cannot reach quorum node");
-                        unreachable = true;
+                    let progress = Some(Progress::of(error));
+                    if progress > unreachable && error.failure() == Failure::Unreachable {
+                        if progress != Some(Progress::Rejected) {
+                            tracing::warn!(%address, node = ?to.node, %error, "cannot reach quorum node");
+                        }
+                        unreachable = progress;
                     }
                     if !error.leaves_connection() {
                         connection = None;
@@ -136,7 +162,7 @@ impl Link {
         let client = match connection {
             Some(client) => client,
             None => connection.insert(
-                NodeClient::connect(&self.network, address, &self.client_id, self.request_timeout).await?,
+                security::connect(&self.network, address, &self.client_id, self.request_timeout).await?,
             ),
         };
         self.requester.ask(client, request).await

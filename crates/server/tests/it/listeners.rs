@@ -120,11 +120,11 @@ async fn removed_listener_closes_its_connections_and_frees_its_port() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secured_or_unusable_listener_stays_closed_and_stops_nothing() {
+async fn unusable_listener_stays_closed_and_stops_nothing() {
     let (node, network) = Recording::start("").await;
     let secured = format!("{OF_FILE},TLS://127.0.0.1:0");
     let (code, message) = set_listeners(&mut node.client().await, &secured, "TLS:SSL").await;
-    assert!(code == 42 && message.contains("uses SSL, which is not supported"), "{message}");
+    assert!(code == 42 && message.starts_with("listener TLS: ssl.keystore.location"), "{message}");
 
     // A controller stores any value, like a cluster that ran Apache Kafka before.
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -15,6 +15,7 @@ pub const SERVER_ORDER: &[Order] = &[
         "",
         &[
             "config",
+            "security",
             "quorum",
             "storage",
             "metadata",

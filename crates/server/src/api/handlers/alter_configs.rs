@@ -20,15 +20,19 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::forwarding;
 use crate::broker::Broker;
-use crate::config::dynamic::check_broker_change;
 use crate::controller::ControllerError;
+use crate::roles::Node;
+use crate::security::Security;
 
 pub async fn handle(
-    broker: &Arc<Broker>,
+    node: &Node,
     context: &RequestContext,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    process(broker, context, Listener::Broker, request, check).await
+    process(node.broker(), context, Listener::Broker, request, |broker, context, resource| {
+        check(broker, node.security(), context, resource)
+    })
+    .await
 }
 
 /// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
@@ -116,7 +120,12 @@ fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
     }
 }
 
-fn check(broker: &Broker, context: &RequestContext, resource: &AlterConfigsResource) -> Checked {
+fn check(
+    broker: &Broker,
+    security: &Security,
+    context: &RequestContext,
+    resource: &AlterConfigsResource,
+) -> Checked {
     let entries = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
     if let Err(rejection) = check_keys(entries, "Null value not supported for : ") {
         return Checked::Done(Err(rejection));
@@ -127,7 +136,7 @@ fn check(broker: &Broker, context: &RequestContext, resource: &AlterConfigsResou
         {
             Checked::Denied
         }
-        Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
+        Some(ConfigResourceType::Broker) => match check_broker(broker, security, resource) {
             Ok(()) => Checked::Forward,
             Err(rejection) => Checked::Done(Err(rejection)),
         },
@@ -140,13 +149,19 @@ fn check(broker: &Broker, context: &RequestContext, resource: &AlterConfigsResou
     }
 }
 
-fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Rejection> {
+fn check_broker(
+    broker: &Broker,
+    security: &Security,
+    resource: &AlterConfigsResource,
+) -> Result<(), Rejection> {
     let target = target(broker, &resource.resource_name)?;
     let after: ConfigMap = resource
         .configs
         .iter()
         .filter_map(|config| Some((Arc::from(&*config.name), Arc::from(&**config.value.as_ref()?))))
         .collect();
-    check_broker_change(&broker.context.config, &broker.context.layers(), target, &after)
+    let named: Vec<&str> = resource.configs.iter().map(|config| &*config.name).collect();
+    security
+        .check_change(&broker.context.layers(), target, &after, &named)
         .map_err(|message| (ErrorCode::InvalidRequest, message))
 }

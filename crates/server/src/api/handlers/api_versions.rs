@@ -21,8 +21,17 @@ pub async fn handle(
     context: &RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    match check(listener, context, &request) {
-        ErrorCode::None => offer(listener, context),
+    respond(listener, context.api_version, &request)
+}
+
+/// Returns the response to a request in a known `version`. A client also gets it before its SASL login.
+pub fn respond(
+    listener: &ListenerContext,
+    version: i16,
+    request: &ApiVersionsRequest,
+) -> ApiVersionsResponse {
+    match check(listener, version, request) {
+        ErrorCode::None => offer(listener, version),
         error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
     }
 }
@@ -36,8 +45,7 @@ pub fn unsupported_version(listener: Listener) -> ApiVersionsResponse {
     }
 }
 
-fn check(listener: &ListenerContext, context: &RequestContext, request: &ApiVersionsRequest) -> ErrorCode {
-    let version = context.api_version;
+fn check(listener: &ListenerContext, version: i16, request: &ApiVersionsRequest) -> ErrorCode {
     if version >= 3
         && !(is_software_name(&request.client_software_name)
             && is_software_name(&request.client_software_version))
@@ -60,14 +68,14 @@ fn check(listener: &ListenerContext, context: &RequestContext, request: &ApiVers
     ErrorCode::None
 }
 
-fn offer(listener: &ListenerContext, context: &RequestContext) -> ApiVersionsResponse {
+fn offer(listener: &ListenerContext, version: i16) -> ApiVersionsResponse {
     let image = listener.node.image();
     let features = &image.features;
     ApiVersionsResponse {
         api_keys: listener.advertised.iter().filter_map(|key| offered(listener, *key)).collect(),
         supported_features: ottla_metadata::features::SUPPORTED
             .iter()
-            .filter(|feature| context.api_version > MIN_LEVEL_ABOVE_ZERO_VERSION || feature.min > 0)
+            .filter(|feature| version > MIN_LEVEL_ABOVE_ZERO_VERSION || feature.min > 0)
             .map(|feature| SupportedFeatureKey {
                 name: Str::from(feature.name),
                 min_version: feature.min,

@@ -18,9 +18,11 @@ use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::api::forwarding;
 use crate::broker::Broker;
-use crate::config::dynamic::{apply_change, check_broker_change};
+use crate::config::dynamic::apply_change;
 use crate::config::log_levels;
 use crate::controller::ControllerError;
+use crate::roles::Node;
+use crate::security::Security;
 
 /// An error code and its message.
 pub(super) type Rejection = (ErrorCode, String);
@@ -41,11 +43,14 @@ pub(super) type ResourceKey = (i8, Str);
 pub(super) type ResourceResult = (i16, Option<Str>);
 
 pub async fn handle(
-    broker: &Arc<Broker>,
+    node: &Node,
     context: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    process(broker, context, Listener::Broker, request, check).await
+    process(node.broker(), context, Listener::Broker, request, |broker, context, resource, validate_only| {
+        check(broker, node.security(), context, resource, validate_only)
+    })
+    .await
 }
 
 /// The handler for a controller listener. The forwarding broker has already validated changes to its own configs.
@@ -266,6 +271,7 @@ pub(super) fn check_keys<'a>(
 
 fn check(
     broker: &Broker,
+    security: &Security,
     context: &RequestContext,
     resource: &AlterConfigsResource,
     validate_only: bool,
@@ -285,7 +291,7 @@ fn check(
         Some(ConfigResourceType::BrokerLogger) => {
             Checked::Done(alter_loggers(broker, context, resource, validate_only))
         }
-        Some(ConfigResourceType::Broker) => match check_broker(broker, resource) {
+        Some(ConfigResourceType::Broker) => match check_broker(broker, security, resource) {
             Ok(()) => Checked::Forward,
             Err(rejection) => Checked::Done(Err(rejection)),
         },
@@ -309,7 +315,11 @@ pub(super) fn check_is_this_broker(broker: &Broker, name: &str) -> Result<(), Re
     }
 }
 
-fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), Rejection> {
+fn check_broker(
+    broker: &Broker,
+    security: &Security,
+    resource: &AlterConfigsResource,
+) -> Result<(), Rejection> {
     let target = target(broker, &resource.resource_name)?;
     let layers = broker.context.layers();
     let mut after = match target {
@@ -325,7 +335,9 @@ fn check_broker(broker: &Broker, resource: &AlterConfigsResource) -> Result<(), 
         apply_change(&mut after, &config.name, operation, value)
             .map_err(|message| (ErrorCode::InvalidConfig, message))?;
     }
-    check_broker_change(&broker.context.config, &layers, target, &after)
+    let named: Vec<&str> = resource.configs.iter().map(|config| &*config.name).collect();
+    security
+        .check_change(&layers, target, &after, &named)
         .map_err(|message| (ErrorCode::InvalidRequest, message))
 }
 

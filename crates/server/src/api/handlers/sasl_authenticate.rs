@@ -1,4 +1,5 @@
-//! SaslAuthenticate (36): versions 0 to 2. Fails on a listener without SASL, where every client is already admitted.
+//! SaslAuthenticate (36): versions 0 to 2. Logins are handled by the listener's gate, so a request that
+//! reaches this handler comes from a client that is already authenticated.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! SaslHandshake (17): versions 0 and 1. Fails on a listener without SASL, which has no mechanism to negotiate.
+//! SaslHandshake (17): versions 0 and 1. Logins are handled by the listener's gate, so a request that
+//! reaches this handler is out of place: the listener has no SASL, or the session cannot be renewed.
 
 use std::sync::Arc;
 

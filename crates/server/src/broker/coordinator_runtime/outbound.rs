@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use crate::broker::context::SharedImage;
+use crate::security;
 
 /// The timeout of a coordinator's requests to brokers: Apache Kafka's default of `request.timeout.ms`.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,9 +82,7 @@ impl InterBrokerClient {
     async fn exchange(&self, address: NodeAddress, request: &AnyMessage) -> Result<AnyMessage, RpcError> {
         let mut connection = match self.take_idle(&address) {
             Some(connection) => connection,
-            None => {
-                NodeClient::connect(&self.network, &address, &self.client_id, self.request_timeout).await?
-            }
+            None => security::connect(&self.network, &address, &self.client_id, self.request_timeout).await?,
         };
         let response = connection.call_any(request).await;
         let mut idle = self.idle.lock();

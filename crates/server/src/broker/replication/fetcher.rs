@@ -185,8 +185,10 @@ impl Fetcher {
     fn failed(&mut self, error: &RoundError) -> Duration {
         self.client = None;
         self.session.reset();
+        // A failed authentication has been logged already.
+        let is_logged = matches!(error, RoundError::Rpc(error) if error.is_authentication());
         match self.failures {
-            0 => warn!(leader = self.leader.0, %error, "cannot fetch from the leader"),
+            0 if !is_logged => warn!(leader = self.leader.0, %error, "cannot fetch from the leader"),
             _ => debug!(leader = self.leader.0, %error, "still cannot fetch from the leader"),
         }
         self.failures = self.failures.saturating_add(1);
@@ -547,5 +549,5 @@ async fn connect(
     };
     let timeout = Duration::from_millis(config.replication.socket_timeout_ms.max(1) as u64);
     let client_id = format!("broker-{}-fetcher", broker.node_id);
-    Ok(NodeClient::connect(network, &address, &client_id, timeout).await?)
+    Ok(crate::security::connect(network, &address, &client_id, timeout).await?)
 }

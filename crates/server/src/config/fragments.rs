@@ -1,0 +1,58 @@
+//! Removes the lines of a properties file that may be parts of a secret.
+//!
+//! A PEM key or a JAAS entry whose lines lack the trailing backslash parses as many properties, and so does a password
+//! after a missing `=`. Their names would otherwise appear in warnings and in DescribeConfigs.
+
+use ottla_metadata::configs::ConfigDef;
+use ottla_providers::is_provider_config;
+
+use super::authorizer::POLICY_CONFIGS;
+use super::properties::{Properties, Property, names_secret};
+use super::support::definition;
+
+/// Removes the unknown properties that may contain a secret in their name, with a warning that gives only the line.
+pub(super) fn remove(properties: &mut Properties, warnings: &mut Vec<String>) {
+    let mut follows_secret = false;
+    let mut fragments = Vec::new();
+    for Property { name, value, place, .. } in properties.iter() {
+        let def = definition(name);
+        // Base64 padding reads as the separator and a value.
+        let has_value = !value.trim_matches(['=', ' ']).is_empty();
+        let is_fragment = def.is_none()
+            && !is_provider_config(name)
+            && !POLICY_CONFIGS.contains(&name.as_str())
+            && match follows_secret {
+                true => !has_value || !name.contains('.'),
+                false => !has_value && names_secret(name),
+            };
+        if is_fragment {
+            warnings.push(format!(
+                "{place}: the line is not a known config and is ignored. It is not shown, because it may be part of \
+                 a secret; a value that continues on the next line needs a backslash at the end of the line"
+            ));
+            fragments.push(name.clone());
+        }
+        follows_secret = is_fragment || def.map_or_else(|| names_secret(name), ConfigDef::is_sensitive);
+    }
+    fragments.iter().for_each(|name| properties.remove(name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_a_broken_secret_are_removed_without_being_shown() {
+        let text = "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nhunter1+/\nhunter2==\n-----END PRIVATE KEY-----\n\
+                    plugin.option=1\nport=9092\nplugin.empty=\nssl.key.passwordhunter3\nnode.id=1\n\
+                    listener.name.a.oauthbearer.sasl.oauthbearer.client.credentials.client.secret=\n\
+                    listener.name.a.plain.sasl.jaas.config=PlainLoginModule required\nhunter4=\"x\";\n\
+                    ssl.keystore.password=\nhunter.5\nsuper.users=\n";
+        let (mut properties, mut warnings) = (Properties::parse("f", text).unwrap(), Vec::new());
+        remove(&mut properties, &mut warnings);
+        let places: Vec<_> = warnings.iter().map(|warning| warning.split(':').next().unwrap()).collect();
+        assert_eq!(places, [2, 3, 4, 8, 12, 14].map(|line| format!("f, line {line}")));
+        assert_eq!(properties.iter().count(), 9);
+        assert!(!format!("{properties:?}{warnings:?}").contains("hunter"));
+    }
+}

@@ -1,0 +1,242 @@
+//! The authentication gate of a listener with TLS or SASL. A connection passes it before its first request is served.
+//!
+//! Until then the connection holds no pooled buffer and no part of a memory budget, and it has limited time. A SASL
+//! session that has a lifetime returns here to re-authenticate (KIP-368).
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_model::Millis;
+use ottla_protocol::ApiKey;
+use ottla_protocol::records::embedded::DefaultPrincipalData;
+use ottla_runtime::{clock, loops};
+use ottla_transport::Connection;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::login_failure::{Cause, Failure, FailureLog};
+use super::pending_logins::{PENDING_MAX, PendingLogin, PendingLogins};
+use super::sasl::{Authenticated, LARGE_LOGINS_MAX, Login, Request};
+use super::stopping::Stopping;
+use crate::api::{self, ListenerContext};
+use crate::config::security::FAILURE_DELAY;
+use crate::security::ListenerSecurity;
+
+/// The time that a new connection has for its TLS handshake and its SASL login together.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time that a rejected client has to accept the response.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The minimum interval between the re-authentications of a connection.
+const REAUTHENTICATION_INTERVAL_MS: i64 = 1000;
+/// The interval for checking whether a key store or trust store has changed on disk.
+const STORE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The gate of one listener.
+pub struct Gate {
+    listener: Arc<ListenerContext>,
+    security: Arc<ListenerSecurity>,
+    stopping: Arc<Stopping>,
+    /// `connections.max.idle.ms`
+    idle_max: Duration,
+    failure_delay: Duration,
+    pub pending: Arc<PendingLogins>,
+    large_logins: Semaphore,
+    log: FailureLog,
+}
+
+/// The identity of a connection's peer.
+pub struct Credentials {
+    pub principal: Arc<DefaultPrincipalData>,
+    /// Set if the identity expires.
+    pub session: Option<Box<SaslSession>>,
+}
+
+/// A SASL session that has a lifetime.
+pub struct SaslSession {
+    gate: Arc<Gate>,
+    login: Authenticated,
+    /// The monotonic time at which the last re-authentication began.
+    renewed: Option<Millis>,
+}
+
+/// What a [`SaslSession`] demands for a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    Serve,
+    Reauthenticate,
+    Close,
+}
+
+impl Credentials {
+    pub fn anonymous() -> Self {
+        Self { principal: api::anonymous(), session: None }
+    }
+}
+
+fn principal(name: &str, token_authenticated: bool) -> Arc<DefaultPrincipalData> {
+    Arc::new(DefaultPrincipalData { r#type: "User".into(), name: name.into(), token_authenticated })
+}
+
+impl Gate {
+    /// Creates the gate, and reloads the listener's stores when their files change until `stopping` begins.
+    pub fn start(
+        listener: &Arc<ListenerContext>,
+        security: Arc<ListenerSecurity>,
+        stopping: &Arc<Stopping>,
+        idle_max: Duration,
+    ) -> Arc<Self> {
+        if security.tls.is_some() {
+            tokio::spawn(watch_stores(Arc::clone(&security), Arc::clone(stopping)));
+        }
+        let delay = listener.node.broker().context.config.layers().broker(FAILURE_DELAY);
+        let delay_ms = delay.and_then(|value| value.as_i64()).unwrap_or(0);
+        Arc::new(Self {
+            listener: Arc::clone(listener),
+            security,
+            stopping: Arc::clone(stopping),
+            idle_max,
+            failure_delay: Duration::from_millis(delay_ms.max(0) as u64),
+            pending: Arc::default(),
+            large_logins: Semaphore::new(LARGE_LOGINS_MAX),
+            log: FailureLog::default(),
+        })
+    }
+
+    /// Runs the TLS handshake and the SASL login of a new connection. Returns `None` if it must be closed.
+    pub async fn admit(
+        self: Arc<Self>,
+        connection: &mut Connection,
+        peer: SocketAddr,
+        mut pending: PendingLogin,
+    ) -> Option<Credentials> {
+        let mut login = self.login(connection, peer);
+        let limit = LOGIN_TIMEOUT.min(self.idle_max);
+        let admit = async {
+            match timeout(limit, self.identify(&mut login)).await {
+                Ok(Ok(credentials)) => return Some(credentials),
+                Ok(Err(failure)) => self.reject(&mut login, failure).await,
+                Err(_) => self.log_timeout(&login, limit),
+            }
+            None
+        };
+        tokio::select! {
+            biased;
+            () = self.stopping.begun() => None,
+            () = pending.evicted() => {
+                let detail = format!(
+                    "closed a connection that had not logged in, to make room for a new one; at most {PENDING_MAX} \
+                     logins are in progress at a time, within the limits on connections"
+                );
+                self.log.record(&self.listener.name, peer, &Failure::new(Cause::Limit, detail));
+                None
+            }
+            credentials = admit => credentials,
+        }
+    }
+
+    fn login<'a>(&'a self, connection: &'a mut Connection, peer: SocketAddr) -> Login<'a> {
+        let (listener, security, large_logins) = (&*self.listener, &*self.security, &self.large_logins);
+        Login { connection, peer, listener, security, large_logins, large_permit: None, has_begun: false }
+    }
+
+    async fn identify(self: &Arc<Self>, login: &mut Login<'_>) -> Result<Credentials, Failure> {
+        if let Some(tls) = &self.security.tls {
+            login.connection.accept_tls(tls.config()).await?;
+        }
+        if let Some(sasl) = &self.security.sasl {
+            return Ok(self.credentials(login.authenticate(sasl).await?, None));
+        }
+        let Some(certificate) = login.connection.peer_certificates().and_then(<[_]>::first) else {
+            return Ok(Credentials::anonymous());
+        };
+        let subject = ottla_tls::subject_name(certificate)
+            .ok_or_else(|| Failure::new(Cause::Tls, "cannot read the subject of the client's certificate"))?;
+        let name = self.security.principals.map(&subject).map_err(|error| Failure::new(Cause::Tls, error))?;
+        Ok(Credentials { principal: principal(&name, false), session: None })
+    }
+
+    fn credentials(self: &Arc<Self>, login: Authenticated, renewed: Option<Millis>) -> Credentials {
+        let principal = principal(&login.identity.user, login.identity.is_token);
+        let session = login.expires.map(|_| Box::new(SaslSession { gate: Arc::clone(self), login, renewed }));
+        Credentials { principal, session }
+    }
+
+    /// Logs a failure, and sends its response after the failure delay.
+    async fn reject(&self, login: &mut Login<'_>, failure: Failure) {
+        self.log.record(&self.listener.name, login.peer, &failure);
+        let Some(response) = failure.delayed else { return };
+        sleep(self.failure_delay).await;
+        response.append_to(login.connection.outgoing());
+        // The connection is closed either way.
+        let _ = timeout(REJECTION_TIMEOUT, login.connection.flush()).await;
+    }
+
+    fn log_timeout(&self, login: &Login<'_>, limit: Duration) {
+        let cause = if login.has_begun { Cause::Limit } else { Cause::Probe };
+        let failure =
+            Failure::new(cause, format_args!("the client did not log in within {} ms", limit.as_millis()));
+        self.log.record(&self.listener.name, login.peer, &failure);
+    }
+}
+
+impl SaslSession {
+    /// Decides on a request of the API `key`, and logs if the session has expired.
+    pub fn check(&self, key: ApiKey, peer: SocketAddr) -> Verdict {
+        let now = clock::steady();
+        if key == ApiKey::SaslHandshake
+            && self.renewed.is_none_or(|at| now - at >= REAUTHENTICATION_INTERVAL_MS)
+        {
+            return Verdict::Reauthenticate;
+        }
+        if self.login.expires.is_none_or(|expires| now < expires) {
+            return Verdict::Serve;
+        }
+        let user = &self.login.identity.user;
+        let detail =
+            format!("the session of user {user:?} has expired, and the client did not re-authenticate");
+        self.gate.log.record(&self.gate.listener.name, peer, &Failure::new(Cause::Expired, detail));
+        Verdict::Close
+    }
+
+    /// Runs the re-authentication that `handshake` begins. The connection must have no unsent responses.
+    ///
+    /// # Errors
+    /// Fails if the connection must be closed. The cause has been logged.
+    pub async fn renew(
+        &self,
+        connection: &mut Connection,
+        peer: SocketAddr,
+        handshake: Request,
+    ) -> io::Result<Credentials> {
+        let (gate, began) = (&self.gate, clock::steady());
+        let sasl = gate.security.sasl.as_ref().expect("invariant: only a SASL login has a session");
+        let mut login = gate.login(connection, peer);
+        let renew = async {
+            // A Java client continues only when its application polls, so the idle timeout is the limit.
+            match timeout(gate.idle_max, login.reauthenticate(sasl, handshake, &self.login)).await {
+                Ok(Ok(authenticated)) => return Some(gate.credentials(authenticated, Some(began))),
+                Ok(Err(failure)) => gate.reject(&mut login, failure).await,
+                Err(_) => gate.log_timeout(&login, gate.idle_max),
+            }
+            None
+        };
+        let renewed = tokio::select! {
+            biased;
+            () = gate.stopping.begun() => None,
+            renewed = renew => renewed,
+        };
+        renewed.ok_or_else(|| io::Error::new(io::ErrorKind::PermissionDenied, "the re-authentication failed"))
+    }
+}
+
+/// Reloads a listener's stores when their files change. The outcome of a reload is logged by the TLS layer.
+async fn watch_stores(security: Arc<ListenerSecurity>, stopping: Arc<Stopping>) {
+    while timeout(STORE_CHECK_INTERVAL, stopping.begun()).await.is_err() {
+        let security = Arc::clone(&security);
+        // A file system that hangs must not block a network thread.
+        let _ =
+            loops::run_long(move || security.tls.as_ref().map(ottla_tls::ServerTls::reload_if_changed)).await;
+    }
+}

@@ -1,0 +1,111 @@
+//! The reasons why a connection is closed before it is authenticated, and their warnings.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::io;
+use std::net::SocketAddr;
+
+use ottla_model::Millis;
+use ottla_runtime::clock;
+use ottla_tls::Side;
+use ottla_transport::HandshakeError;
+use parking_lot::Mutex;
+use tracing::{debug, warn};
+
+use crate::api::EncodedResponse;
+
+/// The minimum interval between a listener's warnings of one [`Cause`]. Rejected clients retry.
+const WARNING_INTERVAL_MS: i64 = 10_000;
+
+/// The kind of a failure. Each kind has its own rate limit, so that a frequent one does not hide the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// The peer left without attempting to log in, as a health check does. This is no warning.
+    Probe,
+    /// The peer uses another security protocol than the listener, or violates the SASL state machine.
+    Protocol,
+    Tls,
+    Mechanism,
+    Credentials,
+    /// The peer left in the middle of a login.
+    Abandoned,
+    /// A limit on the size, duration or number of logins was reached.
+    Limit,
+    Expired,
+}
+
+/// A failed login.
+pub struct Failure {
+    pub cause: Cause,
+    /// The text for the log. The peer's own text in it is escaped.
+    pub detail: String,
+    /// The response to send after `connection.failed.authentication.delay.ms`; it may be empty. With `None` the
+    /// connection is closed at once.
+    pub delayed: Option<EncodedResponse>,
+}
+
+impl Failure {
+    pub fn new(cause: Cause, detail: impl Display) -> Self {
+        Self { cause, detail: detail.to_string(), delayed: None }
+    }
+
+    /// Makes the connection wait for the failure delay, and then send `response`.
+    pub fn delayed(self, response: EncodedResponse) -> Self {
+        Self { delayed: Some(response), ..self }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        match ottla_tls::explain_io(&error, Side::Server) {
+            Some(failure) => Self::new(Cause::Tls, failure),
+            None if error.kind() == io::ErrorKind::InvalidData => Self::new(Cause::Protocol, error),
+            None => Self::new(Cause::Probe, error),
+        }
+    }
+}
+
+impl From<HandshakeError> for Failure {
+    fn from(error: HandshakeError) -> Self {
+        match error {
+            HandshakeError::Silent => Self::new(Cause::Probe, "the peer sent nothing"),
+            HandshakeError::Closed => Self::new(
+                Cause::Abandoned,
+                "the client disconnected during the TLS handshake; it may not trust the listener's certificate",
+            ),
+            HandshakeError::Plaintext => Self::new(
+                Cause::Protocol,
+                "the client sent a plaintext request to a TLS listener; check its security.protocol",
+            ),
+            HandshakeError::NotTls => {
+                Self::new(Cause::Protocol, "the client speaks neither TLS nor Kafka's protocol")
+            }
+            HandshakeError::Tls(error) => Self::new(Cause::Tls, ottla_tls::explain(&error, Side::Server)),
+            HandshakeError::Io(error) => error.into(),
+        }
+    }
+}
+
+/// The rate-limited warnings of one listener.
+#[derive(Default)]
+pub struct FailureLog(Mutex<BTreeMap<Cause, Millis>>);
+
+impl FailureLog {
+    /// Logs a failure as a warning, or at debug level if one with the same cause was logged recently.
+    pub fn record(&self, listener: &str, peer: SocketAddr, failure: &Failure) {
+        let Failure { cause, detail, .. } = failure;
+        match *cause != Cause::Probe && self.is_due(*cause) {
+            true => warn!(%peer, %listener, "authentication failed: {detail}"),
+            false => debug!(%peer, %listener, "closing an unauthenticated connection: {detail}"),
+        }
+    }
+
+    fn is_due(&self, cause: Cause) -> bool {
+        let (mut warned, now) = (self.0.lock(), clock::steady());
+        let is_due = warned.get(&cause).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
+        if is_due {
+            warned.insert(cause, now);
+        }
+        is_due
+    }
+}

@@ -1,0 +1,254 @@
+//! The TLS and SASL state of a node: what its listeners require of peers, and how it logs in to other nodes.
+//!
+//! The file's configs are loaded before the node touches a port or a disk. Key stores and trust stores then follow the
+//! dynamic configs and their files. As in Apache Kafka, every other security config is read when its listener is opened.
+//! A change that cannot be loaded leaves the previous state in service. Must not know sockets or requests.
+
+mod listener;
+mod outbound;
+mod users;
+
+pub use listener::ListenerSecurity;
+pub use outbound::connect;
+pub use users::{StoredUsers, Users};
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use ottla_login::SystemProperties;
+use ottla_metadata::MetadataImage;
+use ottla_metadata::configs::{BrokerTarget, ConfigMap, Layers};
+use ottla_rpc::RpcNetwork;
+use ottla_tls::ListenerUse;
+use ottla_transport::Network;
+use parking_lot::Mutex;
+use tracing::{error, warn};
+
+use self::listener::configs_of;
+use self::outbound::{Outbound, Peer};
+use crate::config::dynamic::{check_broker_change, invalid_dynamic, with_dynamic_listeners};
+use crate::config::security::{ListenerConfigs, is_store_config, listener_prefix};
+use crate::config::{Endpoint, SecurityProtocol, ServerConfig, ServerConfigError};
+
+/// The security state of one node.
+pub struct Security {
+    config: Arc<ServerConfig>,
+    system: SystemProperties,
+    /// The listeners that use TLS or SASL, by name.
+    listeners: Mutex<BTreeMap<String, Arc<ListenerSecurity>>>,
+    to_brokers: Outbound,
+    to_controllers: Outbound,
+    stored_users: OnceLock<StoredUsers>,
+}
+
+impl Security {
+    /// Returns the state of a node that has loaded nothing yet. Its outbound connections go over `machine`.
+    pub fn new(
+        config: &Arc<ServerConfig>,
+        system: SystemProperties,
+        machine: &Arc<dyn Network>,
+    ) -> Arc<Self> {
+        let controller_listener = config.controller_listener_names.first().map_or("", String::as_str);
+        Arc::new(Self {
+            config: Arc::clone(config),
+            system,
+            listeners: Mutex::default(),
+            to_brokers: Outbound::new(Peer::Broker, &config.inter_broker_listener, machine),
+            to_controllers: Outbound::new(Peer::Controller, controller_listener, machine),
+            stored_users: OnceLock::new(),
+        })
+    }
+
+    /// Reads the key stores, JAAS entries and signing keys that the node's file names. Blocks.
+    ///
+    /// # Errors
+    /// Returns one message for each cause, with the listeners that it affects.
+    pub fn load(&self) -> Result<(), ServerConfigError> {
+        let (config, layers) = (&self.config, self.config.layers());
+        let mut causes = BTreeMap::<String, Vec<&str>>::new();
+        for endpoint in &config.listeners {
+            if let Err(cause) = self.open(endpoint, &layers) {
+                causes.entry(cause).or_default().push(&endpoint.listener);
+            }
+        }
+        let listener = self.to_controllers.listener();
+        if let Some(protocol) = config.security_protocol(listener)
+            && !causes.values().flatten().any(|failed| *failed == listener)
+            && let Err(cause) = self.to_controllers.load(protocol, &layers, &self.system)
+        {
+            causes.entry(cause).or_default().push(listener);
+        }
+        let problem = |(cause, listeners): (String, Vec<&str>)| match &listeners[..] {
+            [only] => format!("listener {only}: {cause}"),
+            several => format!("listeners {}: {cause}", several.join(", ")),
+        };
+        let problems: Vec<String> = causes.into_iter().map(problem).collect();
+        if problems.is_empty() { Ok(()) } else { Err(ServerConfigError { problems }) }
+    }
+
+    /// Returns the network for connections to the inter-broker listeners of other brokers.
+    pub fn to_brokers(&self) -> Arc<RpcNetwork> {
+        self.to_brokers.network()
+    }
+
+    /// Returns the network for connections to controllers.
+    pub fn to_controllers(&self) -> Arc<RpcNetwork> {
+        self.to_controllers.network()
+    }
+
+    /// Returns what a listener requires of its peers, or `None` for PLAINTEXT.
+    ///
+    /// # Panics
+    /// Panics if a secured listener has not been loaded, so that it can never be served as plaintext.
+    pub fn of(&self, endpoint: &Endpoint) -> Option<Arc<ListenerSecurity>> {
+        let is_secured = endpoint.protocol != SecurityProtocol::Plaintext;
+        is_secured
+            .then(|| self.loaded(endpoint).expect("invariant: a listener is loaded before it is served"))
+    }
+
+    fn loaded(&self, endpoint: &Endpoint) -> Option<Arc<ListenerSecurity>> {
+        self.listeners.lock().get(&endpoint.listener).filter(|it| it.protocol == endpoint.protocol).cloned()
+    }
+
+    /// Sets the SCRAM users that may log in until the node has metadata.
+    pub fn set_stored_users(&self, users: StoredUsers) {
+        self.stored_users.get_or_init(|| users);
+    }
+
+    /// Returns the SCRAM users and delegation tokens that may log in while `image` is the node's metadata.
+    pub fn users(&self, image: Arc<MetadataImage>) -> Users<'_> {
+        Users::new(image, self.stored_users.get())
+    }
+
+    /// Loads a broker listener with its dynamic configs, before it is opened. Blocks. If only its dynamic key store or
+    /// trust store is unusable, this logs an error and uses the stores of the file.
+    pub fn open_dynamic(&self, endpoint: &Endpoint, layers: &Layers) -> Result<(), String> {
+        let Err(cause) = self.open(endpoint, layers) else { return Ok(()) };
+        let prefix = listener_prefix(&endpoint.listener);
+        let mut fallback = layers.clone();
+        for name in layers.dynamic_broker.keys() {
+            if name.strip_prefix(&prefix).is_some_and(is_store_config) {
+                fallback.dynamic_broker.remove(name);
+            }
+        }
+        if fallback.dynamic_broker == layers.dynamic_broker || self.open(endpoint, &fallback).is_err() {
+            self.close(&endpoint.listener);
+            return Err(cause);
+        }
+        error!(listener = %endpoint.listener, "using the stores of the properties file, not the dynamic ones: {cause}");
+        Ok(())
+    }
+
+    /// Loads a listener unless it is loaded with the same configs, and the outbound side of the inter-broker listener.
+    fn open(&self, endpoint: &Endpoint, layers: &Layers) -> Result<(), String> {
+        if endpoint.protocol == SecurityProtocol::Plaintext {
+            self.close(&endpoint.listener);
+        } else {
+            let configs = configs_of(layers, &endpoint.listener, endpoint.protocol, &self.system)?;
+            if self.loaded(endpoint).is_none_or(|loaded| loaded.configs != configs) {
+                let loaded = Arc::new(self.load_listener(endpoint, configs)?);
+                self.listeners.lock().insert(endpoint.listener.clone(), loaded);
+            }
+        }
+        match self.usage(endpoint) {
+            ListenerUse::InterBroker => self.to_brokers.load(endpoint.protocol, layers, &self.system),
+            ListenerUse::Clients => Ok(()),
+        }
+    }
+
+    fn load_listener(
+        &self,
+        endpoint: &Endpoint,
+        configs: ListenerConfigs,
+    ) -> Result<ListenerSecurity, String> {
+        ListenerSecurity::load(endpoint, configs, self.usage(endpoint), &self.system)
+    }
+
+    fn usage(&self, endpoint: &Endpoint) -> ListenerUse {
+        match self.config.roles.broker && endpoint.listener == self.config.inter_broker_listener {
+            true => ListenerUse::InterBroker,
+            false => ListenerUse::Clients,
+        }
+    }
+
+    /// Forgets a listener that has been closed.
+    pub fn close(&self, listener: &str) {
+        self.listeners.lock().remove(listener);
+    }
+
+    /// Reads all key stores and trust stores again, as `layers` name them, for later connections. Blocks.
+    pub fn reload_stores(&self, layers: &Layers) {
+        let listeners = self.listeners.lock().clone();
+        let mut failed = Vec::new();
+        for (name, listener) in &listeners {
+            let reloaded = configs_of(layers, name, listener.protocol, &self.system).and_then(|configs| {
+                if listener.configs.with_stores_of(&configs) != configs {
+                    warn!(
+                        listener = %name,
+                        "security configs other than the stores have changed; they apply when the listener is next opened"
+                    );
+                }
+                listener.update_stores(&configs)
+            });
+            if let Err(cause) = reloaded {
+                error!(listener = %name, "keeping the previous key store and trust store: {cause}");
+                failed.push(name.as_str());
+            }
+        }
+        for outbound in [&self.to_brokers, &self.to_controllers] {
+            let listener = outbound.listener();
+            if !failed.contains(&listener)
+                && let Err(cause) = outbound.update_stores(layers, &self.system)
+            {
+                error!(%listener, "keeping the previous stores for outbound connections: {cause}");
+            }
+        }
+    }
+
+    /// Validates `after`, the dynamic configs of `target` after a request that names the configs `named`. Loads the
+    /// stores and the listeners that would change, without using them. Blocks.
+    ///
+    /// # Errors
+    /// Returns the text for an INVALID_REQUEST error.
+    pub fn check_change(
+        &self,
+        now: &Layers,
+        target: BrokerTarget,
+        after: &ConfigMap,
+        named: &[&str],
+    ) -> Result<(), String> {
+        let is_open = |it: &Endpoint| it.protocol == SecurityProtocol::Plaintext || self.loaded(it).is_some();
+        let next = check_broker_change(&self.config, now, target, after, &is_open)?;
+        let old = with_dynamic_listeners(&self.config, now).0;
+        for endpoint in with_dynamic_listeners(&self.config, &next).0.listeners {
+            if endpoint.protocol == SecurityProtocol::Plaintext {
+                continue;
+            }
+            let name = &endpoint.listener;
+            let (before, configs) = (
+                configs_of(now, name, endpoint.protocol, &self.system),
+                configs_of(&next, name, endpoint.protocol, &self.system),
+            );
+            let prefix = listener_prefix(name);
+            let names_store = named.iter().any(|it| it.strip_prefix(&prefix).is_some_and(is_store_config));
+            let is_added =
+                !old.listeners.iter().any(|it| it.listener == *name && it.protocol == endpoint.protocol);
+            match self.loaded(&endpoint) {
+                // Setting the same path again reloads the store, so it is validated too.
+                Some(open) if names_store || before != configs => {
+                    configs.and_then(|configs| open.validate_stores(&configs)).map_err(|cause| {
+                        invalid_dynamic(&format!(
+                            "Validation of dynamic config update of SSLFactory failed: {cause}"
+                        ))
+                    })?;
+                }
+                None if is_added => {
+                    let loaded = configs.and_then(|configs| self.load_listener(&endpoint, configs));
+                    loaded.map_err(|cause| format!("listener {name}: {cause}"))?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

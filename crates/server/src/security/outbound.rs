@@ -1,0 +1,133 @@
+//! How a node authenticates to other nodes, and the warning when it is rejected.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_login::{ClientLogin, SystemProperties};
+use ottla_metadata::configs::Layers;
+use ottla_rpc::{ConfigNames, NodeAddress, NodeClient, RpcError, RpcNetwork};
+use ottla_tls::{ClientTls, ListenerUse};
+use ottla_transport::Network;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::error;
+
+use super::listener::{configs_of, text, tls_settings};
+use crate::config::SecurityProtocol;
+use crate::config::security::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, ListenerConfigs};
+
+/// The pause after a failed authentication. Callers retry within milliseconds, and a handshake costs both sides CPU.
+const REJECTED_PAUSE: Duration = Duration::from_millis(250);
+/// The minimum interval between the errors that are logged for one address.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The kind of node that a connection goes to.
+#[derive(Clone, Copy)]
+pub(super) enum Peer {
+    Broker,
+    Controller,
+}
+
+/// The client side of the inter-broker listener or of the first controller listener.
+pub(super) struct Outbound {
+    peer: Peer,
+    listener: String,
+    network: Arc<RpcNetwork>,
+    /// `None` while the connections are plaintext.
+    loaded: Mutex<Option<Loaded>>,
+}
+
+#[derive(Clone)]
+struct Loaded {
+    protocol: SecurityProtocol,
+    mechanism: String,
+    configs: ListenerConfigs,
+    tls: Option<Arc<ClientTls>>,
+}
+
+impl Outbound {
+    pub fn new(peer: Peer, listener: &str, machine: &Arc<dyn Network>) -> Self {
+        let network = RpcNetwork::over(Arc::clone(machine));
+        Self { peer, listener: listener.to_owned(), network, loaded: Mutex::default() }
+    }
+
+    pub fn listener(&self) -> &str {
+        &self.listener
+    }
+
+    pub fn network(&self) -> Arc<RpcNetwork> {
+        Arc::clone(&self.network)
+    }
+
+    /// Loads the stores and the login for later connections, unless they are loaded with the same configs. Blocks.
+    pub fn load(
+        &self,
+        protocol: SecurityProtocol,
+        layers: &Layers,
+        system: &SystemProperties,
+    ) -> Result<(), String> {
+        let (mechanism, names, usage) = match self.peer {
+            Peer::Broker => (INTER_BROKER_MECHANISM, ConfigNames::INTER_BROKER, ListenerUse::InterBroker),
+            Peer::Controller => (CONTROLLER_MECHANISM, ConfigNames::CONTROLLER, ListenerUse::Clients),
+        };
+        if protocol == SecurityProtocol::Plaintext {
+            self.network.set_security(ottla_rpc::Security { tls: None, sasl: None, names });
+            *self.loaded.lock() = None;
+            return Ok(());
+        }
+        let mechanism = layers.broker(mechanism).map(|value| value.to_string()).unwrap_or_default();
+        let configs = configs_of(layers, &self.listener, protocol, system)?;
+        let is_same =
+            |it: &Loaded| it.protocol == protocol && it.mechanism == mechanism && it.configs == configs;
+        if self.loaded.lock().as_ref().is_some_and(is_same) {
+            return Ok(());
+        }
+        let tls =
+            protocol.is_tls().then(|| ClientTls::load_for_node(tls_settings(&configs)?, usage).map_err(text));
+        let tls = tls.transpose()?.map(Arc::new);
+        let login = || ClientLogin::for_node(&self.listener, &mechanism, &|name| configs.get(name), system);
+        let sasl = protocol.is_sasl().then(login).transpose();
+        let sasl = sasl.map_err(|error| format!("{}={mechanism}: {error}", names.mechanism))?;
+        self.network.set_security(ottla_rpc::Security { tls: tls.clone(), sasl, names });
+        *self.loaded.lock() = Some(Loaded { protocol, mechanism, configs, tls });
+        Ok(())
+    }
+
+    /// Uses the stores that `layers` name for later connections. Blocks.
+    pub fn update_stores(&self, layers: &Layers, system: &SystemProperties) -> Result<(), String> {
+        let loaded = self.loaded.lock().clone();
+        let Some(Loaded { protocol, configs, tls: Some(tls), .. }) = loaded else { return Ok(()) };
+        let stores = configs_of(layers, &self.listener, protocol, system)?;
+        tls.update(tls_settings(&configs.with_stores_of(&stores))?).map_err(text)
+    }
+}
+
+/// Connects to another node like [`NodeClient::connect`]. A failed authentication is logged here, with its cause, and
+/// returned after a pause.
+pub async fn connect(
+    network: &RpcNetwork,
+    address: &NodeAddress,
+    client_id: &str,
+    request_timeout: Duration,
+) -> Result<NodeClient, RpcError> {
+    let connected = NodeClient::connect(network, address, client_id, request_timeout).await;
+    if let Err(error) = &connected
+        && error.is_authentication()
+    {
+        if is_log_due(address) {
+            error!(%address, "cannot authenticate to another node: {error}");
+        }
+        tokio::time::sleep(REJECTED_PAUSE).await;
+    }
+    connected
+}
+
+fn is_log_due(address: &NodeAddress) -> bool {
+    static LOGGED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+    let mut logged = LOGGED.lock();
+    logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+    let known = logged.len();
+    logged.entry(address.to_string()).or_insert_with(Instant::now);
+    logged.len() > known
+}
