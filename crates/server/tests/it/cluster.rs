@@ -39,7 +39,7 @@ const LONG_FETCH_TIMEOUT: &str = "controller.quorum.fetch.timeout.ms=10000\n";
 /// Combined nodes 1, 2, … in temporary directories.
 pub struct Cluster {
     pub dir: TempDir,
-    id: String,
+    format: FormatOptions,
     /// The controller port and the client port of each node.
     ports: Vec<(u16, u16)>,
     _held: Vec<TcpSocket>,
@@ -68,13 +68,18 @@ pub fn hold_port() -> TcpSocket {
 
 impl Cluster {
     pub async fn start(count: usize, quorum: Voters, extra: &str) -> Self {
+        Self::start_with(count, quorum, FormatOptions::default(), extra).await
+    }
+
+    /// Starts nodes that are formatted with `format`. In `extra`, `{client}` and `{controller}` are a node's ports.
+    pub async fn start_with(count: usize, quorum: Voters, format: FormatOptions, extra: &str) -> Self {
         let held: Vec<_> = (0..2 * count).map(|_| hold_port()).collect();
         let port = |held: &TcpSocket| held.local_addr().unwrap().port();
         let ports = held.chunks(2).map(|pair| (port(&pair[0]), port(&pair[1]))).collect();
         let nodes = (0..count).map(|_| None).collect();
         let mut cluster = Self {
             dir: TempDir::new().unwrap(),
-            id: new_id(),
+            format: FormatOptions { cluster_id: new_id(), ..format },
             ports,
             _held: held,
             quorum,
@@ -84,12 +89,17 @@ impl Cluster {
         for node in 1..=count {
             cluster.format(node, cluster.initial());
         }
-        let starts = (1..=count).map(|node| RunningNode::start(cluster.config(node)));
+        cluster.launch_all().await;
+        cluster
+    }
+
+    /// Starts all nodes at once.
+    pub async fn launch_all(&mut self) {
+        let starts = (1..=self.nodes.len()).map(|node| RunningNode::start(self.config(node)));
         let starts: Vec<_> = starts.map(tokio::spawn).collect();
         for (node, start) in starts.into_iter().enumerate() {
-            cluster.nodes[node] = Some(start.await.unwrap().unwrap());
+            self.nodes[node] = Some(start.await.unwrap().unwrap());
         }
-        cluster
     }
 
     fn config(&self, node: usize) -> ServerConfig {
@@ -113,6 +123,8 @@ impl Cluster {
              controller.listener.names=CONTROLLER\n{quorum}\nlog.dirs={}\n{SHORT_TIMEOUTS}{}",
             self.dir.path().join(node.to_string()).display(),
             self.extra
+                .replace("{client}", &client.to_string())
+                .replace("{controller}", &controller.to_string())
         );
         ServerConfig::from_properties(&Properties::parse("test", &text).unwrap()).unwrap().0
     }
@@ -131,7 +143,7 @@ impl Cluster {
     }
 
     fn format(&self, node: usize, quorum: Quorum) {
-        let options = FormatOptions { cluster_id: self.id.clone(), quorum, ..FormatOptions::default() };
+        let options = FormatOptions { quorum, ..self.format.clone() };
         let mut next = 500 + 10 * node as u128;
         let new_id = || {
             next += 1;
@@ -392,16 +404,16 @@ async fn controller_rejects_foreign_and_malformed_requests() {
     };
     let response = client.call(&vote("anotherClusterAAAAAAAA", 1, id(1))).await.unwrap();
     assert_eq!((response.error_code, response.topics.len()), (ErrorCode::InconsistentClusterId.code(), 0));
-    let mut wrong_topic = vote(&cluster.id, 1, id(1));
+    let mut wrong_topic = vote(&cluster.format.cluster_id, 1, id(1));
     wrong_topic.topics[0].topic_name = "orders".into();
     assert_eq!(client.call(&wrong_topic).await.unwrap().error_code, ErrorCode::InvalidRequest.code());
     for (voter, directory) in [(2, id(1)), (1, id(7))] {
-        let response = client.call(&vote(&cluster.id, voter, directory)).await.unwrap();
+        let response = client.call(&vote(&cluster.format.cluster_id, voter, directory)).await.unwrap();
         assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidVoterKey.code());
     }
     // Every version gets a response, including those without a field for the leader's endpoint.
     for version in 0..=2 {
-        let mut late = vote(&cluster.id, 1, id(1));
+        let mut late = vote(&cluster.format.cluster_id, 1, id(1));
         late.topics[0].partitions[0].pre_vote = false;
         client.send_version(&late, version).unwrap();
         let response = client.receive::<VoteRequest>().await.unwrap();

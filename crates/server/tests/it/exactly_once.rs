@@ -20,24 +20,37 @@ const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// Starts a cluster in which every node has a replica of every partition, and creates the topics.
 async fn start(nodes: usize) -> Cluster {
-    let extra = format!(
+    let cluster = Cluster::start(nodes, Voters::Dynamic, &configs(nodes)).await;
+    create_topics(&cluster).await;
+    cluster
+}
+
+pub fn configs(nodes: usize) -> String {
+    format!(
         "default.replication.factor={nodes}\noffsets.topic.replication.factor={nodes}\n\
          transaction.state.log.replication.factor={nodes}\ntransaction.state.log.min.isr=1\n\
          offsets.topic.num.partitions=1\ntransaction.state.log.num.partitions=1\nbroker.session.timeout.ms=30000\n\
          replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector\n"
-    );
-    let cluster = Cluster::start(nodes, Voters::Dynamic, &extra).await;
-    let mut client = connect(&cluster, 1).await;
+    )
+}
+
+pub async fn create_topics(cluster: &Cluster) {
+    let mut client = connect(cluster, 1).await;
     let request = CreateTopicsRequest { timeout_ms: 30_000, ..create("t", PARTITIONS) };
     assert_eq!(client.send(&request, 7).await.topics[0].error_code, 0);
     find_coordinator(&mut client, 0, "g").await;
     find_coordinator(&mut client, 1, "any").await;
-    cluster
 }
 
+/// Connects to a node's client listener, and logs in if that uses SASL.
 pub async fn connect(cluster: &Cluster, node: usize) -> Client {
     let (_, address) = cluster.node(node).addresses.iter().find(|(name, _)| name == "PLAINTEXT").unwrap();
-    Client::connect(*address).await.unwrap()
+    let mut client = Client::connect(*address).await.unwrap();
+    let config = &cluster.node(node).node.broker().context.config;
+    if config.security_protocol("PLAINTEXT").is_some_and(|protocol| protocol.is_sasl()) {
+        assert_eq!(crate::security::log_in(&mut client, "alice").await.error_code, 0);
+    }
+    client
 }
 
 /// Returns the running node that leads a partition.
@@ -193,7 +206,7 @@ async fn await_offset(cluster: &Cluster) -> i64 {
 }
 
 /// Commits and aborts transactions in both protocols, and returns the committed values.
-async fn commit_and_abort(cluster: &Cluster) -> Vec<&'static str> {
+pub async fn commit_and_abort(cluster: &Cluster) -> Vec<&'static str> {
     let mut expected = Vec::new();
     for (is_v2, values) in [(false, ["a", "b", "c", "d"]), (true, ["e", "f", "g", "h"])] {
         let mut session = Session::init(cluster, is_v2).await;

@@ -28,6 +28,7 @@ mod replicas;
 mod replication;
 mod request_limits;
 mod rpc;
+mod security;
 mod storage;
 mod tiered_topics;
 mod transaction_coordinator;

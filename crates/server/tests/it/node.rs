@@ -30,19 +30,21 @@ fn config_of(text: &str) -> ServerConfig {
 impl TestNode {
     /// Starts node 1 with the additional configs in `extra`.
     pub async fn start(extra: &str) -> Self {
-        Self::start_with(Environment::default(), None, extra).await
+        Self::start_with(Environment::default(), FormatOptions::default(), extra).await
     }
 
     /// Starts a node whose storage is formatted for the Apache Kafka version `release`.
     pub async fn of_release(release: &str, extra: &str) -> Self {
-        Self::start_with(Environment::default(), Some(release), extra).await
+        let options = FormatOptions { release_version: Some(release.to_owned()), ..FormatOptions::default() };
+        Self::start_with(Environment::default(), options, extra).await
     }
 
     pub async fn start_in(environment: Environment, extra: &str) -> Self {
-        Self::start_with(environment, None, extra).await
+        Self::start_with(environment, FormatOptions::default(), extra).await
     }
 
-    async fn start_with(environment: Environment, release: Option<&str>, extra: &str) -> Self {
+    /// Starts a node that is formatted with `options`, apart from their cluster id and quorum.
+    pub async fn start_with(environment: Environment, options: FormatOptions, extra: &str) -> Self {
         let dir = TempDir::new().unwrap();
         let text = format!(
             "node.id=1\nprocess.roles=broker,controller\n\
@@ -56,8 +58,7 @@ impl TestNode {
         let options = FormatOptions {
             cluster_id: random::uuid().to_string(),
             quorum: if is_voter { Quorum::Standalone } else { Quorum::Configured },
-            release_version: release.map(str::to_owned),
-            ..FormatOptions::default()
+            ..options
         };
         storage::format(&RealDisk, &config, &options, Millis(1_795_364_503_039), random::uuid).unwrap();
         Self { running: RunningNode::start_in(environment, config).await.unwrap(), dir, config: text }
