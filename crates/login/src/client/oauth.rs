@@ -28,9 +28,13 @@ pub fn tokens(
         }
     };
     let uses_endpoint = is_oidc || handler == Some(OAUTH_LOGIN_HANDLER);
-    let is_replaced = Jaas::is_replaced_by(configs, &[TOKEN_URL, UNSECURED])
-        || provider.is_some() && configs.text("sasl.jaas.config").is_none();
-    let jaas = if is_replaced { None } else { Some(Jaas::load(configs)?) };
+    // librdkafka's configs and a program's provider take the place of the JAAS file.
+    let is_self_contained = is_oidc || provider.is_some() || configs.flag(UNSECURED)?;
+    let jaas = match configs.listener {
+        None if is_self_contained && configs.text("sasl.jaas.config").is_none() => None,
+        None if uses_endpoint => Jaas::find(configs)?,
+        _ => Some(Jaas::load(configs)?),
+    };
     let module = match &jaas {
         Some(jaas) => jaas.oauth_module()?.clone(),
         None if configs.flag(UNSECURED)? && provider.is_none() => librdkafka_claims(configs)?,

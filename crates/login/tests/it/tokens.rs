@@ -61,6 +61,22 @@ async fn client_credentials_are_read_by_all_their_names() {
 }
 
 #[tokio::test]
+async fn client_credentials_come_from_the_jaas_file_or_need_no_jaas() {
+    let (provider, directory) = (Provider::http(&[OPAQUE]), TempDir::new().unwrap());
+    let path = directory.path().join("jaas.conf");
+    fs::write(&path, format!("KafkaClient {{ {OAUTH} clientId=a clientSecret=b extension_from=file; }};"))
+        .unwrap();
+    let configs = format!(
+        "sasl.mechanism=OAUTHBEARER\n{HANDLER}\nsasl.oauthbearer.token.endpoint.url={}",
+        provider.url
+    );
+    let from_file =
+        client(&configs, &format!("-Djava.security.auth.login.config={}", path.display())).unwrap();
+    assert_eq!(first_message(&from_file).await.unwrap(), "n,,|auth=Bearer opaque|from=file||");
+    assert_error(client(&configs, ""), "client.credentials.client.id: not set, nor the JAAS option clientId");
+}
+
+#[tokio::test]
 async fn token_is_shared_by_logins_until_the_server_rejects_it() {
     let key = Key::new("a");
     let listener = validating_listener(&Provider::http(&[(200, &key.jwks())]).url, "").unwrap();
