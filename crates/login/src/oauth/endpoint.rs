@@ -65,7 +65,7 @@ impl Endpoint {
         let settings = Agent::config_builder()
             .http_status_as_error(false)
             .https_only(scheme == "https")
-            .proxy(None)
+            .proxy(if scheme == "https" { https::proxy(configs.system)? } else { None })
             .max_idle_connections(0)
             .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
             .accept("application/json")

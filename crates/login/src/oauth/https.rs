@@ -5,15 +5,16 @@ use std::io::{self, Read, Write};
 use ottla_auth::LoginModule;
 use ottla_tls::{ClientTls, Failure, Side, TlsError, TlsSettings};
 use rustls::{ClientConnection, StreamOwned};
-use ureq::Agent;
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, TcpConnector, Transport,
-    TransportAdapter,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
+    TcpConnector, Transport, TransportAdapter,
 };
+use ureq::{Agent, Proxy, ProxyProtocol};
 
 use crate::configs::Configs;
+use crate::{ConfigError, SystemProperties};
 
 /// Returns an HTTP client. It trusts the first of: the module's `ssl.truststore.*` options, librdkafka's `https.ca.*`,
 /// the system property `javax.net.ssl.trustStore`, and the system's roots.
@@ -33,9 +34,20 @@ pub fn agent(config: Config, configs: &Configs<'_>, module: &LoginModule) -> Res
     let tls = if config.https_only() { Some(ClientTls::load(TlsSettings::parse(&lookup)?)?) } else { None };
     Ok(Agent::with_parts(
         config,
-        TcpConnector::default().chain(TlsConnector(tls)),
+        ConnectProxyConnector::default().chain(TcpConnector::default()).chain(TlsConnector(tls)),
         DefaultResolver::default(),
     ))
+}
+
+/// Returns the proxy that Java's `https.proxyHost`, `https.proxyPort` and `http.nonProxyHosts` describe.
+pub fn proxy(system: &SystemProperties) -> Result<Option<Proxy>, ConfigError> {
+    let Some(host) = system.get("https.proxyHost").filter(|host| !host.is_empty()) else { return Ok(None) };
+    let port = system.get("https.proxyPort").unwrap_or("443").parse();
+    let port = port.map_err(|_| ConfigError::new("-Dhttps.proxyPort", "not a port number"))?;
+    let exempt = system.get("http.nonProxyHosts").unwrap_or("localhost|127.*|[::1]").split('|');
+    let proxy =
+        exempt.fold(Proxy::builder(ProxyProtocol::Http).host(host).port(port), |p, host| p.no_proxy(host));
+    proxy.build().map(Some).map_err(|_| ConfigError::new("-Dhttps.proxyHost", "not a host name"))
 }
 
 /// Returns the cause of a failed TLS handshake.

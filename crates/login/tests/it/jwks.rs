@@ -1,9 +1,10 @@
 //! A listener's OAUTHBEARER: the choice of validator, and the keys from a file or a URL.
 
-use std::fs;
-use std::net::TcpListener;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use std::{fs, thread};
 
 use ottla_login::{ClientLogin, OAuthToken, Phase, ServerLogin, ServerStep, SystemProperties};
 use tempfile::TempDir;
@@ -193,4 +194,31 @@ fn https_needs_a_trusted_certificate_and_follows_no_redirect_to_http() {
     provider.respond(&[(302, &plaintext.url)]);
     assert_error(validating_listener(&provider.url, &jaas), "https only");
     assert_eq!(plaintext.requests(), [""; 0]);
+}
+
+#[test]
+fn https_goes_through_the_proxy_of_the_system_properties_unless_the_host_is_exempt() {
+    let provider = Provider::https(&[(200, &Key::new("a").jwks())]);
+    let (proxy, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), provider.address);
+    let options = format!(
+        "{} -Djavax.net.ssl.trustStore={STORES}/truststore.jks -Dhttps.proxyHost=127.0.0.1 -Dhttps.proxyPort={}",
+        allow(&provider.url),
+        proxy.local_addr().unwrap().port()
+    );
+    // Loopback is exempt by default. The proxy does not respond yet.
+    server(&validating_configs(&provider.url), &options).unwrap();
+
+    let tunnel = thread::spawn(move || {
+        let (client, upstream) = (proxy.accept().unwrap().0, TcpStream::connect(target).unwrap());
+        let request: Vec<_> =
+            BufReader::new(&client).lines().map(Result::unwrap).take_while(|l| !l.is_empty()).collect();
+        (&client).write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| io::copy(&mut &client, &mut &upstream));
+            scope.spawn(|| io::copy(&mut &upstream, &mut &client));
+        });
+        request
+    });
+    server(&validating_configs(&provider.url), &format!("{options} -Dhttp.nonProxyHosts=*.test")).unwrap();
+    assert_eq!(tunnel.join().unwrap()[0], format!("CONNECT {target} HTTP/1.1"));
 }

@@ -72,7 +72,7 @@ pub fn validating_listener(url: &str, more: &str) -> Result<ServerLogin, ConfigE
 /// An HTTP server. It gives its responses in order, and repeats the last one.
 pub struct Provider {
     pub url: String,
-    address: SocketAddr,
+    pub address: SocketAddr,
     state: Arc<(Mutex<State>, Condvar)>,
 }
 
