@@ -15,11 +15,13 @@ mod hook;
 mod implied;
 pub mod limits;
 mod listener;
+mod mutation_quota;
 mod offloaded;
 pub mod pipeline;
 mod response;
 mod stages;
 mod table;
+mod throttle_time;
 
 pub use access::Acl;
 pub use context::{RequestContext, anonymous};

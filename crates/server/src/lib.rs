@@ -1,7 +1,7 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
 //! Modules import downwards only, in this order: `node`, `environment`, `net`, `api`, `roles`, `broker`, `authorizer`,
-//! `controller`, `metadata`, `storage`, `quorum`, `security`, `config`. `cargo xtask tidy` checks it.
+//! `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 pub mod authorizer;
@@ -13,6 +13,7 @@ pub mod metadata;
 mod net;
 pub mod node;
 pub mod quorum;
+mod quotas;
 mod roles;
 pub mod security;
 pub mod storage;

@@ -11,6 +11,7 @@ mod login_failure;
 mod pending_logins;
 mod sasl;
 mod stopping;
+mod throttle;
 mod unsent;
 
 pub use descriptors::{DescriptorShares, descriptors_max};

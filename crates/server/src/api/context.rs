@@ -8,6 +8,8 @@ use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Str};
 use tokio::sync::Notify;
 
+use crate::quotas::Client;
+
 /// Everything about a request except its body.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
@@ -30,6 +32,11 @@ pub struct RequestContext {
 }
 
 impl RequestContext {
+    /// Returns the names that select the sender's quotas.
+    pub(crate) fn client(&self) -> Client<'_> {
+        Client::new(&self.principal, self.client_id.as_deref())
+    }
+
     /// Returns the client's address as Apache Kafka writes it into group metadata, such as `/127.0.0.1`.
     pub fn client_host(&self) -> String {
         format!("/{}", self.peer.ip())

@@ -8,7 +8,8 @@
 //! | test hook | [`intervene`] |
 //! | check listener, version and size, authorize the whole request | [`admit`] |
 //! | limit the entries, decode the body, authorize its resources, handle | [`handle`], or [`start_produce`] |
-//! | throttle, metrics, encode | the end of [`handle`], or [`finish_produce`] |
+//! | metrics, encode | the end of [`handle`], or [`finish_produce`] |
+//! | throttle | `net::throttle`, which measures the time of the connection and mutes it |
 //!
 //! A request of an `inline` API is first decoded on the network thread with a low limit on its entries, so an ordinary
 //! request pays only for the count. If it is larger, it starts again as an offloaded request.
@@ -16,13 +17,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_auth::acl::Operation;
 use ottla_model::ErrorCode;
 use ottla_protocol::api::envelope::{EnvelopeRequest, EnvelopeResponse};
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::{ApiKey, Decoder, Listener, Message};
 use tokio::sync::Notify;
 
-use super::access::Access;
+use super::access::{Access, Acl};
 use super::context::RequestContext;
 use super::handlers::api_versions;
 use super::handlers::produce::{self, PendingProduce};
@@ -100,6 +102,17 @@ pub fn admit(
         None if key == ApiKey::ApiVersions => Ok(Admission(Verdict::UnknownApiVersionsVersion)),
         None => Err(Rejected::NotServed { key, version }),
     }
+}
+
+/// Returns whether a request is one that only nodes send, and comes from a node. Client quotas do not apply to it.
+pub fn is_from_node(listener: &ListenerContext, admission: Admission, context: &RequestContext) -> bool {
+    let is_for_nodes = match context.api_key {
+        ApiKey::WriteTxnMarkers => true,
+        ApiKey::AddPartitionsToTxn => context.api_version >= 4,
+        key => table::required_acl(key, listener.kind) == Some(Acl::Cluster(Operation::ClusterAction)),
+    };
+    let access = Access::new(listener.node.broker(), context).quiet();
+    is_for_nodes && admission.is_allowed() && access.allows_cluster(Operation::ClusterAction)
 }
 
 /// Runs the remaining stages of a request that is not pipelined.

@@ -11,6 +11,7 @@ use ottla_transport::{FileRange, Outgoing};
 use thiserror::Error;
 
 use super::context::RequestContext;
+use super::throttle_time;
 
 /// The limit on a response, not counting its records and other large byte fields, which it shares with their owners.
 pub const RESPONSE_BYTES_MAX: usize = 192 << 20;
@@ -21,6 +22,8 @@ const RESPONSE_OVERHEAD_BYTES: usize = 256;
 pub struct Reply<M> {
     pub message: M,
     pub files: Vec<FileRange>,
+    /// Whether the request was the fetch of a replica, to which client quotas do not apply.
+    pub is_for_replica: bool,
 }
 
 /// The return types of handlers: a response message, or a [`Reply`] with file ranges.
@@ -30,7 +33,7 @@ pub trait IntoReply<M> {
 
 impl<M: Message> IntoReply<M> for M {
     fn into_reply(self) -> Reply<M> {
-        Reply { message: self, files: Vec::new() }
+        Reply { message: self, files: Vec::new(), is_for_replica: false }
     }
 }
 
@@ -110,6 +113,7 @@ impl From<Rejected> for std::io::Error {
 pub struct EncodedResponse {
     segments: Vec<Segment>,
     files: Vec<Option<FileRange>>,
+    is_for_replica: bool,
 }
 
 impl EncodedResponse {
@@ -122,7 +126,8 @@ impl EncodedResponse {
             }
             encoded => encoded?,
         }
-        Ok(Self { segments: e.finish_frame()?, files: reply.files.into_iter().map(Some).collect() })
+        let files = reply.files.into_iter().map(Some).collect();
+        Ok(Self { segments: e.finish_frame()?, files, is_for_replica: reply.is_for_replica })
     }
 
     /// Encodes a response that does not pass the pipeline, because its connection is still logging in.
@@ -154,11 +159,26 @@ impl EncodedResponse {
         RESPONSE_OVERHEAD_BYTES + in_memory.map(Segment::len).sum::<usize>()
     }
 
+    /// Returns [`Reply::is_for_replica`].
+    pub fn is_for_replica(&self) -> bool {
+        self.is_for_replica
+    }
+
+    /// Returns the throttle time of a response whose first field it is.
+    pub fn leading_throttle_time_ms(&self, key: ApiKey, version: i16) -> i32 {
+        throttle_time::read_leading(&self.segments, key, version)
+    }
+
+    /// Sets the throttle time, if this version of the response has one.
+    pub fn set_throttle_time_ms(&mut self, key: ApiKey, version: i16, ms: i32) {
+        throttle_time::write(&mut self.segments, key, version, ms);
+    }
+
     /// Frames a response that is already encoded, header included.
     pub fn from_bytes(response: Bytes) -> Self {
         let length = (response.len() as i32).to_be_bytes();
         let segments = vec![Segment::Bytes(Bytes::copy_from_slice(&length)), Segment::Bytes(response)];
-        Self { segments, files: Vec::new() }
+        Self { segments, ..Self::default() }
     }
 
     /// Returns the header and body of a response that has no file ranges.

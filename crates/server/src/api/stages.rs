@@ -54,7 +54,7 @@ pub fn decode<R: Message>(
     Ok(decoded.map_err(Rejected::from)?)
 }
 
-/// Runs the stages that follow the handler: throttle, metrics and encode.
+/// Runs the stages that follow the handler: metrics and encode.
 pub fn respond<M: Message>(context: &RequestContext, reply: Reply<M>) -> Result<EncodedResponse, Rejected> {
     complete(context);
     EncodedResponse::new(context, reply)
@@ -66,14 +66,10 @@ pub fn respond_with_bytes(context: &RequestContext, response: Bytes) -> EncodedR
     EncodedResponse::from_bytes(response)
 }
 
-/// Runs the throttle and metrics stages, which also apply to a request that gets no response.
+/// Runs the metrics stage, which also applies to a request that gets no response.
 pub fn complete(context: &RequestContext) {
-    throttle(context);
     record_metrics(context);
 }
-
-/// The throttle stage. It is empty because client quotas are stored but not enforced.
-fn throttle(_: &RequestContext) {}
 
 /// The metrics stage. It is empty because the node exports no metrics.
 fn record_metrics(_: &RequestContext) {}

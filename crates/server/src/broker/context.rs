@@ -10,6 +10,7 @@ use ottla_model::{BrokerEpoch, NodeId};
 use crate::authorizer::Authorizer;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
+use crate::quotas::ClientQuotas;
 
 /// The cell that holds the newest metadata image.
 pub type SharedImage = Arc<ArcSwap<MetadataImage>>;
@@ -22,6 +23,7 @@ pub struct BrokerContext {
     pub controller: ControllerClient,
     /// `None` allows every request.
     pub authorizer: Option<Arc<Authorizer>>,
+    pub(crate) quotas: ClientQuotas,
     image: SharedImage,
 }
 
@@ -36,6 +38,7 @@ impl BrokerContext {
         Arc::new(Self {
             node_id: config.node_id,
             cluster_id: cluster_id.into(),
+            quotas: ClientQuotas::new(&config.layers()),
             config,
             controller,
             authorizer,

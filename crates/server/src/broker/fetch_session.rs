@@ -286,6 +286,18 @@ impl FetchSessions {
         Some(id)
     }
 
+    /// Returns the session id for a response without partitions. The consumer does not learn of a new session.
+    pub fn abandon(&self, plan: FetchPlan) -> SessionId {
+        match plan.kind {
+            Kind::Sessionless => 0,
+            Kind::Created(id) => {
+                self.remove(id);
+                0
+            }
+            Kind::Incremental(id, _) => id,
+        }
+    }
+
     /// Returns the session id and the topics for the response. An incremental response omits unchanged partitions.
     pub fn finish(
         &self,

@@ -80,6 +80,11 @@ impl ControllerClient {
         }))
     }
 
+    /// Returns the controller of this node, which fails requests unless it is the active one.
+    pub fn local(&self) -> &ControllerHandle {
+        &self.0.local
+    }
+
     /// Returns whether this node is the active controller.
     pub fn is_local(&self) -> bool {
         self.0.local.active_epoch().is_some()

@@ -26,12 +26,14 @@ use tracing::debug;
 use super::gate::{Credentials, Verdict};
 use super::sasl::{self, TLS_ON_PLAINTEXT};
 use super::stopping::Stopping;
+use super::throttle::{Stopwatch, Throttle};
 use super::unsent::{NotReading, Unsent};
 use crate::api::limits;
 use crate::api::pipeline::{self, Admission, Started};
 use crate::api::{
     self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
 };
+use crate::quotas::Client;
 
 /// The maximum number of pending produce requests per connection.
 const PIPELINED_MAX: usize = 128;
@@ -56,12 +58,15 @@ pub async fn serve(
     idle_max: Duration,
     stopping: Arc<Stopping>,
 ) {
+    let (node, stopwatch) = (Arc::clone(&listener.node), Stopwatch::default());
+    let quotas = &node.broker().context.quotas;
     let mut session = Session {
         connection,
         unsent: Unsent::new(&listener.capacity().responses),
         peer,
         listener,
         credentials,
+        throttle: Throttle::new(quotas, &stopwatch),
         client_id: None,
         heartbeat_broker: None,
         pending: VecDeque::new(),
@@ -69,7 +74,8 @@ pub async fn serve(
         completed: Arc::new(Notify::new()),
         more_received: Arc::new(Notify::new()),
     };
-    match session.run(idle_max, &stopping).await {
+    let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping))).await;
+    match ended {
         Ok(()) => {}
         Err(error) => {
             // Complete the requests that preceded the invalid frame, and send their responses.
@@ -95,12 +101,13 @@ fn is_limit(error: &(dyn Error + Send + Sync + 'static)) -> bool {
     error.is::<NotReading>() || matches!(error.downcast_ref(), Some(FrameError::TooLarge { .. }))
 }
 
-struct Session {
+struct Session<'a> {
     connection: Connection,
     unsent: Unsent,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
     credentials: Credentials,
+    throttle: Throttle<'a>,
     /// The last client id seen. Clients normally send the same one in every request.
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
@@ -126,7 +133,7 @@ fn closed_by_hook() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the request hook closed the connection")
 }
 
-impl Session {
+impl Session<'_> {
     async fn run(&mut self, idle_max: Duration, stopping: &Stopping) -> io::Result<()> {
         let mut stop = pin!(stopping.begun());
         let mut stop_is_registered = false;
@@ -165,6 +172,11 @@ impl Session {
                             idle_check.as_mut().reset(next_check);
                         }
                     }
+                    if let Some(until) =
+                        self.throttle.muted_until().filter(|until| *until < idle_check.deadline())
+                    {
+                        idle_check.as_mut().reset(until);
+                    }
                     if idle_check.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(Ok(Wake::Idle));
                     }
@@ -189,6 +201,10 @@ impl Session {
                 }
                 Wake::Received(Received::Bytes) => is_active = true,
                 Wake::Completed | Wake::Stopping => {}
+                Wake::Idle if self.throttle.unmute_if_due() => {
+                    last_active = Instant::now();
+                    idle_check.as_mut().reset(last_active + idle_max.min(PROGRESS_INTERVAL));
+                }
                 Wake::Idle => {
                     if self.connection.holds_up_others() {
                         return Err(io::Error::new(
@@ -211,9 +227,10 @@ impl Session {
         }
     }
 
-    /// Returns whether the pending and unsent responses leave room for more requests.
+    /// Returns whether the quotas and the pending and unsent responses leave room for more requests.
     fn takes_more(&mut self) -> bool {
-        self.pending.len() < PIPELINED_MAX
+        self.throttle.muted_until().is_none()
+            && self.pending.len() < PIPELINED_MAX
             && self.pending_entries < PIPELINED_ENTRIES_MAX
             && self.unsent.has_room(&mut self.connection)
     }
@@ -226,6 +243,7 @@ impl Session {
         while self.takes_more()
             && let Some(frame) = self.connection.next_frame()?
         {
+            let bytes = frame.len();
             let (mut context, mut body) = self.parse(frame)?;
             if let Some(session) = &self.credentials.session {
                 let verdict = session.check(context.api_key, self.peer);
@@ -275,6 +293,7 @@ impl Session {
                                 false => tokio::task::yield_now().await,
                             }
                         }
+                        pending.throttle_time_ms = self.throttle.produce(pending.context().client(), bytes);
                         self.pending_entries += pending.entries();
                         self.pending.push_back(pending);
                         if drop_response {
@@ -292,7 +311,16 @@ impl Session {
             if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
                 self.heartbeat_broker = api::heartbeat_sender(&context, body.rest());
             }
-            let response = self.handle_request(admission, context, body).await?;
+            let api = (context.api_key, context.api_version);
+            let is_exempt =
+                self.throttle.measures_time() && pipeline::is_from_node(&self.listener, admission, &context);
+            let mut response = self.handle_request(admission, context, body).await?;
+            if is_exempt || response.is_for_replica() {
+                self.throttle.exempt();
+            } else {
+                let client = Client::new(&self.credentials.principal, self.client_id.as_deref());
+                self.throttle.respond(client, api, bytes, &mut response);
+            }
             if drop_response {
                 return Err(closed_by_hook());
             }

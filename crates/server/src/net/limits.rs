@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::descriptors::DescriptorShares;
+use crate::quotas::resolve;
 
 const CONNECTIONS_MAX: &str = "max.connections";
 const RATE_MAX: &str = "max.connection.creation.rate";
@@ -150,18 +151,16 @@ impl ConnectionQuotas {
     }
 }
 
-/// Parses `host:count`, separated by commas. As in Java, a host name resolves to its first address, and IPv4 is
-/// preferred.
+/// Parses `host:count`, separated by commas.
 fn per_ip_overrides(layers: &Layers) -> HashMap<IpAddr, usize> {
     let Some(ConfigValue::String(overrides)) = layers.broker(OVERRIDES) else { return HashMap::new() };
     let entries = overrides.split(',').filter_map(|entry| {
         let (host, count) = entry.trim().rsplit_once(':')?;
-        let addresses = (host.trim_matches(['[', ']']), 0).to_socket_addrs();
-        let found = addresses.ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+        let found = resolve(host);
         if found.is_none() {
             warn!(host, "{OVERRIDES}: cannot resolve host; ignoring its limit");
         }
-        Some((found?.ip(), count.parse().ok()?))
+        Some((found?, count.parse().ok()?))
     });
     entries.collect()
 }

@@ -161,6 +161,17 @@ impl Network {
             match accepted {
                 Ok((stream, peer)) => {
                     let peers = self.counted_as(peers);
+                    if let Err(delay) = context.node.broker().context.quotas.record_connection(peer.ip()) {
+                        debug!(%peer, "closing a connection in {delay:?}: reached connection_creation_rate");
+                        // Holding it slows a client that reconnects at once. Beyond the limits, it is closed now.
+                        if let Ok(admitted) = self.quotas.admit(&context.name, peers, peer.ip()) {
+                            tokio::spawn(async move {
+                                tokio::time::sleep(delay).await;
+                                drop((stream, admitted));
+                            });
+                        }
+                        continue;
+                    }
                     let delay = self.quotas.delay(&context.name, peers, Instant::now());
                     if !delay.is_zero() && tokio::time::timeout(delay, stopping.begun()).await.is_ok() {
                         return;

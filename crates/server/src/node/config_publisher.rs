@@ -1,4 +1,4 @@
-//! Passes dynamic configs to the node's listeners, and warns about dynamic configs that have no effect.
+//! Passes dynamic configs and quotas to the node's listeners, and warns about dynamic configs that have no effect.
 
 use std::sync::Arc;
 
@@ -33,6 +33,9 @@ impl ConfigPublisher {
 
 impl Publisher for ConfigPublisher {
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
+        if !changes.client_quotas.is_empty() {
+            self.context.quotas.update(&image.client_quotas);
+        }
         if changes.configs.is_empty() {
             return;
         }

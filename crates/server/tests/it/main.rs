@@ -22,6 +22,7 @@ mod pipeline;
 mod quorum;
 mod quorum_crash;
 mod quorum_damage;
+mod quotas;
 mod read_committed;
 mod reconcile;
 mod replicas;

@@ -20,6 +20,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "storage",
             "metadata",
             "controller",
+            "quotas",
             "authorizer",
             "broker",
             "roles",

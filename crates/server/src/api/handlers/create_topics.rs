@@ -10,6 +10,7 @@ use super::decisions::within;
 use super::repeats;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
+use crate::api::mutation_quota;
 use crate::roles::Node;
 
 pub async fn handle(
@@ -20,8 +21,11 @@ pub async fn handle(
     let names: Vec<Str> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let access = Access::new(node.broker(), context);
     let denied = remove_unauthorized(access, &names, &mut request);
-    let decided = within(request.timeout_ms, node.controller().create_topics(request)).await;
-    let decided = decided.map(|mut response| {
+    let timeout_ms = request.timeout_ms;
+    let decide = |budget| node.controller().create_topics_within(request, budget);
+    let decided = within(timeout_ms, mutation_quota::charge(node.broker(), context, decide)).await;
+    let decided = decided.map(|(mut response, throttle_time_ms)| {
+        response.throttle_time_ms = throttle_time_ms;
         response.topics.iter_mut().for_each(|topic| hide_configs(access, topic));
         response.topics.extend(denied);
         response

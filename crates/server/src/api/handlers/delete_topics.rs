@@ -12,6 +12,7 @@ use super::decisions::within;
 use super::repeats;
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
+use crate::api::mutation_quota;
 use crate::roles::Node;
 
 pub async fn handle(
@@ -25,8 +26,11 @@ pub async fn handle(
         .map(|name| DeleteTopicState { name: Some(name.clone()), ..Default::default() });
     let requested: Vec<DeleteTopicState> = by_name.chain(request.topics.iter().cloned()).collect();
     let denied = remove_unauthorized(node, Access::new(node.broker(), context), &requested, &mut request);
-    let decided = within(request.timeout_ms, node.controller().delete_topics(request)).await;
-    let decided = decided.map(|mut response| {
+    let timeout_ms = request.timeout_ms;
+    let decide = |budget| node.controller().delete_topics_within(request, budget);
+    let decided = within(timeout_ms, mutation_quota::charge(node.broker(), context, decide)).await;
+    let decided = decided.map(|(mut response, throttle_time_ms)| {
+        response.throttle_time_ms = throttle_time_ms;
         response.responses.extend(denied);
         response
     });

@@ -21,10 +21,11 @@ use super::fetch_reads::{
 use super::leaders;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::response::Reply;
+use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
 use crate::broker::fetch_session::{FetchPlan, FetchTarget};
 use crate::broker::partition::{PartitionHandle, Served};
+use crate::quotas::FetchGrant;
 use ottla_runtime::clock;
 
 /// Clients of earlier versions do not know KAFKA_STORAGE_ERROR, and would not try to find a new leader.
@@ -53,10 +54,14 @@ pub async fn handle(
         if !access.allows_cluster(Operation::ClusterAction) {
             return denied_to_follower(request);
         }
-        return super::replica_fetch::handle(broker, context, request).await;
+        return Reply {
+            is_for_replica: true,
+            ..super::replica_fetch::handle(broker, context, request).await
+        };
     }
     let rack = std::mem::take(&mut request.rack_id);
-    let max_bytes = response_bytes_max(broker, &request);
+    let quotas = &broker.context.quotas;
+    let max_bytes = response_bytes_max(broker, &request).min(quotas.fetch_bytes_max(context.client()));
     let mut limits = Limits {
         max_bytes,
         min_bytes: (request.min_bytes.max(0) as u64).min(max_bytes),
@@ -96,6 +101,11 @@ pub async fn handle(
         }
         found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits).await };
     }
+    let FetchGrant { is_granted, throttle_time_ms } = quotas.record_fetch(context.client(), found.bytes);
+    if !is_granted {
+        let session_id = broker.fetch_sessions.abandon(plan);
+        return FetchResponse { throttle_time_ms, session_id, ..Default::default() }.into_reply();
+    }
     let Found { mut partitions, files: Files(files), .. } = found;
     if context.api_version < STORAGE_ERROR_VERSION {
         for data in
@@ -105,10 +115,14 @@ pub async fn handle(
         }
     }
     let (session_id, responses) = broker.fetch_sessions.finish(plan, partitions);
-    let mut response =
-        FetchResponse { session_id, responses: unknown_partitions_last(responses), ..Default::default() };
+    let mut response = FetchResponse {
+        throttle_time_ms,
+        session_id,
+        responses: unknown_partitions_last(responses),
+        ..Default::default()
+    };
     leaders::add_to_fetch_response(&broker.image(), context, &mut response);
-    Reply { message: response, files }
+    Reply { message: response, files, is_for_replica: false }
 }
 
 /// Returns the position and error of each target that the consumer may not read. The targets include the partitions of

@@ -7,16 +7,16 @@ use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::invalid_topic_name;
 use ottla_metadata::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, NodeId, Uuid};
-use ottla_protocol::Str;
 use ottla_protocol::api::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
+use ottla_protocol::{ApiKey, Str};
 
 use super::leaders;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::forwarding;
+use crate::api::{forwarding, mutation_quota};
 use crate::broker::{Broker, internal_topics};
 
 /// The last version that omits replicas on unavailable brokers.
@@ -134,13 +134,22 @@ pub async fn handle(
     response
 }
 
-/// Starts to create topics that the client may create. A remote controller checks the client's rights again.
+/// Starts to create topics that the client may create. They count against its controller mutation quota, and a
+/// remote controller checks its rights again.
 fn create_for_client(broker: &Arc<Broker>, context: &RequestContext, names: Vec<Str>) {
-    let (owned, context) = (Arc::clone(broker), context.clone());
+    let owned = Arc::clone(broker);
+    let context = RequestContext {
+        api_key: ApiKey::CreateTopics,
+        api_version: CREATE_TOPICS_VERSION,
+        ..context.clone()
+    };
     broker.auto_topics.create_through(names, |request| async move {
         match forwarding::send(&owned, &context, &request, CREATE_TOPICS_VERSION).await? {
             Some(response) => Ok(response),
-            None => owned.context.controller.create_topics(request).await,
+            None => {
+                let decide = |budget| owned.context.controller.local().create_topics_within(request, budget);
+                Ok(mutation_quota::charge(&owned, &context, decide).await?.0)
+            }
         }
     });
 }

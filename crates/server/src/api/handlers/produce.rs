@@ -60,6 +60,8 @@ pub struct PendingProduce {
     shards: Vec<Arc<Shard>>,
     record_errors_left: usize,
     deferred: Vec<Unvalidated>,
+    /// Set by the connection, which charges the request to its quotas.
+    pub throttle_time_ms: i32,
 }
 
 /// One partition of a request.
@@ -108,6 +110,7 @@ pub fn start(
         shards: Vec::with_capacity(1),
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
+        throttle_time_ms: 0,
     };
     let mut index = 0;
     for (at, topic) in request.topic_data.into_iter().enumerate() {
@@ -333,7 +336,8 @@ impl PendingProduce {
             };
         }
         let responses = Vec::with_capacity(self.topics.len());
-        let mut response = ProduceResponse { responses, ..Default::default() };
+        let mut response =
+            ProduceResponse { responses, throttle_time_ms: self.throttle_time_ms, ..Default::default() };
         for topic in self.topics.drain(..) {
             let partition_responses = topic
                 .partitions

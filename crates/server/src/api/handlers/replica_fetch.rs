@@ -87,7 +87,7 @@ pub async fn handle(
     fetch.session.lock().collects = found.bytes >= COLLECTED_BYTES && !found.is_cut;
     let (session_id, responses) = fetch.finish(found.partitions);
     let response = FetchResponse { session_id, responses, ..Default::default() };
-    Reply { message: response, files: found.files.0 }
+    Reply { message: response, files: found.files.0, is_for_replica: true }
 }
 
 /// The follower that sent the fetch.

@@ -1,0 +1,93 @@
+//! A bounded table with one meter for each quota entity that is in use.
+//!
+//! Clients choose their client ids, so a default quota can apply to any number of entities. The table keeps only a
+//! keyed hash of each name, forgets idle meters, and lets entities share a meter while it is full.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, Hash, RandomState};
+
+use ottla_auth::quota::{Rate, TokenBucket, Window};
+use ottla_model::Millis;
+use parking_lot::Mutex;
+
+const SHARDS: usize = 16;
+const SHARD_METERS_MAX: usize = 4096;
+
+/// What a quota entity has used.
+pub(super) trait Meter: Default {
+    /// Returns whether a new meter would give the same results.
+    fn is_idle(&mut self, window: Window, now: Millis) -> bool;
+}
+
+impl Meter for Rate {
+    fn is_idle(&mut self, window: Window, now: Millis) -> bool {
+        Rate::is_idle(self, window, now)
+    }
+}
+
+impl Meter for TokenBucket {
+    fn is_idle(&mut self, _: Window, now: Millis) -> bool {
+        self.is_full(now)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Meters<M> {
+    hasher: RandomState,
+    shards: [Mutex<Shard<M>>; SHARDS],
+}
+
+#[derive(Default)]
+struct Shard<M> {
+    meters: BTreeMap<u64, M>,
+    /// The meter of all entities that found `meters` full.
+    overflow: M,
+    swept: Millis,
+}
+
+impl<M: Meter> Meters<M> {
+    /// Calls `measure` with the meter of `entity`, under a lock.
+    pub fn with<T>(
+        &self,
+        entity: impl Hash,
+        window: Window,
+        now: Millis,
+        measure: impl FnOnce(&mut M) -> T,
+    ) -> T {
+        let hash = self.hasher.hash_one(entity);
+        let mut shard = self.shards[hash as usize % SHARDS].lock();
+        if let Some(meter) = shard.meters.get_mut(&hash) {
+            return measure(meter);
+        }
+        if now - shard.swept >= window.sample_ms {
+            shard.swept = now;
+            shard.meters.retain(|_, meter| !meter.is_idle(window, now));
+        }
+        match shard.meters.len() < SHARD_METERS_MAX {
+            true => measure(shard.meters.entry(hash).or_default()),
+            false => measure(&mut shard.overflow),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entities_beyond_the_limit_share_a_meter_until_others_are_idle() {
+        let (meters, window) = (Meters::<Rate>::default(), Window { samples: 11, sample_ms: 1000 });
+        let was_idle = |entity: usize, now| {
+            meters.with(entity, window, now, |rate| {
+                let was_idle = rate.is_idle(window, now);
+                rate.record(1, window, now);
+                was_idle
+            })
+        };
+        let capacity = SHARDS * SHARD_METERS_MAX;
+        let with_own_meter = (0..2 * capacity).filter(|entity| was_idle(*entity, Millis(0))).count();
+        assert_eq!(with_own_meter, capacity + SHARDS);
+        assert!((0..1000).all(|entity| was_idle(2 * capacity + entity, Millis(11_000))));
+        assert_eq!(meters.shards.iter().map(|shard| shard.lock().meters.len()).sum::<usize>(), 1000);
+    }
+}

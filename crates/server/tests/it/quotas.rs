@@ -1,0 +1,206 @@
+//! Tests client quotas from the client's side. A wait is only ever checked as a lower bound.
+
+use std::time::Duration;
+
+use ottla_model::{ErrorCode, Millis};
+use ottla_protocol::api::alter_client_quotas::{
+    AlterClientQuotasRequest, AlterClientQuotasRequestEntityData, AlterClientQuotasRequestEntryData, OpData,
+};
+use ottla_protocol::api::api_versions::ApiVersionsRequest;
+use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
+use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ottla_protocol::api::metadata::MetadataRequest;
+use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use ottla_record::BatchBuilder;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::Instant;
+
+use crate::node::{Client, TestNode, frame_of};
+
+/// Two samples of an hour, so that a quota of 1 allows 3,600 at once, and the test's own duration hardly matters.
+const LONG_WINDOW: &str = "quota.window.num=2\nquota.window.size.seconds=3600\n";
+
+/// Sets a quota, or removes it if `value` is `None`.
+async fn set_quota(client: &mut Client, entity: (&str, Option<&str>), key: &str, value: Option<f64>) {
+    let entry = AlterClientQuotasRequestEntryData {
+        entity: vec![AlterClientQuotasRequestEntityData {
+            entity_type: entity.0.into(),
+            entity_name: entity.1.map(Into::into),
+        }],
+        ops: vec![OpData { key: key.into(), value: value.unwrap_or(0.0), remove: value.is_none() }],
+    };
+    let response =
+        client.send(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false }, 1).await;
+    assert_eq!(response.entries[0].error_code, 0, "{response:?}");
+}
+
+fn create(topics: &[(&str, i32)]) -> CreateTopicsRequest {
+    let topic = |&(name, num_partitions): &(&str, i32)| CreatableTopic {
+        name: name.into(),
+        num_partitions,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    CreateTopicsRequest {
+        topics: topics.iter().map(topic).collect(),
+        timeout_ms: 60_000,
+        ..Default::default()
+    }
+}
+
+async fn node_with_topic(configs: &str) -> (TestNode, Client) {
+    let node = TestNode::start(configs).await;
+    let mut client = node.client().await;
+    assert_eq!(client.send(&create(&[("t", 1)]), 7).await.topics[0].error_code, 0);
+    (node, client)
+}
+
+fn produce(acks: i16, bytes: usize) -> ProduceRequest {
+    let mut builder = BatchBuilder::default();
+    builder.append(Millis(1), None, Some(&vec![0; bytes]));
+    let data = PartitionProduceData { index: 0, records: Some(builder.build().into()) };
+    let topic = TopicProduceData { name: "t".into(), partition_data: vec![data], ..Default::default() };
+    ProduceRequest { acks, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() }
+}
+
+fn fetch(fetch_offset: i64) -> FetchRequest {
+    let partition = FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
+    let topic = FetchTopic { topic: "t".into(), partitions: vec![partition], ..Default::default() };
+    FetchRequest { topics: vec![topic], ..Default::default() }
+}
+
+fn fetched_bytes(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.map(|partition| partition.records.as_ref().unwrap().to_bytes().unwrap().len()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_of_one_entity_share_a_produce_quota_until_it_is_removed() {
+    let (node, mut admin) = node_with_topic(LONG_WINDOW).await;
+    set_quota(&mut admin, ("client-id", Some("other")), "producer_byte_rate", Some(1.0)).await;
+    assert_eq!(admin.send(&produce(1, 100_000), 12).await.throttle_time_ms, 0);
+    set_quota(&mut admin, ("user", Some("ANONYMOUS")), "producer_byte_rate", Some(1.0)).await;
+    assert_eq!(node.client().await.send(&produce(1, 3000), 12).await.throttle_time_ms, 0);
+    let throttled = node.client().await.send(&produce(1, 3000), 12).await;
+    assert_eq!(throttled.responses[0].partition_responses[0].base_offset, 2, "the records are appended");
+    assert!((2_400_000..2_700_000).contains(&throttled.throttle_time_ms), "{throttled:?}");
+    set_quota(&mut admin, ("user", Some("ANONYMOUS")), "producer_byte_rate", None).await;
+    assert_eq!(admin.send(&produce(1, 3000), 12).await.throttle_time_ms, 0);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn producer_without_responses_is_slowed_by_muting() {
+    let (node, mut client) = node_with_topic("quota.window.num=1\n").await;
+    set_quota(&mut client, ("client-id", None), "producer_byte_rate", Some(10_000.0)).await;
+    let began = Instant::now();
+    let frames = [frame_of(&produce(0, 5000), 12), frame_of(&produce(1, 1), 12)].concat();
+    client.stream().write_all(&frames).await.unwrap();
+    let response = client.receive::<ProduceRequest>(12).await;
+    assert!(began.elapsed() >= Duration::from_millis(500), "a request that was already received waits too");
+    assert_eq!(response.responses[0].partition_responses[0].base_offset, 1);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn fetch_beyond_the_quota_is_empty_and_is_not_counted() {
+    let (node, mut client) = node_with_topic(LONG_WINDOW).await;
+    for bytes in [2000, 2000, 1000] {
+        client.send(&produce(1, bytes), 12).await;
+    }
+    set_quota(&mut client, ("user", None), "consumer_byte_rate", Some(1.0)).await;
+    let first = client.send(&FetchRequest { session_epoch: 0, max_bytes: 2100, ..fetch(0) }, 12).await;
+    assert_eq!((fetched_bytes(&first), first.throttle_time_ms), (2100, 0));
+    let next = FetchRequest { session_id: first.session_id, session_epoch: 1, ..fetch(1) };
+    let incremental = client.send(&next, 12).await;
+    assert_eq!((incremental.responses.len(), incremental.session_id), (0, first.session_id));
+    assert!(incremental.throttle_time_ms > 400_000, "{incremental:?}");
+    let full = node.client().await.send(&FetchRequest { session_epoch: 0, ..fetch(1) }, 12).await;
+    assert_eq!((full.responses.len(), full.session_id, full.throttle_time_ms > 0), (0, 0, true));
+    let smaller = node.client().await.send(&fetch(2), 12).await;
+    assert_eq!((fetched_bytes(&smaller) > 1000, smaller.throttle_time_ms), (true, 0));
+    set_quota(&mut node.client().await, ("user", None), "consumer_byte_rate", None).await;
+    set_quota(&mut node.client().await, ("client-id", None), "consumer_byte_rate", Some(1.0)).await;
+    let cut = node.client().await.send(&fetch(0), 12).await;
+    assert_eq!(
+        (fetched_bytes(&cut), cut.throttle_time_ms),
+        (3600, 0),
+        "a response is cut to the window's quota"
+    );
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn batch_larger_than_the_whole_window_is_delivered_and_throttled() {
+    let (node, mut client) = node_with_topic(LONG_WINDOW).await;
+    client.send(&produce(1, 5000), 12).await;
+    set_quota(&mut client, ("user", None), "consumer_byte_rate", Some(1.0)).await;
+    let response = client.send(&fetch(0), 12).await;
+    assert!(fetched_bytes(&response) > 5000 && response.throttle_time_ms > 1_400_000);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn request_percentage_throttles_any_api_for_at_most_one_sample_but_no_follower() {
+    let (node, mut client) = node_with_topic("").await;
+    set_quota(&mut client, ("client-id", Some("test")), "request_percentage", Some(1e-7)).await;
+    let mut client = node.client().await;
+    let began = Instant::now();
+    assert_eq!(client.send(&MetadataRequest::default(), 12).await.throttle_time_ms, 1000);
+    assert_eq!(client.send(&ApiVersionsRequest::default(), 2).await.throttle_time_ms, 1000);
+    assert!(began.elapsed() >= Duration::from_secs(1));
+    assert_eq!(node.client().await.send(&produce(1, 1), 12).await.throttle_time_ms, 1000);
+    let consumer = node.client().await.send(&fetch(0), 12).await;
+    assert_eq!((consumer.throttle_time_ms, fetched_bytes(&consumer) > 0), (1000, true));
+    let follower = node.client().await.send(&FetchRequest { replica_id: 2, ..fetch(0) }, 12).await;
+    assert_eq!(follower.throttle_time_ms, 0);
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn mutation_quota_rejects_new_clients_and_only_throttles_old_ones() {
+    const EXCEEDED: i16 = ErrorCode::ThrottlingQuotaExceeded.code();
+    let (node, mut client) = node_with_topic("controller.quota.window.size.seconds=100\n").await;
+    // The bucket holds 11 mutations.
+    set_quota(&mut client, ("user", None), "controller_mutation_rate", Some(0.01)).await;
+    let overdrawing = client.send(&create(&[("a", 10), ("b", 3)]), 7).await;
+    assert_eq!((overdrawing.topics[1].error_code, overdrawing.throttle_time_ms), (0, 0));
+    let rejected = client.send(&create(&[("c", 1)]), 7).await;
+    assert_eq!(rejected.topics[0].error_code, EXCEEDED);
+    assert!((100_000..=200_000).contains(&rejected.throttle_time_ms), "{rejected:?}");
+
+    let topic = CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None };
+    let grow = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 60_000, validate_only: false };
+    assert_eq!(node.client().await.send(&grow, 3).await.results[0].error_code, EXCEEDED);
+    let delete =
+        DeleteTopicsRequest { topic_names: vec!["a".into()], timeout_ms: 60_000, ..Default::default() };
+    assert_eq!(node.client().await.send(&delete, 5).await.responses[0].error_code, EXCEEDED);
+    let permitted = node.client().await.send(&delete, 4).await;
+    assert_eq!(permitted.responses[0].error_code, 0);
+    assert!((1_100_000..=1_200_000).contains(&permitted.throttle_time_ms), "{permitted:?}");
+    node.running.stop().await;
+}
+
+#[tokio::test]
+async fn connection_beyond_the_rate_of_its_address_is_held_and_closed() {
+    let (node, mut admin) = node_with_topic("").await;
+    set_quota(&mut admin, ("ip", None), "connection_creation_rate", Some(1000.0)).await;
+    set_quota(&mut admin, ("ip", Some("127.0.0.1")), "connection_creation_rate", Some(1.0)).await;
+    let began = Instant::now();
+    let mut served = 0;
+    loop {
+        let mut client = node.client().await;
+        client.stream().write_all(&frame_of(&ApiVersionsRequest::default(), 2)).await.unwrap();
+        match client.stream().read_i32().await {
+            Ok(_) => served += 1,
+            Err(_) => break,
+        }
+        assert!(served <= 11 + began.elapsed().as_secs());
+    }
+    assert!(served >= 5, "a burst is allowed, but only {served} connections were served");
+    set_quota(&mut admin, ("ip", Some("127.0.0.1")), "connection_creation_rate", None).await;
+    assert_eq!(node.client().await.send(&ApiVersionsRequest::default(), 2).await.error_code, 0);
+    node.running.stop().await;
+}
