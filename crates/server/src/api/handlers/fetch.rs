@@ -101,7 +101,8 @@ pub async fn handle(
         }
         found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits).await };
     }
-    let FetchGrant { is_granted, throttle_time_ms } = quotas.record_fetch(context.client(), found.bytes);
+    let FetchGrant { is_granted, throttle_time_ms } =
+        quotas.record_fetch(context.client(), found.records_bytes());
     if !is_granted {
         let session_id = broker.fetch_sessions.abandon(plan);
         return FetchResponse { throttle_time_ms, session_id, ..Default::default() }.into_reply();
@@ -201,6 +202,15 @@ impl Found {
             found.partitions.push(data);
         }
         found
+    }
+
+    /// Returns the size of the records in the response. [`Self::bytes`] also counts a cut-off batch, which is not sent.
+    fn records_bytes(&self) -> u64 {
+        self.partitions
+            .iter()
+            .filter_map(|data| data.records.as_ref())
+            .map(|records| records.len() as u64)
+            .sum()
     }
 
     fn is_ready(&self, limits: &Limits) -> bool {
