@@ -74,8 +74,30 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
 }
 
 /// A connection that waits for each response.
-pub struct Connection {
-    stream: TcpStream,
+pub struct Connection<S = TcpStream> {
+    stream: S,
+}
+
+impl<S: Read + Write> Connection<S> {
+    /// Over a stream that is open.
+    pub fn of(stream: S) -> Self {
+        Self { stream }
+    }
+
+    pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+        self.stream.write_all(&frame(request, version)?.concat())?;
+        let (_, response) = decode_response::<R>(self.read_frame()?, version)?;
+        Ok(response)
+    }
+
+    /// Reads one response, without its length prefix.
+    pub fn read_frame(&mut self) -> Result<Bytes> {
+        let mut length = [0; 4];
+        self.stream.read_exact(&mut length).context("read a response")?;
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.stream.read_exact(&mut response).context("read a response")?;
+        Ok(response.into())
+    }
 }
 
 impl Connection {
@@ -92,28 +114,8 @@ impl Connection {
         Ok(self.stream.set_read_timeout(Some(timeout))?)
     }
 
-    /// Over a stream that is open.
-    pub fn of(stream: TcpStream) -> Self {
-        Self { stream }
-    }
-
     pub fn into_stream(self) -> TcpStream {
         self.stream
-    }
-
-    pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
-        self.stream.write_all(&frame(request, version)?.concat())?;
-        let (_, response) = decode_response::<R>(self.read_frame()?, version)?;
-        Ok(response)
-    }
-
-    /// Reads one response, without its length prefix.
-    pub fn read_frame(&mut self) -> Result<Bytes> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length).context("read a response")?;
-        let mut response = vec![0; u32::from_be_bytes(length) as usize];
-        self.stream.read_exact(&mut response).context("read a response")?;
-        Ok(response.into())
     }
 
     /// Creates a topic and waits until all of its partitions are led.

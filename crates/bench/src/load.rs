@@ -1,6 +1,6 @@
 //! The load: prepared frames over blocking sockets, several in flight, a thread per connection.
 
-use std::io::{IoSlice, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
@@ -10,6 +10,21 @@ use bytes::Bytes;
 use rustix::net::RecvFlags;
 
 use crate::connection::{Connection, Frame};
+
+/// The stream of a load thread.
+pub trait Socket: Read + Write + Send + 'static {
+    /// Receives at most `buffer.len()` bytes whose content is not needed.
+    fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.read(buffer)
+    }
+}
+
+impl Socket for TcpStream {
+    /// The kernel discards the bytes without copying them.
+    fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        Ok(rustix::net::recv(self.as_fd(), buffer, RecvFlags::TRUNC)?.1)
+    }
+}
 
 /// What one connection does.
 pub struct Script {
@@ -38,10 +53,15 @@ pub enum Answers {
 /// Runs the scripts concurrently. Returns the number of responses, and the time from the first request to the last
 /// response.
 pub fn run(scripts: Vec<Script>) -> Result<(usize, Duration)> {
-    let mut connections = Vec::new();
-    for script in &scripts {
-        connections.push(Connection::open(script.address)?.into_stream());
-    }
+    run_over(scripts, |script| Ok(Connection::open(script.address)?.into_stream()))
+}
+
+/// As [`run`], over the streams that `open` returns.
+pub fn run_over<S: Socket>(
+    scripts: Vec<Script>,
+    open: impl Fn(&Script) -> Result<S>,
+) -> Result<(usize, Duration)> {
+    let connections = scripts.iter().map(open).collect::<Result<Vec<_>>>()?;
     let begun = Instant::now();
     let threads: Vec<_> = scripts
         .into_iter()
@@ -55,7 +75,7 @@ pub fn run(scripts: Vec<Script>) -> Result<(usize, Duration)> {
     Ok((answered, begun.elapsed()))
 }
 
-fn play(script: &Script, mut stream: TcpStream) -> Result<usize> {
+fn play(script: &Script, mut stream: impl Socket) -> Result<usize> {
     let mut sent = 0;
     let mut answered = 0;
     let mut inbox = Inbox::new();
@@ -76,7 +96,7 @@ fn play(script: &Script, mut stream: TcpStream) -> Result<usize> {
 }
 
 /// Writes all slices and clears the list.
-pub fn write_all(stream: &mut TcpStream, slices: &mut Vec<IoSlice<'_>>) -> Result<()> {
+pub fn write_all(stream: &mut impl Write, slices: &mut Vec<IoSlice<'_>>) -> Result<()> {
     let mut rest = &mut slices[..];
     while !rest.is_empty() {
         // The kernel takes 1,024 pieces at most.
@@ -101,7 +121,7 @@ impl Inbox {
     }
 
     /// Waits for at least one complete response, and returns how many arrived.
-    pub fn receive(&mut self, stream: &mut TcpStream, responses: Answers) -> Result<usize> {
+    pub fn receive(&mut self, stream: &mut impl Socket, responses: Answers) -> Result<usize> {
         if let Answers::Large { least_bytes } = responses {
             return discard(stream, least_bytes, &mut self.buffer).map(|()| 1);
         }
@@ -132,8 +152,8 @@ impl Inbox {
     }
 }
 
-/// Receives one response. The kernel discards everything but its length.
-fn discard(stream: &mut TcpStream, least_bytes: usize, buffer: &mut [u8]) -> Result<()> {
+/// Receives one response and checks only its length.
+fn discard(stream: &mut impl Socket, least_bytes: usize, buffer: &mut [u8]) -> Result<()> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).context("receive a response")?;
     let length = u32::from_be_bytes(length) as usize;
@@ -144,8 +164,7 @@ fn discard(stream: &mut TcpStream, least_bytes: usize, buffer: &mut [u8]) -> Res
     let mut rest = length;
     while rest > 0 {
         let want = rest.min(buffer.len());
-        let (_, received) = rustix::net::recv(stream.as_fd(), &mut buffer[..want], RecvFlags::TRUNC)
-            .context("receive a response")?;
+        let received = stream.skip(&mut buffer[..want]).context("receive a response")?;
         ensure!(received > 0, "the node closed the connection");
         rest -= received;
     }

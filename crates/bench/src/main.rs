@@ -22,8 +22,10 @@ mod limit;
 mod load;
 mod payload;
 mod report;
+mod security;
 mod subject;
 mod throughput;
+mod tls;
 mod topic_changes;
 mod transactions;
 
@@ -110,7 +112,11 @@ fn main() -> Result<()> {
     }
     let options = Options::parse();
     if options.list {
-        let others = [topic_changes::CELL].into_iter().chain(transactions::CELLS).chain(cluster::CELLS);
+        let others = [topic_changes::CELL]
+            .into_iter()
+            .chain(transactions::CELLS)
+            .chain(security::CELLS)
+            .chain(cluster::CELLS);
         for name in cells::names().into_iter().chain(others.map(str::to_owned)).chain(client::names()) {
             println!("{name}");
         }

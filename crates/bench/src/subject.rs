@@ -14,6 +14,7 @@ use rustix::process::Signal;
 
 use crate::connection::Connection;
 use crate::limit;
+use crate::tls::TlsPort;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Implementation {
@@ -51,6 +52,8 @@ const JVM: [&str; 9] = [
 pub struct Subject {
     pub implementation: Implementation,
     pub address: SocketAddr,
+    /// If set, measured loads use this listener instead of `address`.
+    pub tls: Option<TlsPort>,
     home: PathBuf,
     binary: PathBuf,
     /// Of the limit program.
@@ -65,11 +68,25 @@ impl Subject {
         if implementation == Implementation::Limit {
             return Self::limit(home, ports[0], limit::arguments(ports[0]));
         }
+        Self::standalone(implementation, home, ottla, ports, "", &[])
+    }
+
+    /// Formats a directory for a single node. `configs` override the usual ones, and `format` are further options.
+    pub fn standalone(
+        implementation: Implementation,
+        home: PathBuf,
+        ottla: &Path,
+        ports: [SocketAddr; 2],
+        configs: &str,
+        format: &[&str],
+    ) -> Result<Self> {
         let properties = properties(1, ports, &ports[1].to_string(), &home)
             + "offsets.topic.replication.factor=1\n\
                transaction.state.log.replication.factor=1\n\
-               transaction.state.log.min.isr=1\n";
-        Self::with_properties(implementation, home, ottla, ports[0], &properties, &["--standalone"])
+               transaction.state.log.min.isr=1\n"
+            + configs;
+        let format = [&["--standalone"], format].concat();
+        Self::with_properties(implementation, home, ottla, ports[0], &properties, &format)
     }
 
     /// Makes a directory for a limit program, which these arguments have listen on `address`.
@@ -78,6 +95,7 @@ impl Subject {
         Ok(Self {
             implementation: Implementation::Limit,
             address,
+            tls: None,
             home,
             binary: std::env::current_exe()?,
             arguments,
@@ -99,6 +117,7 @@ impl Subject {
         let subject = Self {
             implementation,
             address,
+            tls: None,
             home,
             binary: ottla.to_owned(),
             arguments: Vec::new(),

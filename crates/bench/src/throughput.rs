@@ -95,7 +95,10 @@ impl Run {
 pub fn measured(nodes: &[Subject], scripts: Vec<Script>, bytes_each: usize) -> Result<Run> {
     let cpu = || nodes.iter().map(Subject::cpu).sum::<Result<Duration>>();
     let before = cpu()?;
-    let (requests, wall) = load::run(scripts)?;
+    let (requests, wall) = match &nodes[0].tls {
+        Some(port) => load::run_over(scripts, |_| port.connect())?,
+        None => load::run(scripts)?,
+    };
     let cpu = cpu()?.saturating_sub(before);
     Ok(Run { cpu, wall, bytes: (requests * bytes_each) as u64, requests: requests as u64 })
 }

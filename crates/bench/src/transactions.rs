@@ -16,7 +16,7 @@ use ottla_record::{Batch, Codec};
 use self::consumer::Consumer;
 use self::producer::Producer;
 use crate::Options;
-use crate::cells::{delete, settle};
+use crate::cells::{delete, least, settle};
 use crate::connection::Topic;
 use crate::latency::Percentiles;
 use crate::payload::{self, Size};
@@ -76,10 +76,6 @@ pub fn run(
         note(BULK, "rate", "MiB/s", Target::None, rate);
     }
     Ok(())
-}
-
-fn least<T>(runs: &[T], figure: impl Fn(&T) -> f64) -> f64 {
-    runs.iter().map(figure).fold(f64::MAX, f64::min)
 }
 
 /// The result of one run of small transactions.
