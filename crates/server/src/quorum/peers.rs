@@ -98,7 +98,7 @@ impl Link {
         let mut connection = None;
         // Log each failure only once while it lasts, because requests are retried many times a second.
         let mut unreachable = None;
-        let mut last_rejection = ErrorCode::None;
+        let mut last_error = ErrorCode::None;
         while let Some((id, request)) = requests.recv().await {
             let result = self.request(&address, &mut connection, &request).await;
             match &result {
@@ -107,12 +107,20 @@ impl Link {
                         tracing::info!(%address, "quorum node is reachable again");
                     }
                     let error = reply.response.error;
-                    let is_lasting =
-                        matches!(error, ErrorCode::InconsistentClusterId | ErrorCode::InvalidVoterKey);
-                    if is_lasting && error != last_rejection {
-                        tracing::error!(%address, node = ?to.node, %error, "quorum node rejects this node's requests");
+                    match error {
+                        _ if error == last_error => {}
+                        ErrorCode::InconsistentClusterId | ErrorCode::InvalidVoterKey => {
+                            tracing::error!(%address, node = ?to.node, %error, "quorum node rejects this node's requests");
+                        }
+                        ErrorCode::ClusterAuthorizationFailed => tracing::error!(
+                            %address,
+                            node = ?to.node,
+                            %error,
+                            "quorum node denies this node's requests; add this node's principal to super.users there"
+                        ),
+                        _ => {}
                     }
-                    last_rejection = if is_lasting { error } else { ErrorCode::None };
+                    last_error = error;
                 }
                 Err(error) => {
                     let progress = Some(Progress::of(error));

@@ -13,6 +13,7 @@ use ottla_server::node::Node;
 use tokio::io::AsyncWriteExt;
 
 use crate::acls_in_force::{add, allow, remove};
+use crate::audit_log::AuditLog;
 use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, Voters, hold_port, within};
 use crate::node::{TestNode, frame_of};
@@ -53,6 +54,27 @@ async fn late_listener_serves_once_the_acls_are_loaded() {
     let response = within(node.client_of("LATE").await.send(&describe_controllers(), 1)).await;
     assert_eq!(response.error_code, 0);
     node.running.stop().await;
+}
+
+#[tokio::test]
+async fn controller_that_its_peer_denies_logs_the_remedy() {
+    let log = AuditLog::with_filter("ottla_server::quorum::peers=error");
+    let (peer, own) = (TestNode::start(AUTHORIZER).await, hold_port());
+    let (_, address) = peer.running.addresses.iter().find(|(name, _)| name == "CONTROLLER").unwrap();
+    let extra = format!(
+        "{CONTROLLER}node.id=2\ncontroller.quorum.voters=1@{address},2@{}\ncontroller.quorum.bootstrap.servers=\n\
+         controller.quorum.election.timeout.ms=50\n",
+        own.local_addr().unwrap()
+    );
+    let denied = TestNode::start(&extra).await;
+    within(async {
+        while !log.take().iter().any(|line| line.contains("add this node's principal to super.users")) {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    denied.running.stop().await;
+    peer.running.stop().await;
 }
 
 fn alice_may_read(topic: &str) -> AclCreation {

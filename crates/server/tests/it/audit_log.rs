@@ -14,7 +14,8 @@ use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use ottla_protocol::api::metadata::MetadataRequest;
 use tempfile::NamedTempFile;
-use tracing::subscriber::DefaultGuard;
+use tracing::Dispatch;
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
 
 use crate::authorization::{AUTHORIZER, produce_to};
 use crate::configs::{BROKER, resource, set};
@@ -26,15 +27,26 @@ pub struct AuditLog {
     file: NamedTempFile,
     taken: Cell<usize>,
     _guard: DefaultGuard,
+    /// With only one subscriber in the process, `tracing` disables a log statement that another thread reaches first.
+    _second: Dispatch,
 }
 
 impl AuditLog {
     pub fn capture() -> Self {
-        let file = NamedTempFile::new().unwrap();
+        Self::with_filter("kafka.authorizer.logger=info")
+    }
+
+    pub fn with_filter(filter: &str) -> Self {
+        let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
         let writer: Arc<File> = Arc::new(file.reopen().unwrap());
-        let subscriber = tracing_subscriber::fmt().with_env_filter("off,kafka.authorizer.logger=info");
+        let subscriber = tracing_subscriber::fmt().with_env_filter(filter);
         let subscriber = subscriber.with_ansi(false).without_time().with_target(false).with_writer(writer);
-        Self { file, taken: Cell::new(0), _guard: tracing::subscriber::set_default(subscriber.finish()) }
+        Self {
+            file,
+            taken: Cell::new(0),
+            _guard: tracing::subscriber::set_default(subscriber.finish()),
+            _second,
+        }
     }
 
     /// Returns the lines since the previous call.
