@@ -106,7 +106,9 @@ impl Publisher for AclPublisher {
         for id in &changes.acls {
             let (before, after) = (self.indexed.get(*id), image.acls.get(*id));
             if before != after {
-                before.inspect(|acl| self.index.remove(&acl_binding(acl)));
+                if let Some(acl) = before {
+                    self.index.remove(&acl_binding(acl));
+                }
                 self.index.extend(after.map(|acl| acl_binding(acl)));
             }
         }

@@ -13,6 +13,7 @@ mod coordinator_runtime;
 mod disk_changes;
 mod exactly_once;
 mod fake_coordinator;
+mod forwarded_acls;
 mod golden_metadata;
 mod listeners;
 mod log_dir_moves;

@@ -51,7 +51,7 @@ impl TopicsBy {
     }
 }
 
-/// Rejects the unauthorized and unknown partitions of a request, and passes the others to the group coordinator with `send`.
+/// Rejects unauthorized and unknown partitions, and passes the others to the group coordinator with `send`.
 pub(super) async fn commit<F: Future<Output = Result<Response, ErrorCode>>>(
     broker: &Broker,
     access: Access<'_>,
