@@ -1,6 +1,6 @@
 //! AlterConfigs (33): versions 0 to 2. The legacy API, which deletes every config that the request omits.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_auth::acl::Operation;
@@ -11,16 +11,14 @@ use ottla_protocol::api::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::config_access;
+use super::config_access::{self, ConfigChanges, ResourceKey, ResourceResult, decide};
 use super::incremental_alter_configs::{
-    Checked, Rejection, ResourceKey, ResourceResult, alter, check_keys, check_type_at_controller,
-    keep_last_of_each_key, remove_unauthorized, target,
+    Checked, Rejection, alter, check_keys, check_type_at_controller, keep_last_of_each_key, target,
 };
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::forwarding;
 use crate::broker::Broker;
-use crate::controller::ControllerError;
+use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
 use crate::security::Security;
 
@@ -69,7 +67,8 @@ async fn process(
     let AlterConfigsRequest { resources, validate_only } = request;
     let decide =
         |resources| decide(broker, context, listener, AlterConfigsRequest { resources, validate_only });
-    let results = alter(resources, key, |resource| check(broker, context, resource), decide).await;
+    let results =
+        alter(resources, AlterConfigsRequest::key, |resource| check(broker, context, resource), decide).await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
@@ -77,34 +76,32 @@ async fn process(
     AlterConfigsResponse { responses, ..Default::default() }
 }
 
-fn key(resource: &AlterConfigsResource) -> ResourceKey {
-    (resource.resource_type, resource.resource_name.clone())
-}
+impl ConfigChanges for AlterConfigsRequest {
+    type Resource = AlterConfigsResource;
 
-/// Has the active controller apply the changes that the sender may make, and returns the result of each resource.
-async fn decide(
-    broker: &Broker,
-    context: &RequestContext,
-    listener: Listener,
-    mut request: AlterConfigsRequest,
-) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
-    let results_of = |response: AlterConfigsResponse| {
+    fn resources(&mut self) -> &mut Vec<AlterConfigsResource> {
+        &mut self.resources
+    }
+
+    fn key(resource: &AlterConfigsResource) -> ResourceKey {
+        (resource.resource_type, resource.resource_name.clone())
+    }
+
+    fn results(response: AlterConfigsResponse) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {
         let results = response.responses.into_iter();
         results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
-    };
-    if listener == Listener::Broker
-        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
-    {
-        return Ok(results_of(response).collect());
     }
-    let mut results = remove_unauthorized(Access::new(broker, context), &mut request.resources, key);
-    if !request.resources.is_empty() {
-        results.extend(results_of(broker.context.controller.alter_configs(request.clone()).await?));
+
+    async fn apply(self, controller: &ControllerClient) -> Result<AlterConfigsResponse, ControllerError> {
+        controller.alter_configs(self).await
     }
-    let is_applied =
-        |it: &&AlterConfigsResource| !request.validate_only && matches!(results.get(&key(it)), Some((0, _)));
-    request.resources.iter().filter(is_applied).for_each(|resource| audit_changes(context, resource));
-    Ok(results)
+
+    fn audit(&self, context: &RequestContext, is_accepted: impl Fn(&AlterConfigsResource) -> bool) {
+        for resource in self.resources.iter().filter(|resource| !self.validate_only && is_accepted(resource))
+        {
+            audit_changes(context, resource);
+        }
+    }
 }
 
 fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {

@@ -1,12 +1,72 @@
 //! The ACLs that protect each kind of config resource, and the audit entries for changes to configs.
 
+use std::collections::HashMap;
+
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_metadata::configs::{self, AlterOperation};
 use ottla_model::{ConfigResourceType, ErrorCode};
+use ottla_protocol::{Listener, Request, Str};
 
-use crate::api::access::Access;
-use crate::api::audit;
+use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
+use crate::api::{audit, forwarding};
+use crate::broker::Broker;
+use crate::controller::{ControllerClient, ControllerError};
+
+/// A resource type and name.
+pub type ResourceKey = (i8, Str);
+/// The error code and message of one resource in a response.
+pub type ResourceResult = (i16, Option<Str>);
+
+/// A request of AlterConfigs or IncrementalAlterConfigs.
+pub trait ConfigChanges: Request + Clone {
+    type Resource;
+
+    fn resources(&mut self) -> &mut Vec<Self::Resource>;
+    fn key(resource: &Self::Resource) -> ResourceKey;
+    fn results(response: Self::Response) -> impl Iterator<Item = (ResourceKey, ResourceResult)>;
+    /// Sends the request to the active controller, with this node's own rights.
+    fn apply(
+        self,
+        controller: &ControllerClient,
+    ) -> impl Future<Output = Result<Self::Response, ControllerError>> + Send;
+    /// Logs the changes to the accepted resources, unless the request only validates them.
+    fn audit(&self, context: &RequestContext, is_accepted: impl Fn(&Self::Resource) -> bool);
+}
+
+/// Has the active controller apply the changes that the sender may make, and returns the result of each resource.
+pub async fn decide<R: ConfigChanges>(
+    broker: &Broker,
+    context: &RequestContext,
+    listener: Listener,
+    mut request: R,
+) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
+    if listener == Listener::Broker
+        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
+    {
+        return Ok(R::results(response).collect());
+    }
+    let mut results = HashMap::new();
+    request.resources().retain(|resource| {
+        let (kind, name) = R::key(resource);
+        let Err(error) = check(Access::new(broker, context), Operation::AlterConfigs, kind, &name) else {
+            return true;
+        };
+        results.insert((kind, name), denial(error));
+        false
+    });
+    if !request.resources().is_empty() {
+        let response = request.clone().apply(&broker.context.controller).await?;
+        results.extend(R::results(response));
+    }
+    request.audit(context, |resource| matches!(results.get(&R::key(resource)), Some((0, _))));
+    Ok(results)
+}
+
+/// Returns the result of a resource that the sender may not alter.
+pub fn denial(error: ErrorCode) -> ResourceResult {
+    (error.code(), denial_message(error))
+}
 
 /// Checks DESCRIBE_CONFIGS or ALTER_CONFIGS on a resource. All but topics and groups belong to the cluster.
 pub fn check(

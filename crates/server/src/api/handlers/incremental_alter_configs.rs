@@ -13,14 +13,14 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::{Listener, Str};
 
-use super::{config_access, repeats};
-use crate::api::access::{Access, denial_message};
+use super::config_access::{self, ConfigChanges, ResourceKey, ResourceResult, decide, denial};
+use super::repeats;
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::forwarding;
 use crate::broker::Broker;
 use crate::config::dynamic::apply_change;
 use crate::config::log_levels;
-use crate::controller::ControllerError;
+use crate::controller::{ControllerClient, ControllerError};
 use crate::roles::Node;
 use crate::security::Security;
 
@@ -36,11 +36,6 @@ pub(super) enum Checked {
     /// The sender lacks the right on the cluster that a change to the broker itself needs.
     Denied,
 }
-
-/// A resource type and name.
-pub(super) type ResourceKey = (i8, Str);
-/// The error code and message of one resource in the response.
-pub(super) type ResourceResult = (i16, Option<Str>);
 
 pub async fn handle(
     node: &Node,
@@ -126,8 +121,13 @@ async fn process(
     let decide = |resources| {
         decide(broker, context, listener, IncrementalAlterConfigsRequest { resources, validate_only })
     };
-    let results =
-        alter(resources, key, |resource| check(broker, context, resource, validate_only), decide).await;
+    let results = alter(
+        resources,
+        IncrementalAlterConfigsRequest::key,
+        |resource| check(broker, context, resource, validate_only),
+        decide,
+    )
+    .await;
     let response = |((resource_type, resource_name), (error_code, error_message))| {
         AlterConfigsResourceResponse { error_code, error_message, resource_type, resource_name }
     };
@@ -135,35 +135,37 @@ async fn process(
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
-fn key(resource: &AlterConfigsResource) -> ResourceKey {
-    (resource.resource_type, resource.resource_name.clone())
-}
+impl ConfigChanges for IncrementalAlterConfigsRequest {
+    type Resource = AlterConfigsResource;
 
-/// Has the active controller apply the changes that the sender may make, and returns the result of each resource.
-async fn decide(
-    broker: &Broker,
-    context: &RequestContext,
-    listener: Listener,
-    mut request: IncrementalAlterConfigsRequest,
-) -> Result<HashMap<ResourceKey, ResourceResult>, ControllerError> {
-    let results_of = |response: IncrementalAlterConfigsResponse| {
+    fn resources(&mut self) -> &mut Vec<AlterConfigsResource> {
+        &mut self.resources
+    }
+
+    fn key(resource: &AlterConfigsResource) -> ResourceKey {
+        (resource.resource_type, resource.resource_name.clone())
+    }
+
+    fn results(
+        response: IncrementalAlterConfigsResponse,
+    ) -> impl Iterator<Item = (ResourceKey, ResourceResult)> {
         let results = response.responses.into_iter();
         results.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message)))
-    };
-    if listener == Listener::Broker
-        && let Some(response) = forwarding::send(broker, context, &request, context.api_version).await?
-    {
-        return Ok(results_of(response).collect());
     }
-    let mut results = remove_unauthorized(Access::new(broker, context), &mut request.resources, key);
-    if !request.resources.is_empty() {
-        results
-            .extend(results_of(broker.context.controller.incremental_alter_configs(request.clone()).await?));
+
+    async fn apply(
+        self,
+        controller: &ControllerClient,
+    ) -> Result<IncrementalAlterConfigsResponse, ControllerError> {
+        controller.incremental_alter_configs(self).await
     }
-    let is_applied =
-        |it: &&AlterConfigsResource| !request.validate_only && matches!(results.get(&key(it)), Some((0, _)));
-    request.resources.iter().filter(is_applied).for_each(|resource| audit_changes(context, resource));
-    Ok(results)
+
+    fn audit(&self, context: &RequestContext, is_accepted: impl Fn(&AlterConfigsResource) -> bool) {
+        for resource in self.resources.iter().filter(|resource| !self.validate_only && is_accepted(resource))
+        {
+            audit_changes(context, resource);
+        }
+    }
 }
 
 fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
@@ -172,28 +174,6 @@ fn audit_changes(context: &RequestContext, resource: &AlterConfigsResource) {
             ((resource.resource_type, &*resource.resource_name), (&*config.name, config.value.as_deref()));
         config_access::audit_change(context, resource, config.config_operation, change);
     }
-}
-
-/// Removes the resources whose configs the sender may not alter, and returns their results.
-pub(super) fn remove_unauthorized<R>(
-    access: Access<'_>,
-    resources: &mut Vec<R>,
-    key: impl Fn(&R) -> ResourceKey,
-) -> HashMap<ResourceKey, ResourceResult> {
-    let mut denied = HashMap::new();
-    resources.retain(|resource| {
-        let (kind, name) = key(resource);
-        let Err(error) = config_access::check(access, Operation::AlterConfigs, kind, &name) else {
-            return true;
-        };
-        denied.insert((kind, name), denial(error));
-        false
-    });
-    denied
-}
-
-fn denial(error: ErrorCode) -> ResourceResult {
-    (error.code(), denial_message(error))
 }
 
 /// Validates every resource locally, sends those that pass to the controller, and merges the results in request order.
