@@ -109,9 +109,11 @@ impl Login<'_> {
                 ApiKey::SaslHandshake => return self.exchange(sasl, request, None).await,
                 ApiKey::ApiVersions if !has_versions => {
                     let response = match request.key.stable_versions().contains(request.version) {
-                        true => {
-                            api::api_versions::respond(self.listener, request.version, &request.decode()?)
-                        }
+                        true => api::api_versions::before_login(
+                            self.listener,
+                            request.version,
+                            &request.decode()?,
+                        ),
                         false => {
                             request.version = 0;
                             api::api_versions::unsupported_version(self.listener.kind)
@@ -218,9 +220,9 @@ impl Login<'_> {
                 (&mechanism[..mechanism.floor_char_boundary(40)], sasl.mechanisms().join(","));
             let detail =
                 format!("the client requested the SASL mechanism {shown:?}, but the listener has {enabled}");
-            return Err(
-                Failure::new(Cause::Mechanism, detail).delayed(response(ErrorCode::UnsupportedSaslMechanism))
-            );
+            // Kafka sends no response if this happens in a re-authentication.
+            let delayed = previous.is_none().then(|| response(ErrorCode::UnsupportedSaslMechanism));
+            return Err(Failure { cause: Cause::Mechanism, detail, delayed });
         };
         self.send(response(ErrorCode::None));
         if let Some(previous) = previous.filter(|previous| previous.mechanism != exchange.mechanism()) {

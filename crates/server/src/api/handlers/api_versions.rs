@@ -21,17 +21,21 @@ pub async fn handle(
     context: &RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    respond(listener, context.api_version, &request)
+    match check(listener, context.api_version, &request) {
+        ErrorCode::None => offer(listener, context.api_version),
+        error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
+    }
 }
 
-/// Returns the response to a request in a known `version`. A client also gets it before its SASL login.
-pub fn respond(
+/// Returns the response to a client that has not logged in with SASL yet. As in Apache Kafka, it is not told whether it
+/// has reached the intended broker.
+pub fn before_login(
     listener: &ListenerContext,
     version: i16,
     request: &ApiVersionsRequest,
 ) -> ApiVersionsResponse {
     match check(listener, version, request) {
-        ErrorCode::None => offer(listener, version),
+        ErrorCode::None | ErrorCode::RebootstrapRequired => offer(listener, version),
         error => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
     }
 }

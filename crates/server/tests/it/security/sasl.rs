@@ -27,7 +27,13 @@ async fn login_sets_the_principal_and_later_sasl_requests_are_out_of_place() {
     assert_eq!(client.send(&invalid, 3).await.error_code, 42);
     write(&mut client, &raw(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0])).await;
     assert_eq!(client.receive::<ApiVersionsRequest>(0).await.error_code, 35);
-    assert_eq!(client.send(&ApiVersionsRequest::default(), 0).await.error_code, 0);
+    let other_broker = ApiVersionsRequest {
+        client_software_name: "name".into(),
+        client_software_version: "1".into(),
+        cluster_id: Some("other".into()),
+        node_id: 9,
+    };
+    assert_eq!(client.send(&other_broker, 5).await.error_code, 0);
 
     let response = log_in(&mut client, "alice").await;
     assert_eq!(response, SaslAuthenticateResponse { error_message: Some("".into()), ..Default::default() });

@@ -84,6 +84,9 @@ async fn reauthentication_needs_the_same_user_the_same_mechanism_and_the_passwor
     let mut client = logged_in(&secured).await;
     assert_eq!(handshake(&mut client, "SCRAM-SHA-256").await, 0);
     assert!(!is_served(&mut client).await);
+    let mut client = logged_in(&secured).await;
+    client.stream().write_all(&frame_of(&SaslHandshakeRequest { mechanism: "X".into() }, 1)).await.unwrap();
+    assert!(is_closed(&mut client).await);
     secured.node.running.stop().await;
 }
 
