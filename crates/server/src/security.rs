@@ -1,8 +1,8 @@
 //! The TLS and SASL state of a node: what its listeners require of peers, and how it logs in to other nodes.
 //!
 //! The file's configs are loaded before the node touches a port or a disk. Key stores and trust stores then follow the
-//! dynamic configs and their files. As in Apache Kafka, every other security config is read when its listener is opened.
-//! A change that cannot be loaded leaves the previous state in service. Must not know sockets or requests.
+//! dynamic configs and their files. As in Apache Kafka, every other security config is read when its listener is
+//! opened. A change that cannot be loaded leaves the previous state in service. Must not know sockets or requests.
 
 mod listener;
 mod outbound;
@@ -185,7 +185,8 @@ impl Security {
                 if listener.configs.with_stores_of(&configs) != configs {
                     warn!(
                         listener = %name,
-                        "security configs other than the stores have changed; they apply when the listener is next opened"
+                        "of the changed security configs only the stores apply now; a broker listener reads the others \
+                         when it is next opened"
                     );
                 }
                 listener.update_stores(&configs)

@@ -35,9 +35,9 @@ pub(super) const NOT_WHILE_RUNNING: &[&str] = &["num.network.threads"];
 /// The dynamic configs that determine a broker's listeners.
 pub const LISTENER_CONFIGS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 
-/// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers, and returns
-/// the new layers. A listener for which `is_open` is false could not be opened, and may be changed freely. The error
-/// text is returned to the client with INVALID_REQUEST.
+/// Validates `after`, the complete dynamic configs of `target` after the change, against the current layers, and
+/// returns the new layers. A listener for which `is_open` is false could not be opened, and may be changed freely. The
+/// error text is returned to the client with INVALID_REQUEST.
 pub fn check_broker_change(
     config: &ServerConfig,
     now: &Layers,

@@ -1,6 +1,6 @@
 //! Generates the reference part of `docs/configuration.md` from the config table, and tests that the page is current.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -160,12 +160,13 @@ fn configuration_page_matches_the_config_table() {
 
 /// This catches a row that is marked as honoured before any code names it. It cannot show that the value is used.
 #[test]
-fn every_honoured_config_is_named_by_the_server_or_the_controller() {
+fn every_honoured_config_is_named_by_the_code_of_a_node() {
     let mut code = String::new();
-    for directory in ["src", "../controller/src", "../providers/src"] {
+    for directory in ["src", "../controller/src", "../providers/src", "../tls/src", "../login/src"] {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
-    let is_quoted = |name: &str| code.contains(&format!("\"{name}\""));
+    let between_quotes: BTreeSet<&str> = code.split('"').collect();
+    let is_quoted = |name: &str| between_quotes.contains(name);
     // The two configs of a quota window are named by their common prefix.
     let is_named = |name: &str| {
         is_quoted(name)

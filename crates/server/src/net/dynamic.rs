@@ -1,8 +1,8 @@
 //! Opens and closes a broker's listeners as its dynamic `listeners` and `listener.security.protocol.map` change.
 //!
 //! As in Apache Kafka, listeners are matched by name, so an open listener keeps its address and its TLS and SASL
-//! configs. One that the file advertises stays open. A listener whose TLS or SASL configs cannot be loaded stays closed.
-//! Errors are logged and do not stop the node, because the config can be corrected only while the cluster runs.
+//! configs. One that the file advertises stays open. A listener whose TLS or SASL configs cannot be loaded stays
+//! closed. Errors are logged and do not stop the node, because the config can be corrected only while the cluster runs.
 
 use std::sync::Arc;
 

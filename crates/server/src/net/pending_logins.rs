@@ -1,7 +1,7 @@
 //! Limits the connections of a listener that have not authenticated yet.
 //!
-//! At the limit, a new connection waits until another has logged in, or until the oldest has had its time and is closed.
-//! So peers that never log in cannot keep others out, and a burst of real clients is queued instead of rejected.
+//! At the limit, a new connection waits until another has logged in, or until the oldest has had its time and is
+//! closed. So peers that never log in cannot keep others out, and a burst of real clients is queued, not rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

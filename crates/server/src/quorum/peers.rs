@@ -36,8 +36,8 @@ struct Link {
     on_outcome: OutcomeCallback,
 }
 
-/// How far a failed request got. A node that starts with the wrong security protocol gets a warning of its own, although
-/// it was unreachable before.
+/// How far a failed request got. A node that starts with the wrong security protocol gets a warning of its own,
+/// although it was unreachable before.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
     Refused,

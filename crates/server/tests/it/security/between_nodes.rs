@@ -25,7 +25,7 @@ fn configs(authority: &Authority, password: &str) -> String {
     )
 }
 
-/// The controllers log in with the credentials of `ottla format` at first, and with those in their logs after a restart.
+/// The controllers check logins against the credentials of `ottla format`, and after a restart against their logs.
 #[tokio::test(flavor = "multi_thread")]
 async fn secured_cluster_replicates_commits_transactions_and_restarts() {
     let authority = Authority::new();
