@@ -155,12 +155,18 @@ impl Login<'_> {
         let mut exchange = self.handshake(sasl, handshake, previous).await?;
         let mechanism = exchange.mechanism();
         loop {
-            let (request, message) = self.message(is_raw).await.map_err(|failure| match failure.cause {
-                Cause::Probe => {
-                    Failure::new(Cause::Abandoned, format_args!("the client left its {mechanism} login"))
-                }
-                _ => failure,
-            })?;
+            let received = self.message(is_raw).await;
+            let (request, message) =
+                received.map_err(|failure| match (failure.cause, exchange.pending_failure()) {
+                    // Some clients disconnect at the OAuth error message instead of acknowledging it.
+                    (Cause::Probe, Some(cause)) => {
+                        Failure::new(Cause::Credentials, format_args!("{mechanism}: {cause}"))
+                    }
+                    (Cause::Probe, None) => {
+                        Failure::new(Cause::Abandoned, format_args!("the client left its {mechanism} login"))
+                    }
+                    _ => failure,
+                })?;
             let node = &self.listener.node;
             let users = node.security().users(node.metadata().image());
             let step = match (exchange.step(&message, &users, clock::now()).await, previous) {

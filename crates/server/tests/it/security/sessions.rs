@@ -112,6 +112,13 @@ async fn token_expiry_ends_the_session_without_a_configured_lifetime() {
     assert_eq!(secured.last_principal(), ("User:dave".into(), false));
     clock.advance(7000);
     assert!(!is_served(&mut client).await);
+
+    // The cause is logged even if the client does not acknowledge the error message.
+    let (log, mut client) = (Log::capture(), secured.client().await);
+    assert_eq!(handshake(&mut client, "OAUTHBEARER").await, 0);
+    assert!(!authenticate(&mut client, &unsigned_token(clock.now() + -60_000)).await.auth_bytes.is_empty());
+    drop(client);
+    log.expect("authentication failed: OAUTHBEARER: ").await;
     secured.node.running.stop().await;
 }
 
