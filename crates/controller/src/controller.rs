@@ -427,6 +427,7 @@ impl Controller {
     ) -> Outcome<ControllerRegistrationResponse> {
         let result = self.cluster().register_controller(request);
         let (error_code, error_message) = code_and_message(&result);
+        let error_message = Some(error_message.unwrap_or_default());
         let response = ControllerRegistrationResponse { error_code, error_message, ..Default::default() };
         Outcome::new(result.unwrap_or_default(), response)
     }

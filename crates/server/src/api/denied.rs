@@ -6,6 +6,7 @@ use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ReassignablePartitionResponse,
     ReassignableTopicResponse,
 };
+use ottla_protocol::api::alter_user_scram_credentials::AlterUserScramCredentialsRequest;
 use ottla_protocol::api::describe_log_dirs::DescribeLogDirsResponse;
 use ottla_protocol::api::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::error_response::{RequestTree, top_level_error};
@@ -13,7 +14,7 @@ use ottla_protocol::{ApiKey, Decoder, Message, Str};
 
 use super::access::denial_message;
 use super::context::RequestContext;
-use super::handlers::{alter_client_quotas, decisions};
+use super::handlers::{alter_client_quotas, alter_user_scram_credentials as scram, decisions};
 use super::response::{EncodedResponse, IntoReply, Rejected};
 use super::stages;
 
@@ -35,6 +36,10 @@ pub fn respond(
         ApiKey::AlterPartitionReassignments => {
             let request = AlterPartitionReassignmentsRequest::decode(&mut body, version)?;
             stages::respond(context, failed_reassignments(request, failure).into_reply())
+        }
+        ApiKey::AlterUserScramCredentials => {
+            let changes = scram::changes_of(&AlterUserScramCredentialsRequest::decode(&mut body, version)?);
+            stages::respond(context, scram::failed(&changes, failure).into_reply())
         }
         // Clients of the versions without an error code read an empty list as CLUSTER_AUTHORIZATION_FAILED.
         ApiKey::DescribeLogDirs => {
