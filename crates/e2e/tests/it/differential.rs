@@ -5,11 +5,15 @@
 //! list their cases, to compare a request in each state of a transaction. Every case gets its own [fixtures]. The
 //! [outcomes](outcome) must match, except in the [`allowed`] cases.
 //!
+//! The [`authorization`] matrix compares the same samples on a secured cluster, where their senders differ.
+//!
 //! The full tier runs Apache Kafka and records its outcomes, and the standard tier compares Ottla with that recording.
 //! `E2E_APIS=Fetch,Metadata` restricts a run to these APIs. `target/e2e/differential` receives the report, and the
 //! complete responses of each broker.
 
 mod allowed;
+mod audit;
+mod authorization;
 mod codec;
 mod fixtures;
 mod mutations;
@@ -20,15 +24,17 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::node::Implementation;
+use ottla_e2e::security::ADMIN;
 use ottla_e2e::{artifacts, recording};
 use ottla_protocol::{ApiKey, Listener};
 use serde_json::{Value, json};
 
+use self::allowed::Allowed;
 use self::outcome::Outcomes;
 use self::report::Report;
 use self::samples::{Cases, Sample};
@@ -37,6 +43,11 @@ use crate::Named;
 
 pub const TESTS: &[Named] = &[
     ("mutated_requests_get_the_responses_of_apache_kafka", compare_all),
+    ("authorization_matrix_equals_that_of_apache_kafka", authorization::compare_all),
+    (
+        "security_changes_are_logged_and_expired_tokens_are_swept",
+        audit::changes_are_logged_and_expired_tokens_are_swept,
+    ),
     ("mutations_cover_every_field", mutations::cover_every_field),
     ("only_repeated_entries_and_fields_beside_errors_are_tolerated", outcome::tolerances_are_narrow),
 ];
@@ -55,6 +66,10 @@ const EXEMPT: &[ApiKey] = &[
     ApiKey::Envelope,
     ApiKey::ControllerRegistration,
 ];
+
+/// The APIs that Apache Kafka's controllers advertise without serving them. Mutations would show nothing there.
+const UNSERVED_BY_CONTROLLERS: [ApiKey; 2] =
+    [ApiKey::DescribeUserScramCredentials, ApiKey::DescribeDelegationToken];
 
 /// The names of the cases that send a sample unchanged, before and after its mutations. The second shows that the
 /// mutations have left nothing behind that changes the outcome.
@@ -77,67 +92,118 @@ struct Series<'a> {
     cases: Vec<(String, Value)>,
 }
 
+/// A comparison of all advertised APIs on one kind of cluster.
+struct Suite<'a> {
+    /// The directory of its recordings, and of its output in `target/e2e`.
+    name: &'static str,
+    exempt: &'static [ApiKey],
+    allowed: &'static [Allowed],
+    start: &'a dyn Fn(Implementation) -> Result<Session>,
+    /// Checks the outcomes of one API on the broker under test, beyond their comparison.
+    check: fn(&[Series<'_>], &Outcomes) -> Result<()>,
+}
+
 fn compare_all() -> Result<()> {
-    let mut ottla = fixtures::start(Implementation::under_test())?;
-    let advertised = ottla.advertised()?;
     let samples = samples::all();
-    let mut kafka = None;
-    let mut report = Report::default();
-    for key in selected(&advertised)? {
-        let compared = plan(key, &advertised[&key], &samples).and_then(|plan| {
-            let ours = run(&mut ottla, &plan, &advertised, |_| false)?;
-            let theirs = recording::apache_output(&format!("differential/{key:?}"), || {
-                let kafka = match &mut kafka {
-                    Some(kafka) => kafka,
-                    None => kafka.insert(fixtures::start(Implementation::Apache)?),
-                };
-                Ok(outcome::to_text(&run(kafka, &plan, &advertised, |case| {
-                    allowed::breaks_kafka(key, case)
-                })?))
-            })?;
-            report.compare(key, &plan, &outcome::from_text(&theirs)?, &ours)
-        });
-        if let Err(error) = compared {
-            report.failures.push(format!("{key:?}: {error:#}"));
-            // The failed case may have left Kafka in a state that would fail the next API too.
-            kafka = None;
-        }
-    }
-    report.finish(&output_file("report.txt")?)
-}
-
-/// Returns the APIs to compare: those in `E2E_APIS`, or all that are advertised and not exempt.
-fn selected(advertised: &Advertised) -> Result<Vec<ApiKey>> {
-    let all = advertised.keys().copied().filter(|key| !EXEMPT.contains(key));
-    let Ok(names) = std::env::var("E2E_APIS") else { return Ok(all.collect()) };
-    let named = |name: &str| {
-        let key = all.clone().find(|key| key.name() == name);
-        key.with_context(|| format!("E2E_APIS names {name}, which is exempt or not advertised"))
+    let suite = Suite {
+        name: "differential",
+        exempt: EXEMPT,
+        allowed: allowed::ALLOWED,
+        start: &|implementation| fixtures::share(Session::start(implementation)?),
+        check: |_, _| Ok(()),
     };
-    names.split(',').map(named).collect()
+    suite.compare(|key, listeners| {
+        plan(key, if key == ApiKey::Fetch { &[Listener::Broker] } else { listeners }, &samples)
+    })
 }
 
-/// Returns all cases of an API. Fails unless the samples cover its lowest and highest version on each listener.
+impl Suite<'_> {
+    /// Compares the cases that `plan` returns for an API and the listeners that advertise it.
+    fn compare<'s>(&self, plan: impl Fn(ApiKey, &[Listener]) -> Result<Vec<Series<'s>>>) -> Result<()> {
+        let mut ottla = (self.start)(Implementation::under_test())?;
+        let advertised = ottla.advertised()?;
+        let output = artifacts::target_dir().join("e2e").join(self.name);
+        fs::create_dir_all(&output).with_context(|| format!("create {}", output.display()))?;
+        let mut kafka = None;
+        let mut report = Report::default();
+        for key in self.selected(&advertised)? {
+            let compared = plan(key, &advertised[&key]).and_then(|plan| {
+                let ours = run(&mut ottla, &plan, &advertised, &output, |_| false)?;
+                let theirs = recording::apache_output(&format!("{}/{key:?}", self.name), || {
+                    let kafka = match &mut kafka {
+                        Some(kafka) => kafka,
+                        None => kafka.insert((self.start)(Implementation::Apache)?),
+                    };
+                    let is_withheld = |case: &str| allowed::breaks_kafka(key, case);
+                    Ok(outcome::to_text(&run(kafka, &plan, &advertised, &output, is_withheld)?))
+                })?;
+                report.compare(key, self.allowed, &plan, &outcome::from_text(&theirs)?, &ours)?;
+                Ok((self.check)(&plan, &ours))
+            });
+            // A failed case may have left Kafka in a state that would fail the next API too.
+            if let Err(error) = compared.inspect_err(|_| kafka = None).and_then(|checked| checked) {
+                report.failures.push(format!("{key:?}: {error:#}"));
+            }
+        }
+        report.finish(&output.join("report.txt"))
+    }
+
+    /// Returns the APIs to compare: those in `E2E_APIS`, or all that are advertised and not exempt.
+    fn selected(&self, advertised: &Advertised) -> Result<Vec<ApiKey>> {
+        let all = advertised.keys().copied().filter(|key| !self.exempt.contains(key));
+        let Ok(names) = std::env::var("E2E_APIS") else { return Ok(all.collect()) };
+        let named = |name: &str| {
+            let key = all.clone().find(|key| key.name() == name);
+            key.with_context(|| format!("E2E_APIS names {name}, which is exempt or not advertised"))
+        };
+        names.split(',').map(named).collect()
+    }
+}
+
+/// Like [`series_of`], but fails unless the samples cover the API's lowest and highest version on each listener.
 fn plan<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> Result<Vec<Series<'a>>> {
-    let extremes = BTreeSet::from([key.stable_versions().min, key.stable_versions().max]);
+    let plan = series_of(key, listeners, samples)?;
+    for &listener in listeners {
+        let is_unserved = listener == Listener::Controller && UNSERVED_BY_CONTROLLERS.contains(&key);
+        let covers = |it: &&Series<'_>| is_unserved || !matches!(it.sample.cases, Cases::Listed(_));
+        let mut missing = extremes(key);
+        missing.retain(|version| {
+            !plan.iter().filter(covers).any(|it| (it.listener, it.version) == (listener, *version))
+        });
+        ensure!(
+            missing.is_empty(),
+            "no sample for versions {missing:?} on {listener:?}: add one in tests/it/differential/samples"
+        );
+    }
+    Ok(plan)
+}
+
+fn extremes(key: ApiKey) -> BTreeSet<i16> {
+    BTreeSet::from([key.stable_versions().min, key.stable_versions().max])
+}
+
+/// Returns all cases of an API.
+fn series_of<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> Result<Vec<Series<'a>>> {
     let mut plan = Vec::new();
-    for &listener in listeners.iter().filter(|it| (key, **it) != (ApiKey::Fetch, Listener::Controller)) {
-        let mut missing = extremes.clone();
+    for &listener in listeners {
         for sample in
             samples.iter().filter(|it| it.key == key && it.listener.is_none_or(|only| only == listener))
         {
-            for version in sample.versions.clone().unwrap_or_else(|| extremes.iter().copied().collect()) {
+            for version in sample.versions.clone().unwrap_or_else(|| extremes(key).into_iter().collect()) {
                 let name = format!("{} v{version} {}", sample.name, format!("{listener:?}").to_lowercase());
                 let schema = key.request_schema();
                 let complete = |request| codec::complete(schema.body, version, request).context(name.clone());
                 let mut cases = Vec::new();
                 match &sample.cases {
                     Cases::Mutations(request) => {
-                        missing.remove(&version);
                         let valid = complete(request)?;
                         cases.push((VALID[0].to_owned(), valid.clone()));
                         cases.extend(mutations::of(schema, version, &valid));
                         cases.push((VALID[1].to_owned(), valid));
+                    }
+                    Cases::Principals(request, principals) => {
+                        let request = complete(request)?;
+                        cases.extend(principals.iter().map(|it| (it.case.clone(), request.clone())));
                     }
                     Cases::Listed(listed) => {
                         for (case, request) in listed {
@@ -148,10 +214,6 @@ fn plan<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> Resul
                 plan.push(Series { name, sample, listener, version, cases });
             }
         }
-        ensure!(
-            missing.is_empty(),
-            "no sample for versions {missing:?}: add one in tests/it/differential/samples"
-        );
     }
     Ok(plan)
 }
@@ -161,6 +223,7 @@ fn run(
     session: &mut Session,
     plan: &[Series<'_>],
     advertised: &Advertised,
+    output: &Path,
     is_withheld: impl Fn(&str) -> bool,
 ) -> Result<Outcomes> {
     let (mut outcomes, mut transcript) = (Outcomes::new(), String::new());
@@ -170,7 +233,7 @@ fn run(
             let name = format!("{} {case}", series.name);
             let outcome = match is_withheld(&name) {
                 true => Ok(json!({"Response": "not sent"})),
-                false => run_case(session, series, request, advertised),
+                false => run_case(session, series, case, request, advertised),
             };
             let cleaned = session.clean_up();
             let outcome = outcome.and_then(|outcome| cleaned.map(|()| outcome)).context(name.clone())?;
@@ -192,7 +255,7 @@ fn run(
             );
         }
     }
-    let path = output_file(&format!("{:?}-{:?}.txt", plan[0].sample.key, session.node.implementation()))?;
+    let path = output.join(format!("{:?}-{:?}.txt", plan[0].sample.key, session.node.implementation()));
     fs::write(&path, transcript).with_context(|| format!("write {}", path.display()))?;
     Ok(outcomes)
 }
@@ -201,6 +264,7 @@ fn run(
 fn run_case(
     session: &mut Session,
     series: &Series<'_>,
+    case: &str,
     request: &Value,
     advertised: &Advertised,
 ) -> Result<Value> {
@@ -212,7 +276,21 @@ fn run_case(
         session.new_name("{new_transaction}");
         request["TransactionalId"] = json!("{new_transaction}");
     }
-    let mut response = session.exchange(listener, sample.key, version, &request, SILENCE)?;
+    if let Cases::Principals(_, principals) = &sample.cases {
+        let user = principals.iter().find(|it| it.case == case).and_then(|it| it.user.clone());
+        session.user = user.context("the principal has no user")?;
+        session.variables.insert("{user}", json!(session.user));
+        session.defer(|session| {
+            session.variables.remove("{user}");
+            Ok(())
+        });
+    }
+    let response = session.exchange(listener, sample.key, version, &request, SILENCE);
+    session.user = ADMIN.to_owned();
+    let mut response = response?;
+    if sample.key == ApiKey::CreateDelegationToken {
+        fixtures::remember_token(session, &response);
+    }
     // For the same reason, the transactional ids of earlier cases are still listed.
     if let (ApiKey::ListTransactions, Some(Value::Array(listed))) =
         (sample.key, response.get_mut("TransactionStates"))
@@ -231,21 +309,19 @@ fn run_case(
             configs.retain(|config| config["Name"] != "acks.durability");
         }
     });
+    fixtures::keep_own_token(session, &mut response);
     let mut outcome = json!({ "Response": response });
     for (number, effect) in (1..).zip(&sample.effects) {
-        if sample.key.is_served_on(Listener::Controller) {
+        if matches!(effect.key, ApiKey::DescribeAcls | ApiKey::DescribeDelegationToken) {
+            session.await_security()?;
+        } else if sample.key.is_served_on(Listener::Controller) {
             session.await_metadata()?;
         }
         fixtures::await_markers(session)?;
-        let state = session.send(effect.key, &effect.request).context("read the effect")?;
+        let mut state = session.send(effect.key, &effect.request).context("read the effect")?;
+        fixtures::keep_own_token(session, &mut state);
         let name = if number == 1 { "Effect".to_owned() } else { format!("Effect{number}") };
         outcome[name] = outcome::select(state, effect.fields);
     }
     Ok(outcome::mask(outcome, &session.variables))
-}
-
-fn output_file(name: &str) -> Result<PathBuf> {
-    let dir = artifacts::target_dir().join("e2e/differential");
-    fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
-    Ok(dir.join(name))
 }

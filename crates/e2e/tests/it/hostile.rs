@@ -1,6 +1,7 @@
 //! Malformed and oversized input on live sockets. The node must respond or disconnect, as Apache Kafka does if the
 //! input is malformed, without affecting other clients.
 
+mod acls;
 mod batches;
 mod confined;
 mod crowd;
@@ -27,6 +28,7 @@ pub const TESTS: &[Named] = &[
     ("crowd", crowd::crowd),
     ("limits_of_every_api", limits::every_api),
     ("limits_of_expensive_requests", limits::expensive_requests),
+    ("limits_of_acl_requests", acls::expensive_requests),
     ("limits_of_many_clients", limits::many_clients),
 ];
 

@@ -223,4 +223,91 @@ pub const ALLOWED: &[Allowed] = &[
         ottla: "119",
         why: "Kafka's controller accepts the listener, cannot replay its own record, and exits.",
     },
+    Allowed {
+        apis: &[CreateAcls, DeleteAcls, DescribeAcls],
+        cases: "[A-Za-z]*(Type|TypeFilter|Operation)=empty",
+        reason: Reason::NoResponse,
+        ottla: "54",
+        why: "Ottla treats 0 like any other unknown number.",
+    },
+    Allowed {
+        apis: &[CreateDelegationToken],
+        cases: "OwnerPrincipalType=null",
+        reason: Reason::UnknownServerError,
+        ottla: "64",
+        why: "Ottla checks the login first.",
+    },
+    Allowed {
+        apis: &[DescribeDelegationToken],
+        cases: "controller empty",
+        reason: Reason::UnknownServerError,
+        ottla: "64",
+        why: "Ottla serves the API on controllers too.",
+    },
+    SCRAM_ON_CONTROLLER,
+    EMPTY_SALTED_PASSWORD,
+];
+
+const SCRAM_ON_CONTROLLER: Allowed = Allowed {
+    apis: &[DescribeUserScramCredentials],
+    cases: "controller (empty|exact)",
+    reason: Reason::UnknownServerError,
+    ottla: "success",
+    why: "Ottla serves the API on controllers too.",
+};
+
+const EMPTY_SALTED_PASSWORD: Allowed = Allowed {
+    apis: &[AlterUserScramCredentials],
+    cases: "SaltedPassword=empty",
+    reason: Reason::UnknownServerError,
+    ottla: "93",
+    why: "Ottla rejects the credential as unacceptable.",
+};
+
+/// The cases of the authorization matrix, and of the mutations in its cluster.
+pub const WITH_AUTHORIZER: &[Allowed] = &[
+    Allowed {
+        apis: &[CreateAcls, DeleteAcls],
+        cases: "[A-Za-z]*(Type|TypeFilter|Operation)=empty",
+        reason: Reason::NoResponse,
+        ottla: "42",
+        why: "Ottla treats 0 like any other unknown number.",
+    },
+    Allowed {
+        apis: &[DescribeAcls],
+        cases: "[A-Za-z]*(Type|TypeFilter|Operation)=empty",
+        reason: Reason::NoResponse,
+        ottla: "success",
+        why: "Ottla treats 0 like any other unknown number, which matches nothing.",
+    },
+    Allowed {
+        apis: &[CreateAcls],
+        cases: "(ResourceType|PermissionType|Operation)=1|ResourcePatternType=[12]",
+        reason: Reason::UnknownServerError,
+        ottla: "42",
+        why: "ANY and MATCH are invalid in an ACL.",
+    },
+    Allowed {
+        apis: &[CreateDelegationToken],
+        cases: "OwnerPrincipalType=null",
+        reason: Reason::UnknownServerError,
+        ottla: "67",
+        why: "Ottla rejects the type as invalid.",
+    },
+    Allowed {
+        apis: &[DescribeDelegationToken],
+        cases: "controller .*",
+        reason: Reason::UnknownServerError,
+        ottla: "success",
+        why: "Ottla serves the API on controllers too.",
+    },
+    Allowed {
+        apis: &[DescribeUserScramCredentials],
+        cases: "controller (none|denied|all-but-.*)",
+        reason: Reason::UnknownServerError,
+        ottla: "31",
+        why: "Ottla serves the API on controllers too.",
+    },
+    SCRAM_ON_CONTROLLER,
+    EMPTY_SALTED_PASSWORD,
 ];

@@ -2,16 +2,17 @@
 //!
 //! The removal covers everything of its kind, because a mutated request may create something under another name.
 
+mod security;
 mod transactions;
 
 use anyhow::Result;
 use ottla_e2e::batch::Batch;
-use ottla_e2e::node::Implementation;
 use ottla_e2e::wire::Body;
 use ottla_model::Uuid;
 use ottla_protocol::ApiKey::*;
 use serde_json::{Value, json};
 
+pub use self::security::*;
 pub use self::transactions::*;
 use super::codec;
 use super::mutations::UNKNOWN_NAME;
@@ -30,10 +31,8 @@ pub const BROKER_LOGGER: i8 = 8;
 pub const CLIENT_METRICS: i8 = 16;
 pub const GROUP: i8 = 32;
 
-/// Starts a broker with the shared state: two topics with records, a group and a subscription with configs, and the
-/// internal topics.
-pub fn start(implementation: Implementation) -> Result<Session> {
-    let mut session = Session::start(implementation)?;
+/// Creates the shared state: two topics with records, a group and a subscription with configs, and the internal topics.
+pub fn share(mut session: Session) -> Result<Session> {
     let resources = json!([
         {"ResourceType": GROUP, "ResourceName": "configured",
             "Configs": [{"Name": "consumer.session.timeout.ms", "Value": "50000"}]},
@@ -337,10 +336,12 @@ pub fn reassign(session: &mut Session, replicas: &[i32]) -> Result<()> {
 /// Registers controller 2, which is not a voter and has no process.
 pub fn other_controller(session: &mut Session) -> Result<()> {
     session.defer(|session| session.send(UnregisterController, &json!({"ControllerId": 2})).map(drop));
+    session.call(ControllerRegistration, controller_registration()).map(drop)
+}
+
+/// Returns the registration of [`other_controller`].
+pub fn controller_registration() -> Value {
     let listeners = json!([{"Name": "CONTROLLER", "Host": "127.0.0.1", "Port": "{controller_port}"}]);
     let features = &registration(2)["Features"];
-    let request = json!({
-        "ControllerId": 2, "IncarnationId": directory(2, 9), "Listeners": listeners, "Features": features,
-    });
-    session.call(ControllerRegistration, request).map(drop)
+    json!({"ControllerId": 2, "IncarnationId": directory(2, 9), "Listeners": listeners, "Features": features})
 }

@@ -8,6 +8,7 @@
 //! Where Kafka repeats an identical entry, Ottla may return it fewer times.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::batch::TIME;
@@ -16,7 +17,7 @@ use ottla_model::Uuid;
 use serde_json::{Map, Value, json};
 
 use super::codec;
-use super::fixtures::PRODUCERS;
+use super::fixtures::{HOUR_MS, PRODUCERS};
 use super::mutations::{UNKNOWN_ID, UNKNOWN_NAME};
 
 /// Outcomes by the names of series and case.
@@ -41,6 +42,7 @@ const NAMES: &[&str] = &[
     "Topic",
     "TopicId",
     "TransactionalId",
+    "User",
 ];
 
 /// Numbers that depend on the machine, the time or earlier cases. Only their sign is compared.
@@ -54,6 +56,9 @@ const VOLATILE: &[&str] = &[
     "TransactionStartTimeMs",
     "UsableBytes",
 ];
+
+/// The times of a delegation token, which some responses name with the suffix `Ms`.
+const TOKEN_TIMES: &[&str] = &["ExpiryTimestamp", "IssueTimestamp", "MaxTimestamp"];
 
 /// Lists of structs whose order has a meaning.
 const ORDERED: &[&str] = &["Synonyms"];
@@ -158,7 +163,10 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
             // The batches of producers have the current time, and all others a fixed one.
             let is_now =
                 matches!(name.as_str(), "Timestamp" | "LogAppendTimeMs") && value.as_i64() > Some(TIME);
+            let is_token_time =
+                TOKEN_TIMES.contains(&name.trim_end_matches("Ms")) && value.as_i64() > Some(TIME);
             match &*value {
+                Value::Number(_) if is_token_time => *value = from_now(value),
                 _ if is_now => *value = json!("{masked}"),
                 Value::String(text) => *value = mask_text(name, text).into(),
                 number if is_volatile && number.as_i64() >= Some(lowest) => *value = json!("{masked}"),
@@ -171,6 +179,12 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
         }
     });
     outcome
+}
+
+/// Returns a time as its distance from now, rounded to hours.
+fn from_now(time_ms: &Value) -> Value {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+    json!(format!("now+{}h", (time_ms.as_i64().unwrap_or_default() - now + HOUR_MS / 2) / HOUR_MS))
 }
 
 /// Describes each batch without its checksum and times, and with the variable of its producer id. Fails unless the

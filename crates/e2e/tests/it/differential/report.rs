@@ -1,4 +1,4 @@
-//! Compares the outcomes of both brokers, and reports the differences and the outdated entries of [`ALLOWED`].
+//! Compares the outcomes of both brokers, and reports the differences and the outdated [`Allowed`] entries.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,7 @@ use ottla_protocol::ApiKey;
 use serde_json::Value;
 
 use super::Series;
-use super::allowed::{ALLOWED, Reason};
+use super::allowed::{Allowed, Reason};
 use super::outcome::{self, Outcomes};
 
 #[derive(Default)]
@@ -29,6 +29,7 @@ impl Report {
     pub fn compare(
         &mut self,
         key: ApiKey,
+        allowed: &[Allowed],
         plan: &[Series<'_>],
         theirs: &Outcomes,
         ours: &Outcomes,
@@ -37,7 +38,7 @@ impl Report {
             theirs.keys().eq(ours.keys()),
             "the cases have changed: record again with `{RECORD_COMMAND}`"
         );
-        let of_api = ALLOWED.iter().filter(|entry| entry.apis.contains(&key));
+        let of_api = allowed.iter().filter(|entry| entry.apis.contains(&key));
         let mut entries: Vec<_> = of_api.map(|entry| (entry, entry.pattern(), 0)).collect();
         for (series, (case, request)) in
             plan.iter().flat_map(|it| it.cases.iter().map(move |case| (it, case)))

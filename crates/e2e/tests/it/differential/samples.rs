@@ -9,6 +9,8 @@ mod cluster;
 mod configs;
 mod groups;
 mod partitions;
+pub mod rights;
+pub mod security;
 mod transactions;
 
 use ottla_model::ErrorCode;
@@ -17,6 +19,7 @@ use serde_json::Value;
 
 use super::session::Step;
 
+#[derive(Clone)]
 pub struct Sample {
     pub key: ApiKey,
     /// The API's name, followed by a label if it has several samples.
@@ -34,14 +37,28 @@ pub struct Sample {
 }
 
 /// The requests of a sample.
+#[derive(Clone)]
 pub enum Cases {
     /// A valid request, and its mutations.
     Mutations(Value),
     /// Named requests that are sent unchanged, and may fail.
     Listed(Vec<(String, Value)>),
+    /// A request that each principal sends.
+    Principals(Value, Vec<Principal>),
+}
+
+/// The sender of a case in the authorization matrix.
+#[derive(Clone)]
+pub struct Principal {
+    pub case: String,
+    /// `None` until the matrix has chosen a name.
+    pub user: Option<String>,
+    /// In the notation of [`rights`].
+    pub acls: Vec<String>,
 }
 
 /// A request that follows each case and shows what it has changed.
+#[derive(Clone)]
 pub struct Effect {
     pub key: ApiKey,
     pub request: Value,
@@ -56,6 +73,7 @@ pub fn all() -> Vec<Sample> {
         configs::samples(),
         cluster::samples(),
         transactions::samples(),
+        security::samples(security::Cluster::Plaintext),
     ]
     .into_iter()
     .flatten()

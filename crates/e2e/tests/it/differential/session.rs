@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster;
-use ottla_e2e::node::{CLUSTER_ID, Implementation, Node};
+use ottla_e2e::disk::Disk;
+use ottla_e2e::node::{CLUSTER_ID, Implementation, Node, Place, Roles, free_ports};
+use ottla_e2e::security::{ADMIN, Protocol, Security};
 use ottla_e2e::wire::{self, Connection, Reply};
 use ottla_protocol::{ApiKey, Listener};
 use serde_json::{Value, json};
@@ -26,6 +28,19 @@ const CONFIGS: &str = "auto.create.topics.enable=false\n\
                        transaction.state.log.num.partitions=1\n\
                        group.consumer.assignor.offload.enable=false";
 
+/// The further configs of a secured cluster. Only invalid topics are created automatically there.
+const SECURED_CONFIGS: &str = "auto.create.topics.enable=true\n\
+                               delegation.token.secret.key=secret\n\
+                               sasl.mechanism.inter.broker.protocol=PLAIN\n\
+                               offsets.topic.replication.factor=1\n\
+                               transaction.state.log.replication.factor=1\n\
+                               transaction.state.log.min.isr=1";
+
+/// The node id of the controller of a secured cluster.
+pub const CONTROLLER_ID: i32 = 9;
+/// The user that connects to the PLAINTEXT listener of a secured broker.
+pub const ANONYMOUS: &str = "ANONYMOUS";
+
 const NOT_CONTROLLER: i64 = 41;
 
 /// A step that creates or removes state.
@@ -33,10 +48,14 @@ pub type Step = fn(&mut Session) -> Result<()>;
 
 pub struct Session {
     pub node: Node,
+    /// The controller of a secured cluster. Otherwise `node` has both roles.
+    pub controller: Option<Node>,
+    /// The sender of the next requests, if the cluster is secured.
+    pub user: String,
     /// The values of the placeholders in requests, such as `{topic}`.
     pub variables: BTreeMap<&'static str, Value>,
-    /// The open connection to each kind of listener.
-    connections: [Option<Connection>; 2],
+    /// The open connection to each kind of listener, by user.
+    connections: BTreeMap<String, [Option<Connection>; 2]>,
     clean_ups: Vec<Step>,
     /// The number of names that [`Self::new_name`] has returned.
     names: u32,
@@ -44,16 +63,42 @@ pub struct Session {
 
 impl Session {
     pub fn start(implementation: Implementation) -> Result<Session> {
-        let node = Node::start(implementation, CONFIGS)?;
-        wire::await_coordinators(node.address())?;
+        Session::of(Node::start(implementation, CONFIGS)?, None)
+    }
+
+    /// Starts a broker and a controller with an authorizer, these PLAIN users, and extra lines of server.properties.
+    pub fn start_secured(
+        implementation: Implementation,
+        plain_users: Vec<String>,
+        extra: &str,
+    ) -> Result<Session> {
+        let listeners = vec![(ANONYMOUS, Protocol::Plaintext)];
+        let security = Security { plain_users, listeners, ..Security::new(Protocol::SaslPlaintext)? };
+        let [broker, controller] = free_ports()?;
+        let configs = format!(
+            "controller.quorum.bootstrap.servers={controller}\n{CONFIGS}\n{SECURED_CONFIGS}\n{extra}"
+        );
+        let start = |id, roles, voters| -> Result<Node> {
+            let place = Place { id, roles, broker, controller, namespace: None, disk: Disk::Plain };
+            let mut node = Node::create_with(implementation, place, Some(&security), &configs)?;
+            node.format(&[voters])?;
+            node.launch()?;
+            Ok(node)
+        };
+        let controller = start(CONTROLLER_ID, Roles::Controller, "--standalone")?;
+        Session::of(start(1, Roles::Broker, "--no-initial-controllers")?, Some(controller))
+    }
+
+    fn of(node: Node, controller: Option<Node>) -> Result<Session> {
+        wire::await_coordinators_as(node.access(), node.address())?;
         let variables = BTreeMap::from([
             ("{cluster}", json!(CLUSTER_ID)),
             ("{log_dir}", json!(node.data().display().to_string())),
             ("{port}", json!(node.address().port())),
             ("{controller_port}", json!(node.controller().port())),
         ]);
-        let (connections, clean_ups) = ([None, None], Vec::new());
-        Ok(Session { node, variables, connections, clean_ups, names: 0 })
+        let (connections, clean_ups) = (BTreeMap::new(), Vec::new());
+        Ok(Session { node, controller, user: ADMIN.to_owned(), variables, connections, clean_ups, names: 0 })
     }
 
     pub fn advertised(&mut self) -> Result<Advertised> {
@@ -74,7 +119,12 @@ impl Session {
     /// Sets `variable` to a name that no other case uses.
     pub fn new_name(&mut self, variable: &'static str) {
         self.names += 1;
-        self.variables.insert(variable, json!(format!("name-{:06}", self.names)));
+        self.variables.insert(variable, json!(format!("{}{:06}", Session::prefix_of(variable), self.names)));
+    }
+
+    /// Returns the prefix of the names of a variable.
+    pub fn prefix_of(variable: &str) -> String {
+        format!("{}-", variable.trim_matches(['{', '}']))
     }
 
     /// Registers a step to run at the end of the case. The last one runs first.
@@ -105,14 +155,13 @@ impl Session {
         if is_followed {
             bytes.extend(wire::framed(&wire::api_versions_request()));
         }
-        let address = if listener == Listener::Broker { self.node.address() } else { self.node.controller() };
-        let slot = &mut self.connections[listener as usize];
-        let mut connection = slot.take().map_or_else(|| Connection::open(address, timeout), Ok)?;
+        let open = self.slot(listener).take();
+        let mut connection = open.map_or_else(|| self.connect(listener, timeout), Ok)?;
         connection.stream.set_read_timeout(Some(timeout))?;
         connection.send(&bytes);
         match connection.read() {
             Reply::Frame(frame) if frame.starts_with(&CORRELATION_ID.to_be_bytes()) => {
-                *slot = (!is_followed).then_some(connection);
+                *self.slot(listener) = (!is_followed).then_some(connection);
                 codec::decode(key, version, frame).context("decode the response")
             }
             Reply::Frame(_) => {
@@ -121,6 +170,21 @@ impl Session {
             }
             Reply::Closed => Ok(json!("closed")),
             Reply::Silence => Ok(json!("silence")),
+        }
+    }
+
+    fn slot(&mut self, listener: Listener) -> &mut Option<Connection> {
+        &mut self.connections.entry(self.user.clone()).or_default()[listener as usize]
+    }
+
+    fn connect(&self, listener: Listener, timeout: Duration) -> Result<Connection> {
+        let address = if listener == Listener::Broker { self.node.address() } else { self.node.controller() };
+        match &self.controller {
+            None => Connection::open(address, timeout),
+            Some(_) if self.user == ANONYMOUS => Connection::open(self.node.listener(ANONYMOUS)?, timeout),
+            Some(controller) => {
+                controller.installation()?.security.access(&self.user)?.connect(address, timeout)
+            }
         }
     }
 
@@ -182,7 +246,23 @@ impl Session {
 
     /// Waits until the broker has applied all changes to which the controller has responded.
     pub fn await_metadata(&self) -> Result<()> {
-        wire::await_applied(&self.node.bootstrap())
+        wire::await_applied_as(self.node.access(), &self.node.bootstrap())
+    }
+
+    /// Like [`Self::await_metadata`], for ACLs and tokens. Apache Kafka reports an offset before it has applied these,
+    /// so it must also report a later one.
+    pub fn await_security(&mut self) -> Result<()> {
+        self.await_metadata()?;
+        if self.node.implementation() == Implementation::Ottla {
+            return Ok(());
+        }
+        // Deleting a config of the brokers writes a record even if it is not set.
+        let configs = json!([{"Name": "log.cleaner.backoff.ms", "ConfigOperation": 1}]);
+        self.call(
+            ApiKey::IncrementalAlterConfigs,
+            json!({"Resources": [{"ResourceType": 4, "Configs": configs}]}),
+        )?;
+        self.await_metadata()
     }
 
     /// Replaces each placeholder with the value of its variable.

@@ -39,9 +39,14 @@ pub struct Confined {
 impl Confined {
     /// Starts a node with eight network threads and loaded group coordinators.
     pub fn start() -> Result<Self> {
+        Self::start_with("")
+    }
+
+    /// Like [`Self::start`], with extra lines of server.properties.
+    pub fn start_with(extra: &str) -> Result<Self> {
         tier::require(Need::ReleaseBuild)?;
-        let config = "num.request.threads=8\noffsets.topic.num.partitions=1";
-        let node = Node::formatted(Implementation::Ottla, config, &[])?;
+        let config = format!("num.request.threads=8\noffsets.topic.num.partitions=1\n{extra}");
+        let node = Node::formatted(Implementation::Ottla, &config, &[])?;
         let mut command = process::bound("prlimit");
         command.args(["--as=4294967296", "--nofile=1024", "--"]).arg(artifacts::ottla_binary()?);
         command.arg("server").arg(node.properties()).stderr(File::create(node.log_file())?);

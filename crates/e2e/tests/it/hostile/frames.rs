@@ -235,6 +235,11 @@ pub fn every_api() -> Result<()> {
                 if name == "zeros" && [0, 1, 11, 14, 71, 72, 68, 76, 78, 79, 88].contains(key) {
                     continue;
                 }
+                // Apache Kafka closes the connection for a DescribeAcls filter of zeros, which the differential test
+                // lists as an allowed difference.
+                if name == "zeros" && *key == 29 {
+                    continue;
+                }
                 let frame = framed(&request(*key, version, 5, Header::Plain, Body::new().raw(&fill)));
                 cases.push(kind(format!("key {key} version {version}, {name}"), frame));
             }

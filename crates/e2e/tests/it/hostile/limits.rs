@@ -434,12 +434,12 @@ fn encode<R: Request>(body: &R, version: i16) -> Result<Vec<u8>> {
     Ok(request(R::KEY as i16, version, 5, header, Body(body.encode_to_bytes(version)?.into())))
 }
 
-fn call<R: Request>(address: SocketAddr, body: &R, version: i16) -> Result<R::Response> {
+pub fn call<R: Request>(address: SocketAddr, body: &R, version: i16) -> Result<R::Response> {
     let response = Connection::open(address, TIMEOUT)?.call(&encode(body, version)?)?;
     Ok(decode_response::<R>(response.context("the node closed the connection")?.into(), version)?.1)
 }
 
-fn no_violations(violations: &[String]) -> Result<()> {
+pub fn no_violations(violations: &[String]) -> Result<()> {
     ensure!(violations.is_empty(), "these requests cost too much:\n{}", violations.join("\n"));
     Ok(())
 }

@@ -174,7 +174,7 @@ impl Writer<'_> {
                     self.counter.into()
                 }
             }
-            ("Acks" | "ReplicationFactor" | "NumPartitions" | "BrokerIds" | "Replicas", _) => 1,
+            ("Acks" | "ReplicationFactor" | "NumPartitions" | "BrokerIds" | "Replicas" | "Mechanism", _) => 1,
             ("SessionTimeoutMs", _) => 10_000,
             ("ResourceType", _) if is_repeated => 2,
             ("ResourceType", _) => 32,

@@ -143,9 +143,9 @@ fn coordinator() -> Vec<Sample> {
 
 fn descriptions() -> Vec<Sample> {
     let list = json!({
-        "StateFilters": ["Ongoing", "Empty"], "ProducerIdFilters": PRODUCERS, "TransactionalIdPattern": "name-[0-9]+",
+        "StateFilters": ["Ongoing", "Empty"], "ProducerIdFilters": PRODUCERS, "TransactionalIdPattern": ".*transaction-[0-9]+",
     });
-    let patterns = [("invalid", "("), ("prefix", "name"), ("any", ".*"), ("backreference", r"(n)\1")]
+    let patterns = [("invalid", "("), ("prefix", "transaction"), ("any", ".*"), ("backreference", r"(n)\1")]
         .map(|(name, pattern)| (format!("pattern-{name}"), json!({ "TransactionalIdPattern": pattern })));
     let states = ["ONGOING", "CompleteCommit", "PrepareEpochFence", "Dead"]
         .map(|state| (format!("state-{state}"), json!({"StateFilters": [state]})));
