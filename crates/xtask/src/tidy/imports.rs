@@ -28,6 +28,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "net",
             "environment",
             "node",
+            "development",
         ],
     ),
     (
