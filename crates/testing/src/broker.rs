@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_commit_log::{Disk, RealDisk, SimDisk};
 use ottla_runtime::clock;
 use ottla_server::config::{self, ServerConfig, ServerConfigError};
+use ottla_server::development::{ADMIN, SecurityOptions};
 use ottla_server::environment::Environment;
 use ottla_server::node::Node;
 use ottla_server::node::{self, RunningNode};
@@ -19,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::TestClock;
 use crate::faults::{Armed, Fault, Faults};
+use crate::security::{Files, Security};
 
 /// The reason why a test broker did not start.
 #[derive(Debug, Error)]
@@ -59,6 +61,8 @@ pub struct TestBrokerBuilder {
     features: Vec<(String, i16)>,
     cluster_id: Option<String>,
     quorum: Quorum,
+    security: SecurityOptions,
+    files: Files,
 }
 
 /// An Ottla node that runs inside the test process as both broker and controller.
@@ -73,6 +77,7 @@ pub struct TestBroker {
     home: Home,
     config: ServerConfig,
     overrides: Vec<String>,
+    security: Security,
     clock: TestClock,
     faults: Arc<Faults>,
     running: Option<Running>,
@@ -103,6 +108,8 @@ impl Default for TestBrokerBuilder {
             features: Vec::new(),
             cluster_id: None,
             quorum: Quorum::Standalone,
+            security: SecurityOptions::default(),
+            files: Files::default(),
         }
     }
 }
@@ -137,6 +144,32 @@ impl TestBrokerBuilder {
         self
     }
 
+    /// Requires TLS on both listeners, with a generated certificate for `localhost` and the loopback addresses.
+    pub fn tls(mut self) -> Self {
+        self.security.has_tls = true;
+        self
+    }
+
+    /// Requires SASL on both listeners, and adds a user for PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512.
+    ///
+    /// With SASL, delegation tokens are enabled and there is always a user `admin`, whose password is generated unless
+    /// it is set here. A name consists of ASCII letters, digits, `.`, `_` and `-`.
+    pub fn user(mut self, name: &str, password: &str) -> Self {
+        self.security.users.insert(name.to_owned(), Some(password.into()));
+        self
+    }
+
+    /// Requires SASL and enforces ACLs. `admin` is the only super user, and the other users start without rights.
+    pub fn authorizer(mut self) -> Self {
+        self.security.has_authorizer = true;
+        self
+    }
+
+    pub(crate) fn share(mut self, files: &Files) -> Self {
+        self.files = files.clone();
+        self
+    }
+
     pub(crate) fn member(
         mut self,
         node_id: i32,
@@ -165,24 +198,29 @@ impl TestBrokerBuilder {
 
     /// Starts the broker's thread. The second value completes when the broker is ready.
     pub(crate) fn begin(self) -> Result<(TestBroker, Starting), StartError> {
+        let security = Security::generate(&self.security, self.files)
+            .map_err(|error| StartError::System("generate certificates and users", error))?;
         let mut overrides = vec![
             format!("node.id={}", self.node_id),
             format!(
-                "listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
-                self.port, self.controller_port
+                "listeners={}://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
+                security.listener(),
+                self.port,
+                self.controller_port
             ),
             format!("log.dirs={}", self.home.log_dir().display()),
             "offsets.topic.num.partitions=1".to_owned(),
             "transaction.state.log.num.partitions=1".to_owned(),
         ];
         overrides.extend(self.overrides);
-        let (config, _) = config::load(None, &overrides)?;
+        let (config, _) = config::load(None, &security.beneath(&overrides))?;
         let clock = TestClock::default();
         let cluster_id = self.cluster_id.unwrap_or_else(|| storage::random_id().to_string());
         let options = FormatOptions {
             cluster_id,
             quorum: self.quorum,
             features: self.features,
+            scram: security.scram_records(),
             ignore_formatted: true,
             ..Default::default()
         };
@@ -194,6 +232,7 @@ impl TestBrokerBuilder {
             home: self.home,
             config,
             overrides,
+            security,
             clock,
             faults: Arc::default(),
             running: None,
@@ -251,6 +290,37 @@ impl TestBroker {
     /// Returns the value for a client's `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         self.address.to_string()
+    }
+
+    /// Returns the configs with which a Java or Ottla client connects, including `bootstrap.servers`. With SASL, the
+    /// client logs in as `admin`.
+    pub fn client_configs(&self) -> Vec<(String, String)> {
+        self.client_configs_of(ADMIN)
+    }
+
+    /// Returns the configs like [`Self::client_configs`], for a client that logs in as `user` with SCRAM-SHA-512.
+    ///
+    /// # Panics
+    /// Panics if the broker requires SASL and was built without this user.
+    pub fn client_configs_of(&self, user: &str) -> Vec<(String, String)> {
+        let mut configs = vec![("bootstrap.servers".to_owned(), self.bootstrap_servers())];
+        configs.extend(self.security.client_configs(user));
+        configs
+    }
+
+    /// Writes [`Self::client_configs_of`] to a properties file for `ottla -c` or `--command-config`, and returns its
+    /// path. The file is deleted with the broker.
+    ///
+    /// # Panics
+    /// Panics like [`Self::client_configs_of`], and if the file cannot be written.
+    pub fn client_file(&self, user: &str) -> PathBuf {
+        let written = self.security.write_client_file(self.node_id, &self.bootstrap_servers(), user);
+        written.unwrap_or_else(|error| panic!("failed to write the client file of {user}: {error}"))
+    }
+
+    /// Returns the PEM file of the CA that signed the broker's certificate, or `None` without TLS.
+    pub fn ca_file(&self) -> Option<PathBuf> {
+        self.security.ca_file()
     }
 
     /// Returns the broker's wall clock.
@@ -315,9 +385,10 @@ impl TestBroker {
         self.kill().await;
         // A later setting of the same name wins.
         let (address, controller) = (self.address, self.controller_address);
-        self.overrides.push(format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"));
+        let listener = self.security.listener();
+        self.overrides.push(format!("listeners={listener}://{address},CONTROLLER://{controller}"));
         let restarted = async {
-            (self.config, _) = config::load(None, &self.overrides)?;
+            (self.config, _) = config::load(None, &self.security.beneath(&self.overrides))?;
             let starting = self.spawn()?;
             starting.wait().await
         };
@@ -346,12 +417,12 @@ impl TestBroker {
         faults.set_broker(commands.downgrade());
         let environment =
             Environment { disk: self.home.disk(), hook: Some(faults), ..Environment::default() };
-        let (config, wall) = (self.config.clone(), self.clock.clone());
+        let (config, wall, listener) = (self.config.clone(), self.clock.clone(), self.security.listener());
         let thread = std::thread::Builder::new()
             .name(format!("broker-{}", self.node_id))
             .spawn(move || {
                 clock::set_for_thread(Some(Arc::new(wall.clone())));
-                runtime.block_on(run(environment, config, wall, report, inbox));
+                runtime.block_on(run(environment, config, listener, wall, report, inbox));
                 drop(runtime);
                 drop(end);
             })
@@ -397,6 +468,7 @@ impl Starting {
 async fn run(
     environment: Environment,
     config: ServerConfig,
+    client_listener: &str,
     clock: TestClock,
     report: oneshot::Sender<Result<Started, StartError>>,
     mut commands: mpsc::UnboundedReceiver<Command>,
@@ -415,9 +487,9 @@ async fn run(
     };
     let address_of = |name: &str| {
         let listener = node.addresses.iter().find(|(listener, _)| listener == name);
-        listener.expect("a test broker must have the listeners PLAINTEXT and CONTROLLER").1
+        listener.unwrap_or_else(|| panic!("a test broker must have the listener {name}")).1
     };
-    let (address, controller_address) = (address_of("PLAINTEXT"), address_of("CONTROLLER"));
+    let (address, controller_address) = (address_of(client_listener), address_of("CONTROLLER"));
     let _ = report.send(Ok(Started { address, controller_address, node: Arc::clone(&node.node) }));
     while let Some(command) = commands.recv().await {
         match command {

@@ -9,6 +9,7 @@ use socket2::{Domain, Socket, Type};
 #[cfg(doc)]
 use crate::TestClock;
 use crate::broker::{TestBroker, TestBrokerBuilder};
+use crate::security::Files;
 
 /// The step by which time advances. It is well below the shortest timeout between nodes, which is two seconds.
 const STEP: Duration = Duration::from_millis(250);
@@ -29,6 +30,8 @@ impl TestCluster {
     /// Starts a cluster of `size` brokers and waits until all are ready. `configure` receives each node id and can
     /// customize that broker.
     ///
+    /// Brokers with TLS or SASL need the same security options, and share their certificates and passwords.
+    ///
     /// The default replication factor, also of the internal topics, is `size`, up to a maximum of 3.
     ///
     /// # Panics
@@ -46,7 +49,7 @@ impl TestCluster {
             })
             .collect();
         let bootstrap: Vec<_> = held.iter().map(|held| format!("127.0.0.1:{}", held.port)).collect();
-        let factor = size.min(3);
+        let (factor, files) = (size.min(3), Files::default());
         let starting: Vec<_> = (1..)
             .zip(&held)
             .map(|(id, held)| {
@@ -59,6 +62,7 @@ impl TestCluster {
                     .property("transaction.state.log.replication.factor", factor)
                     .property("transaction.state.log.min.isr", factor / 2 + 1)
                     .property("default.replication.factor", factor)
+                    .share(&files)
                     .member(id, held.port, &cluster_id, Quorum::Initial(controllers.clone()));
                 configure(id, builder)
                     .begin()

@@ -16,6 +16,9 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(example());
 //! ```
 //!
+//! A broker can also require [TLS](TestBrokerBuilder::tls), [SASL](TestBrokerBuilder::user) and
+//! [ACLs](TestBrokerBuilder::authorizer). [`TestBroker::client_configs`] then returns what a client needs.
+//!
 //! Each broker runs on its own thread with its own runtime, so it works with any executor. Stopping, killing or
 //! dropping a broker stops everything that it started.
 
@@ -25,6 +28,7 @@ mod broker;
 mod clock;
 mod cluster;
 mod faults;
+mod security;
 
 pub use broker::{StartError, TestBroker, TestBrokerBuilder};
 pub use clock::TestClock;

@@ -32,7 +32,7 @@ use crate::error::{Error, Result};
 pub struct NewDelegationToken {
     /// The principal as which the token logs in. `None` means this client's; another needs Apache Kafka 3.3.
     pub owner: Option<String>,
-    /// The principals that may renew and expire the token, besides its owner and its requester.
+    /// The principals that may renew and expire the token, besides its owner.
     pub renewers: Vec<String>,
     /// How long the token can be renewed. `None` uses `delegation.token.max.lifetime.ms`, which is also the limit.
     pub max_lifetime: Option<Duration>,
@@ -125,7 +125,7 @@ impl Admin {
     ///
     /// # Errors
     /// DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, or DELEGATION_TOKEN_OWNER_MISMATCH if this client is not
-    /// the token's owner, requester or renewer.
+    /// the token's owner or one of its renewers.
     pub async fn renew_delegation_token(&self, hmac: &Secret, period: Option<Duration>) -> Result<Millis> {
         let request = RenewDelegationTokenRequest { hmac: decode(hmac)?, renew_period_ms: millis(period) };
         let check = |response: &RenewDelegationTokenResponse| checked(response.error_code);

@@ -1,6 +1,7 @@
 //! The client against nodes in this process, and against what is no Kafka broker.
 
 mod admin;
+mod admin_security;
 mod bad_input;
 mod consumer;
 mod examples;
