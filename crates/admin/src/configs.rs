@@ -86,7 +86,10 @@ pub async fn names(admin: &Admin, kind: Kind) -> Result<BTreeSet<String>> {
 pub async fn require(admin: &Admin, resource: &Resource) -> Result<()> {
     match resource.kind {
         _ if admin.client().peers() == Peers::Controllers => Ok(()),
-        Kind::Topic => selection::topic(&*admin.metadata().await?, &resource.name).map(drop),
+        Kind::Topic => {
+            selection::topic(&*selection::metadata_for(admin, &[&resource.name]).await?, &resource.name)
+                .map(drop)
+        }
         Kind::Broker | Kind::BrokerLogger if !resource.name.is_empty() => {
             let id = resource.name.parse().map_err(|_| Error::InvalidBrokerId(resource.name.clone()))?;
             selection::require_brokers(&*admin.metadata().await?, [id])

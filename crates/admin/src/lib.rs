@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+pub mod acls;
 pub mod configs;
 mod error;
 pub mod groups;

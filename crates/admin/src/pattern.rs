@@ -50,6 +50,12 @@ impl FromStr for Glob {
     }
 }
 
+impl AsRef<str> for Glob {
+    fn as_ref(&self) -> &str {
+        &self.text
+    }
+}
+
 impl Glob {
     /// Returns the pattern as it was written.
     pub fn as_str(&self) -> &str {

@@ -82,7 +82,8 @@ pub async fn to_cancel(admin: &Admin, selections: &[Selection]) -> Result<Vec<To
         selections.iter().any(|named| named.partitions.is_none() && named.topic == *of.topic)
             && ongoing.keys().any(|moving| moving.topic == of.topic)
     };
-    let mut partitions = selection::partitions(&*admin.metadata().await?, selections)?;
+    let mut partitions =
+        selection::partitions(&*selection::metadata_for(admin, selections).await?, selections)?;
     partitions.retain(|partition| ongoing.contains_key(partition) || !is_narrowed(partition));
     Ok(partitions)
 }

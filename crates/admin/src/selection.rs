@@ -1,12 +1,32 @@
 //! Resolves the topics, partitions and brokers that a user names against the cluster's metadata.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use ottla_client::Admin;
+use ottla_client::admin::ResourceType;
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
-use ottla_model::{NodeId, TopicPartition};
+use ottla_model::{ErrorCode, NodeId, TopicPartition};
 
 use crate::pattern::{self, Glob, TopicRegex};
 use crate::{Error, Result};
+
+/// Fetches the metadata for a command that names these topics or globs.
+///
+/// The metadata omits a topic that this client may not describe. Instead of letting that topic appear not to exist,
+/// this fails with TOPIC_AUTHORIZATION_FAILED.
+pub async fn metadata_for(admin: &Admin, names: &[impl AsRef<str>]) -> Result<Arc<Metadata>> {
+    let metadata = admin.metadata().await?;
+    let names = names.iter().map(AsRef::as_ref);
+    for name in names.filter(|name| metadata.topic(name).is_none() && !name.contains(['*', '?'])) {
+        if let Err(error) = admin.authorized_operations(ResourceType::Topic, name).await
+            && error.code() == Some(ErrorCode::TopicAuthorizationFailed)
+        {
+            return Err(error.into());
+        }
+    }
+    Ok(metadata)
+}
 
 /// Returns the metadata of a topic, or [`Error::UnknownTopic`].
 pub fn topic<'a>(metadata: &'a Metadata, name: &str) -> Result<&'a TopicMetadata> {
@@ -47,6 +67,13 @@ pub struct Selection {
     pub topic: String,
     /// The partition numbers, or `None` for all partitions.
     pub partitions: Option<Vec<i32>>,
+}
+
+impl AsRef<str> for Selection {
+    /// Returns the topic's name.
+    fn as_ref(&self) -> &str {
+        &self.topic
+    }
 }
 
 impl Selection {

@@ -20,8 +20,8 @@ pub struct Options {
     /// Bootstrap brokers as host:port, separated by commas [default: $OTTLA_BOOTSTRAP or localhost:9092]
     #[arg(short, long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap: Option<String>,
-    /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs and
-    /// cluster id
+    /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs,
+    /// acls and cluster id
     #[arg(long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap_controller: Option<String>,
     /// The bootstrap brokers to use if neither an option nor a config names any.
@@ -29,6 +29,7 @@ pub struct Options {
     pub bootstrap_default: String,
     /// A properties file with Kafka client configs
     #[arg(short = 'c', long, global = true, value_name = "FILE", help_heading = "Connection")]
+    #[arg(env = "OTTLA_CLIENT_CONFIG")]
     pub client_config: Option<PathBuf>,
     /// A Kafka client config; may be repeated, and overrides the file
     #[arg(
@@ -124,6 +125,12 @@ impl Options {
         if !config.is_set("bootstrap.controllers") && !config.is_set("bootstrap.servers") {
             config.set("bootstrap.servers", &self.bootstrap_default)?;
         }
+        if let Ok(password) = std::env::var("OTTLA_SASL_PASSWORD")
+            && config.is_set("sasl.username")
+            && !config.is_set("sasl.password")
+        {
+            config.set("sasl.password", password)?;
+        }
         let defaults = [
             ("client.id", "ottla"),
             // Report a port that accepts connections but never responds sooner than Kafka's clients do.
@@ -177,6 +184,7 @@ async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
             biased;
             result = &mut response => match result {
                 Ok(_) => return Ok(()),
+                Err(error) if error.is_authentication() => break error,
                 Err(error) => break client.metadata_failure().unwrap_or(error),
             },
             _ = ticks.tick() => match client.metadata_failure() {
@@ -189,6 +197,9 @@ async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
             },
         }
     };
+    if failure.is_authentication() {
+        return Err(failure.into());
+    }
     let (node, servers) = match client.peers() {
         Peers::Brokers => ("broker", config.text("bootstrap.servers")),
         Peers::Controllers => ("controller", config.text("bootstrap.controllers")),

@@ -145,7 +145,7 @@ impl RebalanceListener for Assigned {
 
 impl Reading {
     async fn begin(args: &Args, admin: &Admin, mut consumer: Consumer) -> Result<Self> {
-        let metadata = admin.metadata().await?;
+        let metadata = selection::metadata_for(admin, &args.topics).await?;
         let wanted = selection::partitions(&metadata, &args.topics)?;
         let mut ends = BTreeMap::new();
         let mut total = args.count;

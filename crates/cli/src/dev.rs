@@ -8,9 +8,14 @@ use std::path::{Path, PathBuf};
 use std::{fs, io, thread};
 
 use anyhow::{Context, Result};
-use ottla_server::node::RunningNode;
+use ottla_auth::{ScramMechanism, Secret, SecurityProtocol};
+use ottla_client::ClientConfig;
+use ottla_client::blocking::Admin;
+use ottla_server::development::{self, ADMIN, GeneratedSecurity, SecurityOptions};
 use tokio::sync::oneshot;
+use tracing::info;
 
+use crate::exit::Usage;
 use crate::{server, terminal_log};
 
 #[derive(clap::Args)]
@@ -32,6 +37,45 @@ pub struct Args {
     until_stdin_closes: bool,
     #[command(flatten)]
     options: server::Options,
+    #[command(flatten)]
+    security: Security,
+}
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Security")]
+struct Security {
+    /// Require TLS, with a generated certificate
+    #[arg(long)]
+    tls: bool,
+    /// Require SASL, and create this user besides `admin`; may be repeated. A missing password is generated
+    #[arg(long = "user", value_name = "NAME[:PASSWORD]")]
+    users: Vec<String>,
+    /// Require SASL and enforce ACLs, with `admin` as the super user
+    #[arg(long)]
+    authorizer: bool,
+    /// The directory for ca.pem, client.properties and other generated files [default: the data directory's name with
+    /// -security appended]
+    #[arg(long, value_name = "DIRECTORY")]
+    security_dir: Option<PathBuf>,
+}
+
+impl Security {
+    fn options(&self) -> SecurityOptions {
+        let users = self.users.iter().map(|user| match user.split_once(':') {
+            Some((name, password)) => (name.to_owned(), Some(Secret::from(password))),
+            None => (user.clone(), None),
+        });
+        SecurityOptions { has_tls: self.tls, has_authorizer: self.authorizer, users: users.collect() }
+    }
+
+    fn directory(&self, data: &Path) -> PathBuf {
+        self.security_dir.clone().unwrap_or_else(|| {
+            // Collecting the components removes a trailing slash.
+            let mut name = data.components().collect::<PathBuf>().into_os_string();
+            name.push("-security");
+            name.into()
+        })
+    }
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -46,14 +90,22 @@ pub fn run(args: &Args) -> Result<()> {
         false => None,
     };
     let data = temporary.as_ref().map_or(args.data.clone(), |dir| dir.path().join("data"));
+    let (wanted, directory) = (args.security.options(), args.security.directory(&data));
+    let has_files = wanted.protocol() != SecurityProtocol::Plaintext || args.security.security_dir.is_some();
+    let security = has_files.then(|| wanted.generate(&directory)).transpose();
+    let security = security.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidInput => Usage(format!("--user: {error}")).into(),
+        _ => anyhow::Error::from(error).context(format!("generate the files in {}", directory.display())),
+    })?;
     let mut overrides = vec![
-        format!("listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://127.0.0.1:0", args.port),
+        format!("listeners={}://127.0.0.1:{},CONTROLLER://127.0.0.1:0", wanted.protocol().name(), args.port),
         // A placeholder: the only controller finds itself without this address.
         "controller.quorum.bootstrap.servers=127.0.0.1:9093".to_owned(),
         format!("log.dirs={}", data.display()),
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
     ];
+    overrides.extend(security.iter().flat_map(GeneratedSecurity::node_overrides));
     overrides.extend(args.options.overrides.iter().cloned());
     if let Some(file) = &args.ready_file {
         // A file from an earlier run would signal readiness too soon.
@@ -61,8 +113,13 @@ pub fn run(args: &Args) -> Result<()> {
     }
     let closed = args.until_stdin_closes.then(stdin_closed);
     let outcome = server::start(None, &overrides, |node| {
+        let clients = node.addresses.iter().filter(|(listener, _)| listener != "CONTROLLER");
+        let bootstrap = clients.map(|(_, address)| address.to_string()).collect::<Vec<_>>().join(",");
+        if let Some(security) = &security {
+            prepare_clients(security, &directory, &bootstrap)?;
+        }
         if let Some(file) = &args.ready_file {
-            write_ready_file(node, file).with_context(|| format!("write {}", file.display()))?;
+            write_ready_file(&bootstrap, file).with_context(|| format!("write {}", file.display()))?;
         }
         Ok(async {
             match closed {
@@ -78,6 +135,36 @@ pub fn run(args: &Args) -> Result<()> {
     outcome
 }
 
+/// Sets the SCRAM credentials of all users, which may have changed since the data was formatted. Then writes a
+/// properties file for each user, and `client.properties` for the administrator.
+fn prepare_clients(security: &GeneratedSecurity, directory: &Path, bootstrap: &str) -> Result<()> {
+    if let Some(password) = security.users().get(ADMIN) {
+        let mut config = ClientConfig::new(bootstrap);
+        for (name, value) in security.client_configs(ADMIN).into_iter().flatten() {
+            if !name.starts_with("sasl.") {
+                config.set(&name, value)?;
+            }
+        }
+        config.set("sasl.mechanism", "PLAIN")?.set("sasl.username", ADMIN)?;
+        let admin = Admin::new(config.set("sasl.password", password.expose())?)?;
+        for (user, password) in security.users() {
+            for mechanism in ScramMechanism::ALL {
+                admin
+                    .set_scram_credential(user, mechanism, password.expose(), ScramMechanism::ITERATIONS_MIN)
+                    .with_context(|| format!("create the user {user}"))?;
+            }
+        }
+    }
+    let of_users = security.users().keys().map(|user| (user.as_str(), format!("client-{user}.properties")));
+    for (user, name) in of_users.chain([(ADMIN, "client.properties".to_owned())]) {
+        let (path, configs) = (directory.join(name), security.client_configs(user).unwrap_or_default());
+        development::write_client_file(&path, bootstrap, &configs)
+            .with_context(|| format!("write {}", path.display()))?;
+    }
+    info!("client configs are in {}", directory.join("client.properties").display());
+    Ok(())
+}
+
 /// Returns a channel that completes when stdin is closed. Input is discarded.
 fn stdin_closed() -> oneshot::Receiver<()> {
     let (open, closed) = oneshot::channel();
@@ -90,13 +177,11 @@ fn stdin_closed() -> oneshot::Receiver<()> {
 }
 
 /// Writes the file atomically, so that a reader never sees a part of it.
-fn write_ready_file(node: &RunningNode, file: &Path) -> Result<()> {
-    let clients = node.addresses.iter().filter(|(listener, _)| listener != "CONTROLLER");
-    let addresses: Vec<_> = clients.map(|(_, address)| address.to_string()).collect();
+fn write_ready_file(bootstrap: &str, file: &Path) -> Result<()> {
     // The temporary name derives from the file's, because other nodes may use the same directory.
     let mut unfinished = file.as_os_str().to_owned();
     unfinished.push(".unfinished");
-    fs::write(&unfinished, addresses.join(",") + "\n")?;
+    fs::write(&unfinished, format!("{bootstrap}\n"))?;
     fs::rename(&unfinished, file)?;
     Ok(())
 }

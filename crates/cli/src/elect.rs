@@ -38,7 +38,8 @@ enum Kind {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions = selection::partitions(&*admin.metadata().await?, &args.topics)?;
+        let partitions =
+            selection::partitions(&*selection::metadata_for(&admin, &args.topics).await?, &args.topics)?;
         if partitions.is_empty() {
             return usage("the cluster has no partitions");
         }

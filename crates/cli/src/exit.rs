@@ -1,4 +1,4 @@
-//! Exit codes: 0 success, 1 failure, 2 usage error, 3 no broker reachable.
+//! Exit codes: 0 success, 1 failure, 2 usage error, 3 no broker reachable, 4 authentication failed.
 //!
 //! This is the only place that maps errors to exit codes. A command selects the code by the type of its error.
 
@@ -118,6 +118,7 @@ fn code_of_admin(error: &AdminError) -> u8 {
 
 fn code_of(error: &Error) -> u8 {
     match error {
+        _ if error.is_authentication() => 4,
         Error::Config(_) | Error::Invalid(_) | Error::RecordTooLarge { .. } => 2,
         // A broker that kept returning errors was reachable.
         Error::TimedOut { last: Some(last), .. } => code_of(last),

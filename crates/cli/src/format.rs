@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use ottla_auth::ScramMechanism;
 use ottla_commit_log::RealDisk;
 use ottla_model::Millis;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::storage::{self, FormatOptions, Quorum, scram};
 
+use crate::password::PasswordSource;
 use crate::utc::Timestamp;
 
 #[derive(clap::Args)]
+#[command(mut_group("PasswordSource", |group| group.requires("add_user")))]
 pub struct FormatArgs {
     /// The node's server.properties [default: the built-in single-node config]
     #[arg(short, long, value_name = "FILE")]
@@ -36,6 +39,11 @@ pub struct FormatArgs {
     /// Create a SCRAM user: SCRAM-SHA-256=[name=alice,password=secret]; may be repeated
     #[arg(short = 'S', long = "add-scram", value_name = "CREDENTIAL")]
     scram: Vec<String>,
+    /// Create a user for both SCRAM mechanisms, with a password from stdin or a --password option
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    add_user: Option<String>,
+    #[command(flatten)]
+    password: PasswordSource,
     /// Skip directories that are already formatted
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
@@ -63,14 +71,20 @@ pub fn format(args: FormatArgs) -> Result<()> {
             feature.split_once('=').and_then(|(name, level)| Some((name.to_string(), level.parse().ok()?)));
         parsed.with_context(|| format!("--feature {feature}: expected name=level"))
     });
-    let credentials =
-        args.scram.iter().map(|text| scram::parse(text, || storage::random_id().to_string().into_bytes()));
+    let salt = || storage::random_id().to_string().into_bytes();
+    let mut credentials =
+        args.scram.iter().map(|text| scram::parse(text, salt)).collect::<Result<Vec<_>, _>>()?;
+    if let Some(user) = &args.add_user {
+        let (password, iterations) = (args.password.read(user)?, ScramMechanism::ITERATIONS_MIN);
+        let record = |mechanism| scram::record(mechanism, user, password.expose(), salt(), iterations);
+        credentials.extend(ScramMechanism::ALL.map(record));
+    }
     let options = FormatOptions {
         cluster_id: args.cluster_id,
         quorum,
         release_version: args.release_version,
         features: features.collect::<Result<_>>()?,
-        scram: credentials.collect::<Result<_, _>>()?,
+        scram: credentials,
         ignore_formatted: args.ignore_formatted,
     };
     let now = Millis(Timestamp::now().0);

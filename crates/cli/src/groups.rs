@@ -98,7 +98,7 @@ async fn delete_offsets(
     consent: &Consent,
     format: Format,
 ) -> Result<()> {
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, topics).await?;
     let partitions = selection::partitions(&metadata, topics)?;
     consent.confirm(&format!("delete the offsets of {group} for {} partitions", partitions.len()))?;
     let mut outcomes = Outcomes::new();

@@ -6,6 +6,7 @@
 #[macro_use]
 mod print;
 
+mod acls;
 mod cluster;
 mod configs;
 mod consume;
@@ -20,19 +21,23 @@ mod offsets;
 mod perf;
 mod produce;
 mod quorum;
+mod quotas;
 mod reassign;
 mod records;
 mod scripts;
 mod server;
 mod shell;
+mod tokens;
 mod topics;
 mod transactions;
+mod users;
 
 mod confirm;
 mod connect;
 mod exit;
 mod interrupt;
 mod outcomes;
+mod password;
 mod progress;
 mod select;
 mod table;
@@ -101,6 +106,14 @@ enum Command {
     Features(features::Args),
     /// Print the cluster id, and list or unregister brokers
     Cluster(cluster::Args),
+    /// List, add and remove ACLs, and check what a principal may do
+    Acls(acls::Args),
+    /// List and delete SCRAM users, and set their passwords
+    Users(users::Args),
+    /// List, set and delete the quotas of users, client ids and IP addresses
+    Quotas(quotas::Args),
+    /// Create, list, renew and expire delegation tokens
+    Tokens(tokens::Args),
     /// Measure produce, consume and end-to-end throughput and latency
     Perf(perf::Args),
     /// Print a shell completion script
@@ -138,6 +151,10 @@ fn main() -> ExitCode {
         Command::Quorum(args) => quorum::run(args),
         Command::Features(args) => features::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Acls(args) => acls::run(args),
+        Command::Users(args) => users::run(args),
+        Command::Quotas(args) => quotas::run(args),
+        Command::Tokens(args) => tokens::run(args),
         Command::Perf(args) => perf::run(args),
         Command::Completion(args) => shell::completion(&args, Arguments::command()),
         Command::Man(args) => shell::man(&args, Arguments::command()),

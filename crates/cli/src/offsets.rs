@@ -55,7 +55,8 @@ impl FromStr for At {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions = selection::partitions(&*admin.metadata().await?, &args.topics)?;
+        let partitions =
+            selection::partitions(&*selection::metadata_for(&admin, &args.topics).await?, &args.topics)?;
         let mut table;
         if let Some(At(spec)) = args.at {
             table = Table::new(&["topic", "partition", "offset", "timestamp", "time"]);

@@ -49,7 +49,7 @@ async fn partitions(admin: &Admin, topic: &str, create: Option<i32>) -> Result<V
     let client = admin.client();
     let known =
         |metadata: &Metadata| Some(metadata.topic(topic)?.partitions.len()).filter(|count| *count > 0);
-    let mut count = known(&*admin.metadata().await?);
+    let mut count = known(&*ottla_admin::selection::metadata_for(admin, &[topic]).await?);
     if let (None, Some(partitions)) = (count, create) {
         let topic = NewTopic { name: topic.to_owned(), partitions: Some(partitions), ..NewTopic::default() };
         admin.create_topic(&topic).await?;

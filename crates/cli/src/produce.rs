@@ -118,7 +118,9 @@ pub fn run(args: Args) -> Result<()> {
         for (name, value) in chosen.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
             config.set(name, value)?;
         }
-        let metadata = args.connection.admin_with(&config).await?.metadata().await?;
+        let admin = args.connection.admin_with(&config).await?;
+        let metadata = selection::metadata_for(&admin, &[&args.topic]).await?;
+        drop(admin);
         let target =
             Selection { topic: args.topic.clone(), partitions: args.partition.map(|index| vec![index]) };
         match selection::partitions(&metadata, &[target]) {

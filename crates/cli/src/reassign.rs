@@ -110,7 +110,7 @@ fn rate(text: &str) -> Result<Rate, String> {
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
         Action::Generate { topics, brokers, replication } => {
-            let metadata = admin.metadata().await?;
+            let metadata = selection::metadata_for(&admin, &topics).await?;
             let ongoing = admin.list_partition_reassignments(None).await?;
             let current = reassign::current(&metadata, &selection::partitions(&metadata, &topics)?)?;
             let brokers = brokers.map_or_else(|| Vec::from_iter(selection::brokers(&metadata)), |ids| ids.0);

@@ -47,7 +47,7 @@ impl FromStr for Before {
 
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, Action::Delete { topics, before: Before(before), consent }, format| {
-        let partitions = selection::partitions(&*admin.metadata().await?, &topics)?;
+        let partitions = selection::partitions(&*selection::metadata_for(&admin, &topics).await?, &topics)?;
         let which =
             before.map_or("all records".to_owned(), |before| format!("the records before offset {before}"));
         consent.confirm(&format!("delete {which} of {} partitions", partitions.len()))?;

@@ -3,9 +3,11 @@
 //! The name by which the binary is invoked (a link `kafka-topics` or `kafka-topics.sh`) or its first argument (`ottla
 //! kafka-topics …`) selects the script. Each script has one file, and prints what Apache Kafka's tool prints.
 
+mod acls;
 mod configs;
 mod console;
 mod consumer_groups;
+mod delegation_tokens;
 mod get_offsets;
 mod java;
 mod metadata_quorum;
@@ -50,6 +52,8 @@ const SCRIPTS: &[Script] = &[
         ..Script::new("kafka-get-offsets", OFFSETS, get_offsets::OPTIONS, get_offsets::run)
     },
     Script::new("kafka-configs", CONFIGS, configs::OPTIONS, configs::run),
+    Script::new("kafka-acls", ACLS, acls::OPTIONS, acls::run),
+    Script::new("kafka-delegation-tokens", TOKENS, delegation_tokens::OPTIONS, delegation_tokens::run),
     Script::new(
         "kafka-reassign-partitions",
         REASSIGN,
@@ -79,6 +83,8 @@ const PRODUCER: &str = "This tool helps to read data from standard input and pub
 const CONSUMER: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
 const CONFIGS: &str = "This tool helps to manipulate and describe entity config for a topic, client, user, broker, \
                        ip, client-metrics or group";
+const ACLS: &str = "This tool helps to manage acls on kafka.";
+const TOKENS: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const REASSIGN: &str = "This tool helps to move topic partitions between replicas.";
 const OFFSETS: &str = "An interactive shell for getting topic-partition offsets.";
 

@@ -1,4 +1,4 @@
-//! Parsers for arguments that several commands take: `orders:0,3-5`, `0,3-5` and `NAME=VALUE`.
+//! Parsers for arguments that several commands take: `orders:0,3-5`, `0,3-5`, `NAME=VALUE` and `User:alice`.
 
 use ottla_admin::selection::Selection;
 
@@ -38,6 +38,14 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().into(), value.into())),
         _ => Err("expected NAME=VALUE".into()),
+    }
+}
+
+/// Parses `TYPE:NAME`, or the name of a user.
+pub fn principal(text: &str) -> Result<String, String> {
+    match text.split_once(':').unwrap_or(("User", text)) {
+        ("", _) | (_, "") => Err("expected a principal such as User:alice, or a user name".into()),
+        (kind, name) => Ok(format!("{kind}:{name}")),
     }
 }
 

@@ -166,7 +166,7 @@ pub fn run(args: Args) -> Result<()> {
 }
 
 async fn list(admin: &Admin, patterns: &[Glob], exclude_internal: bool, format: Format) -> Result<()> {
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, patterns).await?;
     let mut table = Table::new(&[
         "topic",
         "partitions",
@@ -194,7 +194,7 @@ async fn list(admin: &Admin, patterns: &[Glob], exclude_internal: bool, format: 
 const PARTITION: &[&str] = &["partition", "leader", "leader_epoch", "replicas", "isr", "offline"];
 
 async fn describe(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Format) -> Result<()> {
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, patterns).await?;
     let conditions = filter.conditions();
     let mut described = Vec::new();
     for mut topic in topics::describe(admin, &selection::topics(&metadata, patterns)?, Detail::Basic).await? {
@@ -282,7 +282,7 @@ async fn delete(
     consent: &Consent,
     format: Format,
 ) -> Result<()> {
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, patterns).await?;
     let there = |pattern: &&Glob| metadata.topics.keys().any(|name| pattern.matches(name));
     let patterns: Vec<Glob> =
         patterns.iter().filter(|pattern| !if_exists || there(pattern)).cloned().collect();

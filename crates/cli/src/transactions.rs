@@ -168,7 +168,7 @@ async fn find_hanging(
 /// Returns the hanging transactions of the selected partitions. A partition without a leader is reported as a failure,
 /// and does not hide the others.
 async fn search(admin: &Admin, topics: &[Selection], broker: Option<i32>) -> Result<(Vec<Open>, Failures)> {
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, topics).await?;
     selection::require_brokers(&metadata, broker)?;
     let leader = |of: &TopicPartition| metadata.partition(&of.topic, of.partition)?.leader;
     let mut partitions = selection::partitions(&metadata, topics)?;

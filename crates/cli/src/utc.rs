@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use jiff::SignedDuration;
 use jiff::civil::{self, DateTime};
@@ -42,6 +43,12 @@ impl FromStr for Timestamp {
             format!("{text:?} is not a time; expected milliseconds since 1970, 2026-11-22T18:16:52Z, 2026-11-22 or -30m")
         })
     }
+}
+
+/// Parses a positive length of time: `90s`, `30m`, `12h` or `7d`.
+pub fn period(text: &str) -> Result<Duration, String> {
+    let period = parse_ago(text).map(|period| period.unsigned_abs()).filter(|period| !period.is_zero());
+    period.ok_or_else(|| "expected a period such as 90s, 30m, 12h or 7d".into())
 }
 
 fn parse_ago(text: &str) -> Option<SignedDuration> {

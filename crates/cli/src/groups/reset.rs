@@ -58,7 +58,7 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         _ => ResetTo::Latest,
     };
     reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
-    let metadata = admin.metadata().await?;
+    let metadata = selection::metadata_for(admin, &args.topics).await?;
     let partitions = if args.topics.is_empty() {
         let committed = admin.committed_offsets(&args.group).await?.into_keys();
         committed.filter(|of| metadata.partition(&of.topic, of.partition).is_some()).collect()

@@ -1,7 +1,8 @@
-//! `kafka-configs`: describes and alters the configs of topics, brokers and groups, and client quotas.
+//! `kafka-configs`: describes and alters the configs of topics, brokers and groups, client quotas and SCRAM users.
 
 mod quotas;
 mod resources;
+mod scram;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -162,7 +163,7 @@ pub fn run(options: &Options) -> Outcome {
     options.exclude("describe", &["add-config", "delete-config"])?;
     act(options).map_err(|failure| {
         let with_args = |what: String| {
-            let line = options.line();
+            let line = line_without_secrets(options);
             Exit::Failed(format!("Error while executing config command with args '{line}'\n{what}"))
         };
         match failure {
@@ -175,6 +176,14 @@ pub fn run(options: &Options) -> Outcome {
     })
 }
 
+/// Returns the command line for an error message, without the value of `--add-config` if that may contain a secret.
+fn line_without_secrets(options: &Options) -> String {
+    let may_be_secret =
+        |configs: &&str| ["password", "secret", "jaas", ".key"].iter().any(|word| configs.contains(word));
+    let secrets = options.values("add-config").filter(may_be_secret);
+    secrets.fold(options.line().to_owned(), |line, configs| line.replace(configs, "[hidden]"))
+}
+
 fn act(options: &Options) -> Done {
     let entities = Entities::of(options)?;
     check(options, &entities)?;
@@ -185,6 +194,10 @@ fn act(options: &Options) -> Done {
     let admin = session::open(options).map_err(Exit::message)?;
     if options.has("describe") {
         return match entities.first().0 {
+            "users" if entities.types.len() == 1 && !entities.names.iter().any(String::is_empty) => {
+                quotas::describe(&admin, &entities)?;
+                scram::describe(&admin, &entities.names)
+            }
             "users" | "clients" | "ips" => quotas::describe(&admin, &entities),
             _ => resources::describe(&admin, &entities, options.has("all")),
         };
@@ -195,6 +208,22 @@ fn act(options: &Options) -> Done {
     };
     let changes = changes(options)?;
     match kind {
+        "users" if entities.types.len() == 1 && changes.names().any(scram::is_credential) => {
+            quotas::check(&entities, &changes)?;
+            if name.is_empty() {
+                return invalid(
+                    "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using \
+                     --bootstrap-server.",
+                );
+            }
+            if !changes.names().all(scram::is_credential) {
+                return invalid(
+                    "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using \
+                     --bootstrap-server.",
+                );
+            }
+            scram::alter(&admin, name, &changes)?;
+        }
         "users" | "clients" | "ips" => quotas::alter(&admin, &entities, &changes)?,
         _ => resources::alter(&admin, kind, name, &changes)?,
     }

@@ -17,6 +17,7 @@ pub fn exception(error: &Error) -> String {
     let class = match error {
         Error::Broker { code, .. } => class(*code),
         Error::TimedOut { .. } | Error::Disconnected { .. } => "TimeoutException".into(),
+        Error::Authentication { .. } => "AuthenticationException".into(),
         Error::Unsupported { .. } => "UnsupportedVersionException".into(),
         _ => return format!("org.apache.kafka.common.KafkaException: {}", message(error)),
     };
@@ -36,7 +37,9 @@ pub fn class(code: ErrorCode) -> String {
     let name = match code {
         ErrorCode::RequestTimedOut => "Timeout".to_owned(),
         ErrorCode::MessageTooLarge => "RecordTooLarge".to_owned(),
-        other => format!("{other:?}"),
+        ErrorCode::DelegationTokenAuthDisabled => "DelegationTokenDisabled".to_owned(),
+        ErrorCode::DelegationTokenRequestNotAllowed => "UnsupportedByAuthentication".to_owned(),
+        other => format!("{other:?}").replace("AuthorizationFailed", "Authorization"),
     };
     if name.ends_with("Exception") { name } else { format!("{name}Exception") }
 }
@@ -56,9 +59,31 @@ fn text(code: ErrorCode) -> String {
         }
         ErrorCode::NoReassignmentInProgress => "No partition reassignment is in progress.",
         ErrorCode::LogDirNotFound => "The user-specified log directory is not found in the broker config.",
+        ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+        ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+        ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
+        ErrorCode::TransactionalIdAuthorizationFailed => "Transactional Id authorization failed.",
+        ErrorCode::DelegationTokenAuthorizationFailed => "Delegation Token authorization failed.",
+        ErrorCode::DelegationTokenAuthDisabled => "Delegation Token feature is not enabled.",
+        ErrorCode::DelegationTokenNotFound => "Delegation Token is not found on server.",
+        ErrorCode::DelegationTokenOwnerMismatch => "Specified Principal is not valid Owner/Renewer.",
+        ErrorCode::DelegationTokenExpired => "Delegation Token is expired.",
+        ErrorCode::DelegationTokenRequestNotAllowed => {
+            "Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token \
+             authenticated channels."
+        }
+        ErrorCode::InvalidPrincipalType => "Supplied principalType is not supported.",
         other => other.name(),
     };
     text.to_owned()
+}
+
+/// Returns a principal without surrounding whitespace, or the message with which the Java tools reject it.
+pub fn principal(text: &str) -> Result<&str, String> {
+    match text.trim() {
+        text if text.contains(':') => Ok(text),
+        text => Err(format!("expected a string in format principalType:principalName but got {text}")),
+    }
 }
 
 /// A number as `Double.toString` prints it.

@@ -42,7 +42,7 @@ pub fn properties_of(path: &str) -> Outcome<Vec<(String, String)>> {
 }
 
 /// Builds a client config from the common configs and `own`. Other configs, such as another client's or a broker's, are
-/// ignored without a warning, as in the Java tools. An unsupported security protocol is rejected.
+/// ignored without a warning, as in the Java tools.
 pub fn config(
     bootstrap: Option<&str>,
     pairs: Vec<(String, String)>,

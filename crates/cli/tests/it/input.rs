@@ -184,8 +184,9 @@ fn client_config_without_effect_stops_nothing_but_one_that_protects_does() {
             assert!(shell.prints(&format!("{words} @client/{file}.properties")).contains("orders"));
         }
         for file in ["@client/byte-order-mark.properties", "utf16.properties"] {
+            // The file asks for SASL, whose default mechanism is not configured.
             let error = shell.fails(&format!("{words} {file}"));
-            assert!(error.contains("security.protocol=SASL_SSL: must be PLAINTEXT"), "{error}");
+            assert!(error.contains("GSSAPI"), "{error}");
         }
     }
 }

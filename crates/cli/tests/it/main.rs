@@ -9,6 +9,7 @@ mod format;
 mod input;
 mod node;
 mod released;
+mod security;
 mod server;
 mod transactions;
 

@@ -7,7 +7,7 @@ use ottla_client::admin::{QuotaEntity, QuotaMatch};
 use ottla_client::blocking::block_on;
 
 use super::super::java;
-use super::{Changes, Done, Entities, invalid};
+use super::{Changes, Done, Entities, invalid, scram};
 
 /// Quotas of users and clients.
 const OF_CLIENTS: &[&str] =
@@ -78,19 +78,17 @@ pub fn alter(admin: &Admin, entities: &Entities, changes: &Changes) -> Done {
     Ok(block_on(admin.alter_client_quotas(&entity, &ops))?)
 }
 
-/// Fails unless every changed config is a quota for this entity type.
-fn check(entities: &Entities, changes: &Changes) -> Done {
+/// Fails unless every changed config is a quota for this entity type, or a credential of a user.
+pub fn check(entities: &Entities, changes: &Changes) -> Done {
     let kind = entities.first().0;
     let known = if kind == "ips" { OF_ADDRESSES } else { OF_CLIENTS };
+    let is_user = kind == "users" && entities.types.len() == 1;
     let unknown = |names: Vec<&str>| -> Vec<String> {
-        names.into_iter().filter(|name| !known.contains(name)).map(str::to_owned).collect()
+        let is_known = |name: &&str| known.contains(name) || is_user && scram::is_credential(name);
+        names.into_iter().filter(|name| !is_known(name)).map(str::to_owned).collect()
     };
     let add = unknown(changes.set.iter().map(|(name, _)| name.as_str()).collect());
     let delete = unknown(changes.delete.iter().map(String::as_str).collect());
-    let is_scram = |names: &[String]| names.iter().any(|name| name.starts_with("SCRAM-SHA-"));
-    if kind == "users" && entities.types.len() == 1 && (is_scram(&add) || is_scram(&delete)) {
-        return invalid("SCRAM credentials are not supported; only quotas can be changed");
-    }
     let (whose, what) = match (kind, entities.types.len()) {
         ("ips", _) if !add.is_empty() || !delete.is_empty() => {
             let names = [add, delete].concat().join(",");

@@ -1,0 +1,229 @@
+//! The ACLs that producers and consumers need, and the decision that a cluster's ACLs yield for a request.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use ottla_auth::acl::{AclIndex, Decision, Policy, Requester, WILDCARD};
+use ottla_client::Admin;
+use ottla_client::admin::{
+    AclBinding, AclFilter, ConfigEntry, ConfigResourceType, Operation, PatternType, Resource, ResourceType,
+};
+use ottla_model::ErrorCode;
+
+use crate::Result;
+
+const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// A kind of client, which stands for the operations that it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// Writes to topics, which it may create, with or without a transactional id.
+    Producer,
+    /// Reads topics as a member of a group.
+    Consumer,
+}
+
+impl Role {
+    /// Returns the operations that the role needs on a resource of this type, as `kafka-acls` grants them.
+    pub fn operations(self, resource_type: ResourceType) -> &'static [Operation] {
+        use Operation::*;
+        match (self, resource_type) {
+            (Self::Producer, ResourceType::Topic) => &[Write, Describe, Create],
+            (Self::Producer, ResourceType::TransactionalId) => &[Write, Describe],
+            (Self::Consumer, ResourceType::Topic) => &[Read, Describe],
+            (Self::Consumer, ResourceType::Group) => &[Read],
+            _ => &[],
+        }
+    }
+}
+
+/// Returns the filter that matches only this ACL.
+pub fn filter_of(acl: &AclBinding) -> AclFilter {
+    AclFilter {
+        resource_type: acl.resource_type,
+        resource_name: Some(acl.resource_name.clone()),
+        pattern_type: acl.pattern_type,
+        principal: Some(acl.principal.clone()),
+        host: Some(acl.host.clone()),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    }
+}
+
+/// A request whose authorization [`check`] predicts, with what the caller knows of the nodes' configs.
+#[derive(Clone, Debug)]
+pub struct Question {
+    /// The client's principal, such as `User:alice`.
+    pub principal: String,
+    /// The client's address. Without one, only the ACLs for all hosts apply.
+    pub host: Option<IpAddr>,
+    /// The requested operation.
+    pub operation: Operation,
+    /// The type of the resource.
+    pub resource_type: ResourceType,
+    /// The name of the resource.
+    pub resource_name: String,
+    /// The value of `super.users`, which brokers do not disclose.
+    pub super_users: Option<Vec<String>>,
+    /// The value of `allow.everyone.if.no.acl.found`, which brokers do not disclose.
+    pub allows_everyone: Option<bool>,
+}
+
+/// The result of [`check`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    /// Whether the request is allowed. `None` if a config that cannot be read decides.
+    pub is_allowed: Option<bool>,
+    /// The reason, as a clause.
+    pub reason: String,
+    /// The ACL that decides, if one does.
+    pub acl: Option<AclBinding>,
+    /// What could not be determined and may change the result, as one clause each.
+    pub caveats: Vec<String>,
+}
+
+/// Evaluates the cluster's ACLs for a request, with the code that Ottla's brokers use.
+///
+/// The authorizer's configs are those of one node. The nodes of a cluster normally agree on them.
+pub async fn check(admin: &Admin, question: &Question) -> Result<Verdict> {
+    let filter = AclFilter {
+        resource_type: question.resource_type,
+        resource_name: Some(question.resource_name.as_str().into()),
+        pattern_type: PatternType::Match,
+        ..AclFilter::default()
+    };
+    let acls = match admin.describe_acls(&filter).await {
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+            let reason = "the cluster has no authorizer".to_owned();
+            return Ok(Verdict { is_allowed: Some(true), reason, acl: None, caveats: Vec::new() });
+        }
+        acls => acls?,
+    };
+    let node = admin.metadata().await?.brokers.keys().next().map(ToString::to_string).unwrap_or_default();
+    let configs =
+        match admin.describe_configs(&Resource { kind: ConfigResourceType::Broker, name: node }).await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
+            configs => Some(configs?),
+        };
+    decide(question, &acls, configs.as_deref())
+}
+
+/// Decides a question, given the ACLs of its resource and, if they could be read, the configs of a node.
+fn decide(question: &Question, acls: &[AclBinding], configs: Option<&[ConfigEntry]>) -> Result<Verdict> {
+    // A node lists the authorizer's configs if they are set, but hides their values.
+    let config = |name: &str| configs?.iter().find(|config| config.name == name);
+    let is_unset = |name: &str| configs.is_some() && config(name).is_none();
+    let allows_everyone = question.allows_everyone.or(is_unset(ALLOW_EVERYONE).then_some(false));
+    let mut index = AclIndex::new(&Policy {
+        super_users: question.super_users.clone().unwrap_or_default(),
+        allow_everyone_if_no_acl_found: allows_everyone.unwrap_or(false),
+    });
+    index.extend(acls.iter().cloned());
+
+    let principal = &question.principal;
+    let requester = Requester::parse(principal, question.host.unwrap_or(Ipv6Addr::UNSPECIFIED.into()))
+        .ok_or_else(|| ottla_client::Error::invalid(format!("{principal} is not a principal")))?;
+    let decision =
+        index.decide(&requester, question.operation, question.resource_type, &question.resource_name);
+    let mut verdict = Verdict {
+        is_allowed: Some(decision.is_allowed()),
+        reason: decision.to_string(),
+        acl: if let Decision::Acl(acl) = decision { Some(acl.clone()) } else { None },
+        caveats: Vec::new(),
+    };
+    if decision == Decision::NoAclDenied && allows_everyone.is_none() {
+        verdict.is_allowed = None;
+        verdict.reason = format!("the resource has no ACL, and the value of {ALLOW_EVERYONE} cannot be read");
+    }
+    if !decision.is_allowed() && question.super_users.is_none() && !is_unset(SUPER_USERS) {
+        verdict
+            .caveats
+            .push(format!("{principal} is allowed if it is in {SUPER_USERS}, which cannot be read"));
+    }
+    let names_host = |acl: &AclBinding| {
+        &*acl.host != WILDCARD && [principal.as_str(), "User:*"].contains(&&*acl.principal)
+    };
+    if question.host.is_none() && decision != Decision::SuperUser && acls.iter().any(names_host) {
+        verdict
+            .caveats
+            .push("the resource has ACLs for single hosts or ranges, which were not applied".into());
+    }
+    let class = config("authorizer.class.name").and_then(|config| config.value.as_deref());
+    if let Some(class) = class.filter(|class| *class != STANDARD_AUTHORIZER) {
+        verdict.caveats.push(format!("the cluster's authorizer is {class}, which may decide differently"));
+    }
+    Ok(verdict)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::admin::PermissionType;
+
+    use super::*;
+
+    fn question() -> Question {
+        Question {
+            principal: "User:alice".into(),
+            host: None,
+            operation: Operation::Read,
+            resource_type: ResourceType::Topic,
+            resource_name: "t".into(),
+            super_users: None,
+            allows_everyone: None,
+        }
+    }
+
+    fn hidden(name: &str) -> ConfigEntry {
+        let (source, synonyms) = ("STATIC_BROKER_CONFIG", Vec::new());
+        ConfigEntry { name: name.into(), value: None, source, read_only: true, sensitive: true, synonyms }
+    }
+
+    /// Returns the result and the number of caveats.
+    fn summary(
+        question: &Question,
+        acls: &[AclBinding],
+        configs: Option<&[ConfigEntry]>,
+    ) -> (Option<bool>, usize) {
+        let verdict = decide(question, acls, configs).unwrap();
+        (verdict.is_allowed, verdict.caveats.len())
+    }
+
+    #[test]
+    fn resource_without_acls_is_decided_only_as_far_as_the_configs_are_known() {
+        let both = [hidden(SUPER_USERS), hidden(ALLOW_EVERYONE)];
+        assert_eq!(summary(&question(), &[], Some(&[])), (Some(false), 0));
+        assert_eq!(summary(&question(), &[], Some(&both[..1])), (Some(false), 1));
+        assert_eq!(summary(&question(), &[], Some(&both)), (None, 1));
+        assert_eq!(summary(&question(), &[], None), (None, 1));
+        let open = Question { allows_everyone: Some(true), ..question() };
+        assert_eq!(summary(&open, &[], Some(&both)), (Some(true), 0));
+        let privileged = Question { super_users: Some(vec!["User:alice".into()]), ..question() };
+        assert_eq!(summary(&privileged, &[], None), (Some(true), 0));
+    }
+
+    #[test]
+    fn acl_for_a_host_applies_only_if_the_host_is_given() {
+        let acl = |host: &str, permission_type| AclBinding {
+            resource_type: ResourceType::Topic,
+            resource_name: "t".into(),
+            pattern_type: PatternType::Literal,
+            principal: "User:*".into(),
+            host: host.into(),
+            operation: Operation::All,
+            permission_type,
+        };
+        let acls = [acl("*", PermissionType::Allow), acl("10.0.0.0/8", PermissionType::Deny)];
+        assert_eq!(summary(&question(), &acls, Some(&[])), (Some(true), 1));
+        let inside = Question { host: Some([10, 1, 2, 3].into()), ..question() };
+        assert_eq!(summary(&inside, &acls, Some(&[])), (Some(false), 0));
+        assert_eq!(decide(&inside, &acls, None).unwrap().acl.as_ref(), Some(&acls[1]));
+    }
+
+    #[test]
+    fn other_authorizer_is_a_caveat() {
+        let class =
+            ConfigEntry { value: Some("com.example.Roles".into()), ..hidden("authorizer.class.name") };
+        assert!(decide(&question(), &[], Some(&[class])).unwrap().caveats[0].contains("com.example.Roles"));
+    }
+}
