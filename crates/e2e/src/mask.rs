@@ -35,6 +35,11 @@ pub fn normalised(text: &str, words: &[(String, String)]) -> String {
             (r"-9223370\d+\b", "{ms}", Any),
             (r"@[0-9a-f]{6,8}\b", "@{hash}", Any),
             (r"\b20\d\d-\d\d-\d\d[T ]\d\d:\d\d:\d\d([.,:]\d+)?Z?", "{time}", Any),
+            (r"\b20\d\d-\d\d-\d\dT\d\d:\d\d\b", "{minute}", Equal),
+            // kafka-acls indents the first entry of a set more than the others, and the order of the set varies.
+            (r"(?m)^ \t\(principal=", "\t(principal=", Equal),
+            // Apache Kafka lists a user's credentials in the order of Java's identity hashes.
+            (r"(SCRAM-SHA-512=iterations=\d+), (SCRAM-SHA-256=iterations=\d+)", "$2, $1", Equal),
             (r"\bcrc: \d+", "crc: {n}", Any),
             (r"\bEpoch: \d+", "Epoch: {n}", Any),
             (r"\bepoch=\d+", "epoch={n}", Any),

@@ -15,7 +15,10 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cluster::Cluster;
 use crate::node::{Implementation, Node};
+use crate::security::ADMIN;
+use crate::security::pki::StoreType;
 use crate::tools::{self, Jars, Outcome};
+use crate::wire::Access;
 use crate::{artifacts, mask, recording, scripts, wire};
 use step::Step;
 use transaction::Kind;
@@ -26,7 +29,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a step with `until` or `gone` is repeated.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The options with which tools change metadata.
-const CHANGES: [&str; 5] = ["--create", "--alter", "--delete", "--execute", "--cancel"];
+const CHANGES: &[&str] =
+    &["--create", "--alter", "--delete", "--execute", "--cancel", "--add", "--remove", "--renew", "--expire"];
 
 /// The tools that a scenario is run with.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,6 +52,9 @@ pub struct Side<'a> {
     masks: Vec<(String, String)>,
     cluster: Option<&'a mut Cluster>,
     implementation: Implementation,
+    access: Access,
+    /// The `--command-config` of steps that name none.
+    client_file: Option<PathBuf>,
 }
 
 impl<'a> From<&'a Node> for Side<'a> {
@@ -68,6 +75,8 @@ impl<'a> From<&'a Node> for Side<'a> {
             masks: node.masks(),
             cluster: None,
             implementation,
+            access: node.access().clone(),
+            client_file: None,
         }
     }
 }
@@ -98,11 +107,21 @@ impl<'a> From<&'a mut Cluster> for Side<'a> {
             masks,
             cluster: Some(cluster),
             implementation,
+            access: Access::default(),
+            client_file: None,
         }
     }
 }
 
-impl Side<'_> {
+impl<'a> Side<'a> {
+    /// Returns the side of a node with TLS, on which the steps log in as the super user.
+    pub fn secured(node: &'a Node) -> Result<Side<'a>> {
+        let identity = node.installation()?.identity.as_ref().context("the node has no certificate")?;
+        let mut side = Side { client_file: Some(node.client_file(ADMIN)?), ..Side::from(node) };
+        side.words.push(("{keystore}".into(), identity.store(StoreType::Pem)?.display().to_string()));
+        Ok(side)
+    }
+
     fn fill(&self, word: &str) -> String {
         self.words.iter().fold(word.to_owned(), |word, (name, text)| word.replace(name, text))
     }
@@ -140,9 +159,12 @@ impl Scenario {
 
     /// Returns the recorded output. The full tier records it first, on a fresh node from `start`.
     pub fn recorded(&self, start: impl FnOnce(Implementation) -> Result<Node>) -> Result<Expected> {
-        let text = recording::apache_output(&self.name, || {
-            Ok(transcript::write(&self.steps, &self.live(&start(Implementation::Apache)?)?.0))
-        })?;
+        self.recorded_from(|| self.live(&start(Implementation::Apache)?))
+    }
+
+    /// Returns the recorded output. The full tier records it first, from `live`.
+    pub fn recorded_from(&self, live: impl FnOnce() -> Result<Expected>) -> Result<Expected> {
+        let text = recording::apache_output(&self.name, || Ok(transcript::write(&self.steps, &live()?.0)))?;
         self.expect(&text)
     }
 
@@ -263,6 +285,11 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     if !step.local && !names_node {
         arguments.extend(["--bootstrap-server".into(), side.bootstrap.clone()]);
     }
+    if let Some(file) = side.client_file.as_ref().filter(|_| !step.local)
+        && !arguments.iter().any(|word| word == "--command-config")
+    {
+        arguments.extend(["--command-config".into(), file.display().to_string()]);
+    }
     // The input of an `offered` step is a list for the comparison.
     let input = if step.offered { &[] } else { step.input.as_bytes() };
     let deadline = Instant::now() + repeat_timeout;
@@ -287,7 +314,13 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     // An Apache Kafka broker may apply a change only after its controller has acknowledged it.
     let changes_metadata = step.words.iter().any(|word| CHANGES.contains(&word.as_str()));
     if side.implementation != Implementation::Ottla && outcome.status == 0 && changes_metadata {
-        wire::await_applied(&side.bootstrap)?;
+        wire::await_applied_as(&side.access, &side.bootstrap)?;
+    }
+    if command == "kafka-delegation-tokens"
+        && let Some(hmac) = outcome.stdout.split(' ').find(|word| word.len() == 88 && word.ends_with("=="))
+    {
+        side.words.insert(0, ("{hmac}".into(), hmac.into()));
+        side.masks.insert(0, (hmac.into(), "{hmac}".into()));
     }
     Ok(masked(step, outcome, side))
 }

@@ -25,6 +25,8 @@ const SCRIPTS: &[&str] = &[
     "kafka-metadata-quorum",
     "kafka-reassign-partitions",
     "kafka-transactions",
+    "kafka-acls",
+    "kafka-delegation-tokens",
 ];
 
 /// Returns whether `ottla` handles this call; Apache's tools handle the others. They also read all of

@@ -11,6 +11,8 @@
 //!
 //! `--bootstrap-server` is added unless a step names `{bootstrap}` or `{controller}`, or is `local`. `{data}` and
 //! `{home}` are the node's directories (in a cluster, those of the first node; `{home2}` is that of the second).
+//! On a secured node, the super user's `--command-config` is added too, `{keystore}` is the node's key store, and
+//! `{hmac}` is the HMAC of the delegation token that was printed last.
 //!
 //! A line that starts with `@` lists modifiers for the next step:
 //!

@@ -84,6 +84,7 @@ fn background_tests() -> &'static [&'static str] {
             "hostile::every_api",
             "crashes::twenty_kills",
             "operations::cluster",
+            "operations::security",
         ]
     }
 }

@@ -15,6 +15,7 @@ use crate::Named;
 pub const TESTS: &[Named] = &[
     ("cluster", || follow(Implementation::under_test(), &["cluster", "controllers", "brokers"])),
     ("migration", || follow(Implementation::Apache, &["cluster", "migration"])),
+    ("security", || follow(Implementation::under_test(), &["security"])),
     ("tools", || follow(Implementation::under_test(), &["tools"])),
 ];
 

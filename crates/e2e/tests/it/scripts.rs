@@ -8,8 +8,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Implementation, Node};
-use ottla_e2e::scenario::{Scenario, Tools};
-use ottla_e2e::{mask, scripts, tools};
+use ottla_e2e::scenario::{Scenario, Side, Tools};
+use ottla_e2e::security::{Protocol, Security};
+use ottla_e2e::{mask, scripts, tier, tools};
 
 use crate::Named;
 
@@ -28,6 +29,7 @@ pub const TESTS: &[Named] = &[
     ("directories", directories),
     ("configs_use", || compare("scripts-configs")),
     ("storage", storage),
+    ("security", security),
     ("transactions", || compare("transactions")),
 ];
 
@@ -50,6 +52,24 @@ fn compare_with_configs(name: &str, configs: &str) -> Result<()> {
     Implementation::available()
         .into_iter()
         .try_for_each(|implementation| scenario.check(Tools::Ottla, &start(implementation)?, &expected))
+}
+
+/// ACLs, users, key stores and delegation tokens. The full tier also runs Apache's tools on Ottla.
+fn security() -> Result<()> {
+    let scenario = Scenario::read("scripts-security")?;
+    let security = Security { plain_users: vec!["alice".into()], ..Security::new(Protocol::SaslSsl)? };
+    let start = |implementation| -> Result<Node> {
+        let node = Node::start_secured(implementation, &security, "delegation.token.secret.key=key")?;
+        node.client_file("alice")?;
+        Ok(node)
+    };
+    let expected =
+        scenario.recorded_from(|| scenario.live(Side::secured(&start(Implementation::Apache)?)?))?;
+    let ours = Implementation::available().into_iter().map(|implementation| (Tools::Ottla, implementation));
+    let theirs = tier::is_full().then(|| (Tools::Apache, Implementation::under_test()));
+    ours.chain(theirs).try_for_each(|(tools, implementation)| {
+        scenario.check(tools, Side::secured(&start(implementation)?)?, &expected)
+    })
 }
 
 /// Reassignments and voter changes on three nodes.

@@ -8,12 +8,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::pause;
+use ottla_e2e::tools::{self, Jars};
 use ottla_e2e::{artifacts, process};
 
 use crate::Named;
 
-pub const TESTS: &[Named] =
-    &[("pytest", pytest), ("junit", junit), ("go", go), ("node", node), ("orphans", orphans)];
+pub const TESTS: &[Named] = &[
+    ("pytest", pytest),
+    ("junit", junit),
+    ("go", go),
+    ("node", node),
+    ("orphans", orphans),
+    ("secured", secured),
+];
 
 /// How long the tests of one wrapper may take, compilers included.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -71,6 +78,34 @@ sys.stdin.read()";
         ensure!(Instant::now() < deadline, "the broker has outlived its test");
         pause();
     }
+    Ok(())
+}
+
+/// Apache's tools log in with the client files of `ottla dev`, also with a password that needs escaping.
+fn secured() -> Result<()> {
+    let home = tempfile::tempdir().context("create a directory")?;
+    let mut command = process::bound(&artifacts::ottla_binary()?.canonicalize()?.display().to_string());
+    command.args("dev --port 0 --ready-file ready --until-stdin-closes --security-dir .".split(' '));
+    command.args(["--tls", "--authorizer", "--user", "alice:\"a\\ ü", "--log-level", "warn"]);
+    command.current_dir(home.path()).stdin(Stdio::piped());
+    let mut node = process::spawn(command)?;
+    let bootstrap = loop {
+        match std::fs::read_to_string(home.path().join("ready")) {
+            Ok(address) => break address,
+            Err(_) => ensure!(node.try_wait()?.is_none(), "ottla dev has exited"),
+        }
+        pause();
+    };
+    for (file, expected) in [("client", "Created topic t."), ("client-alice", "Authorization failed.")] {
+        let file = home.path().join(format!("{file}.properties")).display().to_string();
+        let words =
+            ["--create", "--topic", "t", "--bootstrap-server", bootstrap.trim(), "--command-config", &file];
+        let outcome =
+            tools::runner()?.tool(Jars::Tools, "kafka-topics", &words.map(String::from), b"", LIMIT)?;
+        ensure!(outcome.says(expected), "with {file}: {outcome:?}");
+    }
+    // Waiting closes stdin.
+    ensure!(node.wait()?.success(), "ottla dev did not stop cleanly");
     Ok(())
 }
 
