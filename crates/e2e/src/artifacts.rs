@@ -13,13 +13,14 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::tier::{self, Need};
 
-/// Builds the clients that compile librdkafka, ahead of the tests that use them.
+/// Builds the clients that compile librdkafka, and Ottla with GSSAPI, ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.
 pub fn prepare() {
     // Lowers the priority of this thread and its children only, so that running tests come first.
     let _ = rustix::process::setpriority_process(None, 10);
     let _ = rust_client();
     let _ = node_rdkafka_client();
+    let _ = gssapi_binary();
 }
 
 /// Where this crate's sources are.
@@ -51,6 +52,19 @@ pub fn ottla_binary() -> Result<PathBuf> {
         .context(
             "no ottla binary in target/release or target/debug; run `cargo build --release` or set OTTLA_BIN",
         )
+}
+
+/// Returns `OTTLA_GSSAPI_BIN`, or else builds Ottla with the feature `gssapi`. The build has its own target directory,
+/// so that it does not replace the binary under test.
+pub fn gssapi_binary() -> Result<PathBuf> {
+    tier::require(Need::Kerberos)?;
+    if let Some(path) = std::env::var_os("OTTLA_GSSAPI_BIN") {
+        return Ok(path.into());
+    }
+    let build = target_dir().join("e2e/gssapi-build");
+    let arguments = "build --locked -q --package ottla-cli --features gssapi --target-dir".split(' ');
+    run(Command::new("cargo").current_dir(crate_dir()).args(arguments).arg(&build))?;
+    Ok(build.join("debug/ottla"))
 }
 
 /// Returns a class path with the jars of the reference broker (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1).
@@ -91,6 +105,11 @@ pub fn transactional_classes() -> Result<PathBuf> {
     compile_java("transactions", &client_api_jars()?, &["-Xlint:all", "-Werror"])
 }
 
+/// Returns the classes of `clients/security`. Any lint warning fails their compilation.
+pub fn security_classes() -> Result<PathBuf> {
+    compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])
+}
+
 /// Compiles the Java files in the directory of `clients` with this name.
 fn compile_java(name: &str, class_path: &str, options: &[&str]) -> Result<PathBuf> {
     let sources = sorted(&crate_dir().join("clients").join(name), "java")?;
@@ -113,10 +132,23 @@ pub fn python() -> Result<PathBuf> {
 
 /// The Go client, compiled.
 pub fn go_client() -> Result<PathBuf> {
+    go_program("go", ".")
+}
+
+/// Returns the Go client of the security tests, compiled.
+pub fn go_login_client() -> Result<PathBuf> {
+    go_program("go-login", "./login")
+}
+
+fn go_program(name: &str, package: &str) -> Result<PathBuf> {
     let source = crate_dir().join("clients/go");
-    let inputs = [source.join("main.go"), source.join("go.mod"), source.join("go.sum")];
-    let dir = made("go", &inputs.each_ref().map(PathBuf::as_path), |dir| {
-        run(Command::new("go").current_dir(&source).args(["build", "-o"]).arg(dir.join("client")).arg("."))
+    let inputs = [source.join(package).join("main.go"), source.join("go.mod"), source.join("go.sum")];
+    let dir = made(name, &inputs.each_ref().map(PathBuf::as_path), |dir| {
+        run(Command::new("go")
+            .current_dir(&source)
+            .args(["build", "-o"])
+            .arg(dir.join("client"))
+            .arg(package))
     })?;
     Ok(dir.join("client"))
 }

@@ -1,6 +1,8 @@
 //! The security settings of a node or a cluster, and the files that they produce: lines of server.properties, key
 //! stores and a JAAS file. Apache Kafka and Ottla start from the same files.
 
+pub mod identity_provider;
+pub mod kdc;
 pub mod pki;
 
 use std::collections::BTreeMap;

@@ -20,6 +20,10 @@ pub enum Need {
     ReleaseBuild,
     /// The jars of Kafka Streams and Kafka Connect, which are a large download.
     Frameworks,
+    /// MIT Kerberos, and a build of Ottla with the feature `gssapi`.
+    Kerberos,
+    /// More time than the standard tier can spare. No code requires it.
+    Time,
 }
 
 impl fmt::Display for Need {
@@ -30,6 +34,8 @@ impl fmt::Display for Need {
             Need::LibrdkafkaBuild => "a build of librdkafka",
             Need::ReleaseBuild => "a release build",
             Need::Frameworks => "Kafka Streams and Kafka Connect",
+            Need::Kerberos => "Kerberos",
+            Need::Time => "more time",
         })
     }
 }

@@ -151,6 +151,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Returns the negotiated version of TLS, or `None` for plaintext.
+    pub fn tls_version(&self) -> Option<rustls::ProtocolVersion> {
+        self.tls.as_ref()?.protocol_version()
+    }
+
     /// Returns the certificate chain that the node presented, in DER.
     pub fn certificates(&self) -> Vec<Vec<u8>> {
         let chain = self.tls.as_ref().and_then(|tls| tls.peer_certificates()).unwrap_or_default();

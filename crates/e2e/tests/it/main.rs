@@ -22,6 +22,7 @@ mod operations;
 mod readme;
 mod rollback;
 mod scripts;
+mod security;
 mod takeover;
 mod tools;
 mod transactions;
@@ -49,6 +50,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("differential", differential::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
+    ("security", security::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
     ("wrappers", wrappers::TESTS),

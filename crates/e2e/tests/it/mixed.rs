@@ -37,13 +37,13 @@ pub const TESTS: &[Named] = &[
     ("transactions_end_where_others_lead", transactions_end_where_others_lead),
 ];
 
-const TOPIC: &str = "mixed";
+pub const TOPIC: &str = "mixed";
 const OFFSETS: &str = "__consumer_offsets";
 /// The first snapshot, which holds what a directory was formatted with.
 const BOOTSTRAP: &str = "00000000000000000000-0000000000.checkpoint";
 
 /// Leaders return to where they are preferred within seconds; snapshots are made of a few records.
-const LIVELY: &str = "leader.imbalance.check.interval.seconds=2
+pub const LIVELY: &str = "leader.imbalance.check.interval.seconds=2
 metadata.log.max.record.bytes.between.snapshots=4096
 ";
 
@@ -195,7 +195,7 @@ fn loaded(cluster: &mut Cluster) -> Result<Load> {
     Ok(load)
 }
 
-fn finish(cluster: &mut Cluster, load: Load) -> Result<()> {
+pub fn finish(cluster: &mut Cluster, load: Load) -> Result<()> {
     let audit = load.finish()?;
     cluster.await_in_sync()?;
     let bytes = cluster.await_equal_logs(TOPIC)? + cluster.await_equal_logs(OFFSETS)?;
@@ -205,7 +205,7 @@ fn finish(cluster: &mut Cluster, load: Load) -> Result<()> {
 }
 
 /// Waits until each broker leads one partition of the topic.
-fn await_spread(cluster: &mut Cluster) -> Result<()> {
+pub fn await_spread(cluster: &mut Cluster) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let metadata = cluster.metadata()?;

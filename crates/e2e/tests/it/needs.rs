@@ -1,6 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
-use ottla_e2e::tier::Need::{self, ApacheKafka, Frameworks, LibrdkafkaBuild, ReleaseBuild, Root};
+use ottla_e2e::tier::Need::{
+    self, ApacheKafka, Frameworks, Kerberos, LibrdkafkaBuild, ReleaseBuild, Root, Time,
+};
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
 pub const NEEDS: &[(&str, Need)] = &[
@@ -18,6 +20,13 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("clients_suite::same_rack_*", Root),
     ("clients_suite::kills_*", Root),
     ("clients_suite::cuts_*", Root),
+    ("security::logins_*", Time),
+    ("security::reauthentication", Time),
+    ("security::rotation", Time),
+    ("security::kerberos*", Kerberos),
+    ("security::*_apache", ApacheKafka),
+    ("security::migration", ApacheKafka),
+    ("security::migration", Root),
     ("old_brokers::*", ApacheKafka),
     ("takeover::*", ApacheKafka),
     ("rollback::*", ApacheKafka),

@@ -5,9 +5,9 @@ mod endings;
 mod feeder;
 mod frameworks;
 mod migration;
-mod observer;
+pub mod observer;
 pub mod ottla_worker;
-mod program;
+pub mod program;
 mod stage;
 mod worker;
 

@@ -1,6 +1,7 @@
 //! A client process that a test may pause and kill, with its log.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result, anyhow};
@@ -50,7 +51,11 @@ impl Drop for Program {
 
 /// Returns the command that runs a class of `clients/transactions` or of `jars` in a JVM that is cheap to start.
 pub fn java(jars: &str, class: &str) -> Result<Command> {
-    let classes = artifacts::transactional_classes()?;
+    java_with(&artifacts::transactional_classes()?, jars, class)
+}
+
+/// Like [`java`], with another directory of classes.
+pub fn java_with(classes: &Path, jars: &str, class: &str) -> Result<Command> {
     let mut java = process::bound("java");
     java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"]);
     // A killed JVM would leave its performance data behind, and a worker's stdout carries its responses.

@@ -1,0 +1,81 @@
+//! Security as users meet it: logins of foreign clients, mistakes in the setup, certificate rotation, Kerberos, and
+//! the migration of a secured cluster.
+
+mod clients;
+mod credentials;
+mod kerberos;
+mod logins;
+mod migration;
+mod mistakes;
+mod requests;
+mod rotation;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use ottla_e2e::node::Implementation;
+use ottla_e2e::tools::{self, Jars, Outcome};
+use ottla_e2e::{artifacts, process};
+
+use self::clients::Library;
+use self::logins::Listeners;
+use crate::Named;
+
+pub const TESTS: &[Named] = &[
+    ("logins", || {
+        let libraries = [Library::Java, Library::Librdkafka, Library::Ottla];
+        logins::run(Implementation::under_test(), &libraries, Listeners::Tls13)
+    }),
+    ("logins_java", || all_logins(Library::Java)),
+    ("logins_librdkafka", || all_logins(Library::Librdkafka)),
+    ("logins_franz_go", || all_logins(Library::FranzGo)),
+    ("logins_kafka_python", || all_logins(Library::KafkaPython)),
+    ("logins_ottla", || all_logins(Library::Ottla)),
+    ("logins_ottla_apache", || logins::run(Implementation::Apache, &[Library::Ottla], Listeners::All)),
+    ("reauthentication", logins::reauthentication),
+    ("kerberos", || kerberos::run(Implementation::under_test())),
+    ("kerberos_apache", || kerberos::run(Implementation::Apache)),
+    ("gssapi_needs_its_feature", mistakes::gssapi_needs_its_feature),
+    ("broken_node_files", mistakes::broken_node_files),
+    ("misconfigured_clients", mistakes::misconfigured_clients),
+    ("rotation", rotation::run),
+    ("migration", migration::run),
+];
+
+/// How long a request or a command may take.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The value of `delegation.token.secret.key`.
+const TOKEN_KEY: &str = "token-key-secret";
+
+fn all_logins(library: Library) -> Result<()> {
+    logins::run(Implementation::under_test(), &[library], Listeners::All)
+}
+
+/// Runs one of Apache's tools with a file of client configs. The words of `arguments` are separated by spaces.
+fn try_tool(script: &str, bootstrap: &str, file: &Path, arguments: &str) -> Result<Outcome> {
+    let connection =
+        ["--bootstrap-server", bootstrap, "--command-config", &file.display().to_string()].map(String::from);
+    let arguments: Vec<String> =
+        connection.into_iter().chain(arguments.split(' ').map(String::from)).collect();
+    tools::runner()?.tool(Jars::Tools, script, &arguments, b"", 2 * TIMEOUT)
+}
+
+/// Like [`try_tool`], for a call that must succeed.
+fn tool(script: &str, bootstrap: &str, file: &Path, arguments: &str) -> Result<String> {
+    let outcome = try_tool(script, bootstrap, file, arguments)?;
+    ensure!(outcome.status == 0, "{script} {arguments} failed: {outcome:?}");
+    Ok(outcome.stdout)
+}
+
+/// Runs a binary of Ottla, by default the one under test, to its end.
+fn ottla(binary: Option<&Path>, kafka_opts: &[String], arguments: &[&str]) -> Result<Outcome> {
+    let binary = binary.map_or_else(artifacts::ottla_binary, |path| Ok(path.into()))?;
+    let mut command = process::bound(&binary.display().to_string());
+    command.args(arguments).env("KAFKA_OPTS", kafka_opts.join(" "));
+    let output = process::output(command, TIMEOUT)?;
+    let [stdout, stderr] =
+        [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+    Ok(Outcome { status: output.status.code().context("a signal ended ottla")?, stdout, stderr })
+}
