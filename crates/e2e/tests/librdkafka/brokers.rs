@@ -1,14 +1,18 @@
 //! The cluster that the tests expect: three brokers on loopback, and a `KAFKA_PATH` with their scripts.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::disk::Disk;
 use ottla_e2e::node::{self, Implementation, Node, Place, READY_LIMIT, Roles};
+use ottla_e2e::security::{self, Configs, properties};
 use ottla_e2e::{artifacts, cluster, tools};
+
+use crate::login::{self, Login};
 
 /// The configs that the tests expect, and smaller internal topics. The initial rebalance delay is Kafka's default,
 /// which lets two consumers that start together join in one rebalance.
@@ -24,17 +28,19 @@ const CONFIGS: &str = "num.partitions=4\n\
 const TIMEOUT_MULTIPLIER: f64 = 2.5;
 
 /// A configuration of the cluster that a test requires.
-#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Scenario {
     Default,
     NoAutoCreate,
+    /// An authorizer that allows everything on a resource without ACLs, and a listener for each [`Login`].
+    Secured,
 }
 
 impl Scenario {
     /// Returns the runner's name for it.
     pub fn name(self) -> &'static str {
         match self {
-            Scenario::Default => "default",
+            Scenario::Default | Scenario::Secured => "default",
             Scenario::NoAutoCreate => "noautocreate",
         }
     }
@@ -44,20 +50,27 @@ impl Scenario {
 pub struct Brokers {
     nodes: Vec<Node>,
     scenario: Scenario,
+    /// The runner's environment for each login that the cluster offers.
+    environments: BTreeMap<Login, Configs>,
 }
 
 impl Brokers {
     pub fn start(implementation: Implementation, scenario: Scenario) -> Result<Brokers> {
         let [controller, addresses @ ..] = node::free_ports::<4>()?;
-        let auto_create = scenario == Scenario::Default;
-        let configs = format!(
+        let auto_create = scenario != Scenario::NoAutoCreate;
+        let mut configs = format!(
             "controller.quorum.voters=1@{controller}\nauto.create.topics.enable={auto_create}\n{CONFIGS}"
         );
+        let (mut security, mut logins) = (None, &[Login::Plaintext][..]);
+        if scenario == Scenario::Secured {
+            (security, logins) = (Some(login::security()?), &Login::ALL);
+            configs += login::CONFIGS;
+        }
         let mut nodes = Vec::new();
         for (id, broker) in (1..).zip(addresses) {
             let roles = if id == 1 { Roles::Combined } else { Roles::Broker };
             let place = Place { id, roles, broker, controller, namespace: None, disk: Disk::Plain };
-            let mut node = Node::create(implementation, place, &configs)?;
+            let mut node = Node::create_with(implementation, place, security.as_ref(), &configs)?;
             node.format(&[])?;
             node.spawn_as(implementation)?;
             let deadline = Instant::now() + 2 * READY_LIMIT;
@@ -66,34 +79,37 @@ impl Brokers {
             }
             nodes.push(node);
         }
-        let brokers = Brokers { nodes, scenario };
-        let config = format!(
-            "bootstrap.servers={}\ntest.timeout.multiplier={TIMEOUT_MULTIPLIER}\n",
-            brokers.bootstrap()
-        );
-        fs::write(brokers.test_config(), config).context("write the config of the tests")?;
-        write_scripts(&brokers.kafka_path(), implementation).context("create KAFKA_PATH")?;
-        Ok(brokers)
+        // This directory stands for an installation of Apache Kafka.
+        let kafka_path = nodes[0].home().join("kafka");
+        write_scripts(&kafka_path, implementation).context("create KAFKA_PATH")?;
+        let mut environments = BTreeMap::new();
+        for login in logins {
+            let addresses = nodes.iter().map(|node| Ok(login.address(node)?.to_string()));
+            let bootstrap = addresses.collect::<Result<Vec<_>>>()?.join(",");
+            let (configs, mut environment) = login.prepare(&nodes[0])?;
+            let file = nodes[0].home().join(format!("{login:?}.conf"));
+            let common =
+                format!("bootstrap.servers={bootstrap}\ntest.timeout.multiplier={TIMEOUT_MULTIPLIER}\n");
+            fs::write(&file, common + &properties(&configs)).context("write the config of the tests")?;
+            environment.extend(security::configs([
+                ("RDKAFKA_TEST_CONF", &file.display().to_string()),
+                ("KAFKA_PATH", &kafka_path.display().to_string()),
+                ("BROKERS", &bootstrap),
+            ]));
+            environments.insert(*login, environment);
+        }
+        Ok(Brokers { nodes, scenario, environments })
     }
 
-    pub fn bootstrap(&self) -> String {
-        self.nodes.iter().map(Node::bootstrap).collect::<Vec<_>>().join(",")
-    }
-
-    /// Returns the file with the configs of the runner and its clients.
-    pub fn test_config(&self) -> PathBuf {
-        self.nodes[0].home().join("test.conf")
-    }
-
-    /// Returns the directory that stands for an installation of Apache Kafka.
-    pub fn kafka_path(&self) -> PathBuf {
-        self.nodes[0].home().join("kafka")
+    /// Returns the environment variables that connect the runner to these brokers.
+    pub fn environment(&self, login: Login) -> Configs {
+        self.environments[&login].clone()
     }
 
     /// Copies the logs of the nodes to `logs`, and fails if a node has exited or one of its tasks has panicked.
     pub fn finish(&mut self, logs: &Path) -> Result<()> {
         for node in &self.nodes {
-            let copy = logs.join(format!("node-{}-{}.log", node.id(), self.scenario.name()));
+            let copy = logs.join(format!("node-{}-{:?}.log", node.id(), self.scenario));
             fs::copy(node.log_file(), &copy).with_context(|| format!("write {}", copy.display()))?;
         }
         for node in &mut self.nodes {
@@ -125,10 +141,12 @@ fn write_scripts(kafka_path: &Path, implementation: Implementation) -> Result<()
         Ok(fs::set_permissions(bin.join(name), fs::Permissions::from_mode(0o755))?)
     };
     java("kafka-run-class.sh", "broker", "")?;
-    match implementation {
-        Implementation::Ottla => {
-            Ok(symlink(artifacts::ottla_binary()?.canonicalize()?, bin.join("kafka-topics.sh"))?)
+    for script in ["kafka-topics", "kafka-acls"] {
+        let name = format!("{script}.sh");
+        match implementation {
+            Implementation::Ottla => symlink(artifacts::ottla_binary()?.canonicalize()?, bin.join(name))?,
+            _ => java(&name, "tools", tools::class_of(script).context("find a tool's class")?)?,
         }
-        _ => java("kafka-topics.sh", "tools", tools::class_of("kafka-topics").context("find kafka-topics")?),
     }
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Reads the list of tests from the sources of librdkafka, and groups those that are not excluded into jobs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
@@ -9,17 +9,39 @@ use regex::Regex;
 
 use crate::brokers::Scenario;
 use crate::checkout::Checkout;
+use crate::login::Login;
 
 /// The file that lists the tests that are not run, relative to this crate.
 pub const EXCLUSIONS: &str = "testdata/librdkafka/excluded.txt";
 
-/// The test of the admin client, and its source. It stops at its first failure and some of its subtests need ACLs, so
-/// each subtest is a test of its own.
-const ADMIN: (&str, &str) = ("0081_admin", "0081-admin.c");
+/// The tests whose subtests need different clusters, so that each subtest is a test of its own. A row has the name, the
+/// source file and the function that calls the subtests.
+const DIVIDED: [(&str, &str, &str); 2] = [
+    ("0081_admin", "0081-admin.c", "static void do_test_apis("),
+    ("0142_reauthentication", "0142-reauthentication.c", "int main_0142_reauthentication("),
+];
 
-/// The tests that no other may run beside. The first two limit the time of single requests, and the last makes a broker
-/// compact all topics for a while.
-const EXCLUSIVE: [&str; 3] = ["0001_multiobj", "0055_producer_latency", "0081_admin/IncrementalAlterConfigs"];
+/// The starts of the names of the tests that run on the secured cluster, with their login. The first match applies.
+const SECURED: [(&str, Login); 12] = [
+    ("0081_admin/CreateAcls", Login::Plaintext),
+    ("0081_admin/DeleteAcls", Login::Plaintext),
+    ("0081_admin/DescribeAcls", Login::Plaintext),
+    ("0081_admin/DescribeConsumerGroups_with_authorized_ops", Login::Scram),
+    ("0081_admin/UserScramCredentials", Login::Scram),
+    ("0097_ssl_verify", Login::Certificate),
+    ("0109_auto_create_topics", Login::Plaintext),
+    ("0115_producer_auth", Login::Plaintext),
+    ("0119_consumer_auth", Login::Plaintext),
+    ("0135_sasl_credentials", Login::Scram),
+    ("0142_reauthentication/oauthbearer", Login::OAuth),
+    ("0142_reauthentication", Login::Scram),
+];
+
+/// The tests that no other may run beside. The first two limit the time of single requests, and the third makes a
+/// broker compact all topics for a while. The last gets another error code if a broker's TLS response arrives while the
+/// client is preempted in its first `SSL_connect`.
+const EXCLUSIVE: [&str; 4] =
+    ["0001_multiobj", "0055_producer_latency", "0081_admin/IncrementalAlterConfigs", "0097_ssl_verify"];
 
 /// The work of one process. The runner selects tests by their number and scenario, which a few tests share.
 pub struct Job {
@@ -29,6 +51,7 @@ pub struct Job {
     /// The only subtest to run, without its prefix `do_test_`.
     pub subtest: Option<String>,
     pub scenario: Scenario,
+    pub login: Login,
     /// The names of the tests, such as `0103_transactions` or `0081_admin/ListOffsets`.
     pub tests: Vec<String>,
 }
@@ -60,7 +83,10 @@ pub fn jobs(checkout: &Checkout) -> Result<Vec<Job>> {
         let number = test[..4].to_owned();
         let subtest = test.split_once('/').map(|(_, subtest)| subtest.to_owned());
         let name = format!("{number}-{}", subtest.as_deref().unwrap_or(scenario.name()));
-        let job = Job { name: name.clone(), number, subtest, scenario, tests: Vec::new() };
+        let secured = SECURED.iter().find(|(prefix, _)| test.starts_with(prefix));
+        let (scenario, login) =
+            secured.map_or((scenario, Login::Plaintext), |(_, login)| (Scenario::Secured, *login));
+        let job = Job { name: name.clone(), number, subtest, scenario, login, tests: Vec::new() };
         jobs.entry(name).or_insert(job).tests.push(test);
     }
     Ok(jobs.into_values().collect())
@@ -81,14 +107,13 @@ fn tests(checkout: &Checkout) -> Result<BTreeMap<String, Scenario>> {
             tests.insert(name.to_owned(), scenario);
         }
     }
-    let (admin, source) = (ADMIN.0, read(ADMIN.1)?);
-    let scenario = tests.remove(admin).context("find the test of the admin client")?;
-    let (_, calls) =
-        source.split_once("static void do_test_apis(").context("find the list of its subtests")?;
     let call = Regex::new(r"\bdo_test_(\w+)\(")?;
-    let subtests: BTreeSet<String> = call.captures_iter(calls).map(|found| found[1].to_owned()).collect();
-    tests.extend(
-        subtests.iter().filter(|name| *name != "apis").map(|name| (format!("{admin}/{name}"), scenario)),
-    );
+    for (test, file, caller) in DIVIDED {
+        let scenario = tests.remove(test).with_context(|| format!("find {test}"))?;
+        let source = read(file)?;
+        let (_, calls) = source.split_once(caller).with_context(|| format!("find the subtests of {test}"))?;
+        let subtests = call.captures_iter(calls).filter(|found| &found[1] != "apis");
+        tests.extend(subtests.map(|found| (format!("{test}/{}", &found[1]), scenario)));
+    }
     Ok(tests)
 }

@@ -50,9 +50,7 @@ fn run_in(mode: Mode, job: &Job, checkout: &Checkout, brokers: &Brokers, log: &P
     runner
         .current_dir(checkout.tests())
         .env("LD_LIBRARY_PATH", checkout.library_path())
-        .env("RDKAFKA_TEST_CONF", brokers.test_config())
-        .env("KAFKA_PATH", brokers.kafka_path())
-        .env("BROKERS", brokers.bootstrap())
+        .envs(brokers.environment(job.login))
         .env("TEST_KAFKA_VERSION", "4.4.0")
         .env("TEST_CONSUMER_GROUP_PROTOCOL", results::group_protocol())
         .env("TESTS", &job.number)

@@ -8,6 +8,7 @@ mod brokers;
 mod catalog;
 mod checkout;
 mod execution;
+mod login;
 mod results;
 
 use std::collections::BTreeSet;
