@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CLIENTS, CLUSTERS};
+use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, KDC};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -47,6 +47,7 @@ pub const PARTS: &[Part] = &[
     part("format", Tiers::Both, &[&[Probe("rustfmt", "cargo fmt --version")]], format),
     part("shellcheck", Tiers::Both, &[&[Program("shellcheck")]], shellcheck),
     part("ruff", Tiers::Both, &[&[Program("ruff")]], ruff),
+    part("go-vet", Tiers::Both, &[&[Program("go"), Program("gofmt")]], go_vet),
     part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
     part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
     // The README's test command.
@@ -55,7 +56,7 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Tiers::Both, &[], rustdoc),
     Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
     part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS], || {
+    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC], || {
         e2e::run(&e2e::Args { full: true, arguments: vec![] })
     }),
     part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),
@@ -69,6 +70,9 @@ pub const PARTS: &[Part] = &[
     part("bench-tests", Tiers::Full, &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
     part("portable", Tiers::Full, &[], || {
         run(&mut cargo("test --workspace --features ottla-transport/portable"))
+    }),
+    part("gssapi", Tiers::Full, &[GSSAPI], || {
+        run(&mut cargo("clippy --quiet --workspace --all-targets --features ottla-cli/gssapi -- -D warnings"))
     }),
     part("fuzz", Tiers::Full, &[&[Program("g++")]], fuzz::check),
     part("semver", Tiers::Full, &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]], semver),
@@ -98,10 +102,16 @@ fn ruff() -> Result<()> {
         let mut ruff = Command::new("ruff");
         run(ruff
             .args(check)
-            .args(["--no-cache", "crates/e2e/clients/transactions"])
+            .args(["--no-cache", "crates/e2e/clients/transactions", "crates/e2e/clients/security"])
             .current_dir(command::root()))?;
     }
     Ok(())
+}
+
+fn go_vet() -> Result<()> {
+    // gofmt succeeds even if it prints a difference.
+    let script = "go vet ./login && ! gofmt -d login | grep .";
+    run(Command::new("sh").args(["-c", script]).current_dir(command::root().join("crates/e2e/clients/go")))
 }
 
 fn deny() -> Result<()> {

@@ -18,6 +18,7 @@ pub const CLIENTS: &[Prerequisite] = &[
     Program("java"),
     Program("javac"),
     Program("keytool"),
+    Program("openssl"),
     Program("mvn"),
     Probe("Python 3 with venv", "python3 -c 'import ensurepip'"),
     Probe("Go 1.26 or later", "go -C crates/e2e/clients/go list -m"),
@@ -41,6 +42,18 @@ pub const CLUSTERS: &[Prerequisite] = &[
     Program("cmake"),
 ];
 
+/// For building Ottla with the feature `gssapi`.
+pub const GSSAPI: &[Prerequisite] = &[
+    Probe("the headers of GSSAPI (libkrb5-dev)", "cc -E -include gssapi/gssapi.h -x c /dev/null"),
+    Probe("libclang (libclang-dev)", "ls /usr/lib/llvm-*/lib/libclang.so"),
+];
+
+/// For the black-box tests of Kerberos.
+pub const KDC: &[Prerequisite] = &[
+    Probe("a KDC (krb5-kdc)", "test -x /usr/sbin/krb5kdc"),
+    Probe("kadmin.local (krb5-admin-server)", "test -x /usr/sbin/kadmin.local"),
+];
+
 /// For building and running the tests of librdkafka.
 pub const LIBRDKAFKA: &[Prerequisite] = &[
     Program("g++"),
@@ -49,6 +62,8 @@ pub const LIBRDKAFKA: &[Prerequisite] = &[
     Program("javac"),
     Program("mvn"),
     Program("setpriv"),
+    Program("keytool"),
+    Program("openssl"),
     Probe("the headers of OpenSSL (libssl-dev)", "g++ -E -include openssl/ssl.h -x c++ /dev/null"),
     Probe("the headers of zlib (zlib1g-dev)", "g++ -E -include zlib.h -x c++ /dev/null"),
     Probe("the headers of zstd (libzstd-dev)", "g++ -E -include zstd.h -x c++ /dev/null"),
