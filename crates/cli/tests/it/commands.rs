@@ -470,8 +470,7 @@ fn link_with_an_unimplemented_script_name_starts_no_node() {
     assert_eq!(output.status.code(), Some(1));
     let message = stderr(&output);
     assert!(
-        message
-            .starts_with("kafka-server-stop is not implemented; the available scripts are kafka-configs, "),
+        message.starts_with("kafka-server-stop is not implemented; the available scripts are kafka-acls, "),
         "{message}"
     );
     assert_eq!(std::fs::read_dir(&home).expect("list the directory").count(), 1);
