@@ -8,9 +8,10 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{
-    Committed, ConfigChange, ConfigResourceType, ElectionType, FeatureUpdate, NewTopic, OffsetSpec,
-    OpenTransaction, QuotaEntity, QuotaMatch, ReplicationFactorChange, Resource, TransactionFilter,
-    UpgradeType, VoterEndpoint,
+    AclBinding, AclFilter, Committed, ConfigChange, ConfigResourceType, ElectionType, FeatureUpdate,
+    NewDelegationToken, NewTopic, OffsetSpec, OpenTransaction, QuotaEntity, QuotaMatch,
+    ReplicationFactorChange, Resource, ResourceType, ScramMechanism, TransactionFilter, UpgradeType,
+    VoterEndpoint,
 };
 use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
@@ -44,6 +45,7 @@ pub fn run(config: &ClientConfig) {
     scenario.produce_after_deleting_records();
     scenario.manage_replicas();
     scenario.manage_cluster();
+    scenario.manage_security();
     scenario.run_transactions();
     scenario.end_transactions_from_outside();
     scenario.delete_topic();
@@ -385,6 +387,37 @@ impl Scenario {
         producer.init_transactions().unwrap();
         begin_with(&producer, value);
         producer
+    }
+
+    /// The broker has no authorizer and a plaintext listener, so it rejects the calls for ACLs and tokens.
+    fn manage_security(&self) {
+        let (admin, all) = (&self.admin, AclFilter::default());
+        let acl = AclBinding::from_ids(2, "t", 3, "User:alice", "*", 3, 3);
+        let acls = [
+            code(admin.create_acls(&[acl])),
+            code(admin.describe_acls(&all)),
+            code(admin.delete_acls(&[all])),
+        ];
+        assert_eq!(acls, [Some(ErrorCode::SecurityDisabled); 3]);
+        let tokens = [
+            code(admin.create_delegation_token(&NewDelegationToken::default())),
+            code(admin.describe_delegation_tokens(&[])),
+            code(admin.renew_delegation_token(&"AAAA".into(), None)),
+            code(admin.expire_delegation_token(&"AAAA".into(), None)),
+        ];
+        assert_eq!(tokens, [Some(ErrorCode::DelegationTokenRequestNotAllowed); 4]);
+
+        let operations = admin.authorized_operations(ResourceType::Topic, "t");
+        let operations = self.gated(Metadata, 8, "authorized operations", operations);
+        assert!(operations.is_none_or(|operations| operations.unwrap() == ResourceType::Topic.operations()));
+
+        let set = admin.set_scram_credential("alice", ScramMechanism::Sha256, "secret", 4096);
+        self.if_supported(AlterUserScramCredentials, set);
+        self.await_state("the credential is set", |_| {
+            let users =
+                self.if_supported(DescribeUserScramCredentials, admin.describe_scram_credentials(&[]));
+            users.is_none_or(|users| users.contains_key("alice"))
+        });
     }
 
     fn run_transactions(&self) {
