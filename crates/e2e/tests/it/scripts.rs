@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::scenario::{Scenario, Side, Tools};
-use ottla_e2e::security::{Protocol, Security};
+use ottla_e2e::security::{ADMIN, Protocol, Security};
 use ottla_e2e::{mask, scripts, tier, tools};
 
 use crate::Named;
@@ -68,8 +68,25 @@ fn security() -> Result<()> {
     let ours = Implementation::available().into_iter().map(|implementation| (Tools::Ottla, implementation));
     let theirs = tier::is_full().then(|| (Tools::Apache, Implementation::under_test()));
     ours.chain(theirs).try_for_each(|(tools, implementation)| {
-        scenario.check(tools, Side::secured(&start(implementation)?)?, &expected)
+        let node = start(implementation)?;
+        scenario.check(tools, Side::secured(&node)?, &expected)?;
+        check_acls(&node).with_context(|| format!("on {implementation:?}"))
     })
+}
+
+/// `ottla acls check` learns from either implementation that `super.users` is set, and the default for resources
+/// without ACLs is not.
+fn check_acls(node: &Node) -> Result<()> {
+    let file = node.client_file(ADMIN)?.display().to_string();
+    let denied = "denied: the resource has no ACL\n\
+                  note: User:alice is allowed if it is in super.users, which cannot be read\n";
+    let allowed = "allowed: ACL ALLOW User:alice READ on Topic:LITERAL:orders from *\n";
+    for (topic, expected) in [("other", denied), ("orders", allowed)] {
+        let words = ["check", "alice", "-o", "read", "-t", topic, "-b", &node.bootstrap(), "-c", &file];
+        let outcome = scripts::run("acls", &words.map(String::from), b"", Duration::from_secs(30))?;
+        ensure!(outcome.stdout == expected, "ottla acls {words:?}: {outcome:?}");
+    }
+    Ok(())
 }
 
 /// Reassignments and voter changes on three nodes.
