@@ -21,7 +21,7 @@ use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message};
 use crate::{Outcome, Random, Rejection, State};
 
 /// The most ACLs that the filters of one request may examine, because the quorum waits meanwhile.
-const EXAMINED_MAX: usize = 5_000_000;
+const EXAMINED_MAX: usize = 2_000_000;
 /// The most ACLs that the results of one request may list. An ACL is listed for each filter that it matches.
 const MATCHES_MAX: usize = 10 * RECORDS_PER_REQUEST_MAX;
 
