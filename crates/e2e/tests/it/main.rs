@@ -84,6 +84,7 @@ fn background_tests() -> &'static [&'static str] {
             "hostile::framing",
             "hostile::bodies",
             "hostile::every_api",
+            "differential::authorization_matrix_equals_that_of_apache_kafka",
             "crashes::twenty_kills",
             "operations::cluster",
             "operations::security",
