@@ -216,7 +216,7 @@ impl Producer {
     /// # Cancel safety
     /// If the future is dropped before it completes, the record is not sent.
     pub async fn send(&self, record: Record<'_>) -> Result<Receipt> {
-        match self.shared.append(&record, |_, _| {}) {
+        match self.append(record) {
             Ok(receipt) => Ok(receipt),
             Err(TrySendError::Failed(error)) => Err(error),
             Err(TrySendError::WouldWait(_)) => self.send_waiting(record, &mut None).await,
@@ -321,14 +321,21 @@ impl Producer {
     ///
     /// # Errors
     /// [`TrySendError::WouldWait`] if the buffer is full or the metadata is missing, as it is on the first send to a
-    /// topic. [`TrySendError::Failed`] for the other errors of [`Self::send`].
+    /// topic. [`TrySendError::Failed`] for the other errors of [`Self::send`]. Errors of the metadata are those of its
+    /// last update, and the call requests another.
     pub fn try_send(&self, record: Record<'_>) -> Result<Receipt, TrySendError> {
-        self.shared.append(&record, |_, _| {}).map_err(|error| match error {
+        self.append(record).map_err(|error| match error {
             TrySendError::WouldWait(Error::Invalid(_)) => {
                 self.metadata_error(record.topic).map_or(error, Into::into)
             }
             error => error,
         })
+    }
+
+    /// Adds a record like [`Self::try_send`], for a caller that waits for new metadata instead of failing with the
+    /// error of the last update.
+    pub(crate) fn append(&self, record: Record<'_>) -> Result<Receipt, TrySendError> {
+        self.shared.append(&record, |_, _| {})
     }
 
     /// Returns the error that [`Self::send`] would probably get instead of the metadata of `topic`.

@@ -48,7 +48,7 @@ impl Producer {
     /// Adds a record to the send buffer, blocking for up to `max.block.ms`. Call [`Receipt::wait`] for the delivery
     /// result. See [`crate::Producer::send`] for the errors.
     pub fn send(&self, record: Record<'_>) -> Result<Receipt> {
-        match self.inner.try_send(record) {
+        match self.inner.append(record) {
             Err(TrySendError::WouldWait(_)) => block_on(self.inner.send(record)),
             Err(TrySendError::Failed(error)) => Err(error),
             Ok(receipt) => Ok(receipt),
