@@ -9,6 +9,7 @@ mod foundation;
 mod old_brokers;
 mod producer;
 mod proxy;
+mod secured;
 mod throttling;
 mod transactions;
 
