@@ -35,8 +35,9 @@ impl Stopwatch {
             self.0.lock().running_since = Some(Instant::now());
             let polled = task.as_mut().poll(cx);
             let mut lap = self.0.lock();
-            lap.elapsed =
-                lap.elapsed + lap.running_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+            if let Some(since) = lap.running_since.take() {
+                lap.elapsed += since.elapsed();
+            }
             polled
         })
         .await
