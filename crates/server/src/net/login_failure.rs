@@ -71,7 +71,7 @@ impl From<HandshakeError> for Failure {
             HandshakeError::Silent => Self::new(Cause::Probe, "the peer sent nothing"),
             HandshakeError::Closed => Self::new(
                 Cause::Abandoned,
-                "the client disconnected during the TLS handshake; it may not trust the listener's certificate",
+                "the client disconnected during the TLS handshake: it has exited, or does not trust the certificate",
             ),
             HandshakeError::Plaintext => Self::new(
                 Cause::Protocol,
