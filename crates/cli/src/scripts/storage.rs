@@ -20,7 +20,7 @@ enum Command {
     /// Print the cluster id, node id and state of a node's log directories
     Info(InfoArgs),
     /// Format the log directories of a node
-    Format(FormatArgs),
+    Format(Box<FormatArgs>),
     /// Print a new random UUID
     RandomUuid,
     /// Print the default feature levels of a release
@@ -45,7 +45,7 @@ pub fn run(words: &[String]) -> Outcome {
     }
     let outcome = match arguments.command {
         Command::Info(args) => format::info(&args),
-        Command::Format(args) => format::format(args),
+        Command::Format(args) => format::format(*args),
         Command::RandomUuid => {
             format::random_uuid();
             Ok(())
