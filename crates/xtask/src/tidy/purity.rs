@@ -3,8 +3,18 @@
 use super::modules::Module;
 
 /// The crates whose behaviour depends on their inputs alone, so that scenarios and simulations can be repeated.
-pub const PURE_CRATES: &[&str] =
-    &["model", "protocol", "record", "raft", "auth", "metadata", "controller", "coordinator", "replication"];
+pub const PURE_CRATES: &[&str] = &[
+    "model",
+    "protocol",
+    "record",
+    "raft",
+    "auth",
+    "metadata",
+    "controller",
+    "assignor",
+    "coordinator",
+    "replication",
+];
 
 /// Paths that a pure crate must not mention, with everything below them.
 const IMPURE_PATHS: &[&str] = &[
