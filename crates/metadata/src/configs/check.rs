@@ -30,15 +30,10 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
     let unknown = |name: &str| (ErrorCode::InvalidConfig, format!("Unknown group config name: {name}"));
     check_each(settings, group, unknown)?;
     let invalid = |message: String| Err((ErrorCode::InvalidConfig, message));
-    let broker = |name: &str| layers.broker(name).and_then(|value| value.as_i64());
     for (name, text) in settings {
         let Some(value) = group(name).and_then(|def| def.parse(text).ok()) else { continue };
-        let Some((kind, what)) = name.split_once('.') else { continue };
         if let Some(number) = value.as_i64() {
-            let min = broker(&format!("group.{kind}.min.{what}"));
-            let limit = what.strip_prefix("num.").unwrap_or(what);
-            let max = broker(&format!("group.{kind}.max.{limit}"));
-            match (min, max) {
+            match layers.group_bounds(name) {
                 (Some(min), Some(max)) if !(min..=max).contains(&number) => {
                     return invalid(format!("{name} must be in the range {min} to {max} inclusive."));
                 }

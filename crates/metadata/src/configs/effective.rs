@@ -96,6 +96,24 @@ impl Layers {
         parsed(overrides, name, def).or_else(|| self.inherited(def))
     }
 
+    /// Returns the value of a group's config that takes effect. The group's own value is clamped to the broker's
+    /// bounds, which may have changed since it was set.
+    pub fn group_in_range(&self, overrides: &ConfigMap, name: &str) -> Option<ConfigValue> {
+        let def = group(name)?;
+        let Some(own) = parsed(overrides, name, def) else { return self.inherited(def) };
+        let Some(number) = own.as_i64() else { return Some(own) };
+        let (min, max) = self.group_bounds(name);
+        def.parse(&number.max(min.unwrap_or(number)).min(max.unwrap_or(i64::MAX)).to_string()).ok()
+    }
+
+    /// Returns the broker's minimum and maximum for a group's config.
+    pub(super) fn group_bounds(&self, name: &str) -> (Option<i64>, Option<i64>) {
+        let Some((kind, what)) = name.split_once('.') else { return (None, None) };
+        let bound = |name: String| self.broker(&name).and_then(|value| value.as_i64());
+        let limit = what.strip_prefix("num.").unwrap_or(what);
+        (bound(format!("group.{kind}.min.{what}")), bound(format!("group.{kind}.max.{limit}")))
+    }
+
     /// Returns the value that a topic or group config inherits from the broker's configs.
     fn inherited(&self, def: &ConfigDef) -> Option<ConfigValue> {
         for (layer, _) in self.layers() {
@@ -385,6 +403,21 @@ mod tests {
         assert_eq!(long(&layers, &[("retention.ms", "8")], "retention.ms"), 8);
         assert_eq!(long(&layers, &[("retention.ms", "x")], "retention.ms"), -1);
         assert_eq!(layers.broker("log.retention.ms").unwrap().as_i64(), Some(-7));
+    }
+
+    #[test]
+    fn group_override_is_clamped_to_the_bounds_of_the_broker() {
+        let layers = Layers {
+            static_broker: map(&[("group.consumer.session.timeout.ms", "50000")]),
+            ..Layers::default()
+        };
+        let name = "consumer.session.timeout.ms";
+        let effective =
+            |overrides: &[(&str, &str)]| layers.group_in_range(&map(overrides), name).unwrap().as_i64();
+        assert_eq!(effective(&[]), Some(50_000));
+        assert_eq!(effective(&[(name, "55000")]), Some(55_000));
+        assert_eq!(effective(&[(name, "10")]), Some(45_000));
+        assert_eq!(effective(&[(name, "99000")]), Some(60_000));
     }
 
     #[test]

@@ -51,6 +51,10 @@ impl ConfigsImage {
         self.of(&ConfigResource::topic(name))
     }
 
+    pub fn group(&self, group_id: &str) -> ConfigMap {
+        self.of(&ConfigResource::new(ConfigResourceType::Group, group_id))
+    }
+
     /// Returns all resources that have configs, by type and name.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigMap)> {
         self.resources.iter()
