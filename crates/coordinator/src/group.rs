@@ -1,27 +1,39 @@
-//! The group coordinator: the members, generation and committed offsets of each consumer group.
+//! The group coordinator: the members, assignments and committed offsets of each group.
 //!
-//! One [`GroupCoordinator`] owns the groups of one partition of `__consumer_offsets`.
+//! One [`GroupCoordinator`] owns the groups of one partition of `__consumer_offsets`. In a `classic` group the members
+//! compute the assignment. In `consumer`, `share` and `streams` groups the coordinator does, and `modern` has their
+//! common parts.
 //!
 //! Invariants:
 //! * A response that depends on records is released only when those records are committed.
 //! * OffsetFetch returns committed offsets only. A transaction's offsets are pending until its marker is committed, and
 //!   then replace only offsets that precede them in the log.
 //! * The state holds no slice of a request's frame, so no receive buffer outlives its request.
-//! * Records of group types that are not implemented are kept and listed, never dropped.
+//! * Replay accepts any sequence of records, because the log is compacted. The last record with a value decides the
+//!   type of a group.
 
+mod body;
 mod classic;
 mod config;
+mod consumer;
 mod coordinator;
+mod error;
+mod group_type;
 mod load;
+mod modern;
 mod offsets;
 mod other;
 mod outbox;
 mod records;
 mod request;
+mod share;
 mod state_machine;
+mod streams;
 mod timers;
 
 pub use config::CoordinatorConfig;
+pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
 pub use coordinator::{GroupCoordinator, GroupCounts};
+pub use error::GroupError;
 pub use outbox::append_error;
 pub use request::{Actions, Event, Request, Response};

@@ -10,7 +10,7 @@ mod sync;
 pub(crate) use join::{Join, join_response};
 pub(crate) use sync::sync_failure;
 
-pub(crate) use group::{ClassicGroup, GroupState, MemberState, Protocol};
+pub(crate) use group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, GroupState, MemberState, Protocol};
 
 use ottla_model::Millis;
 

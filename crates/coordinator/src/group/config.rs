@@ -1,11 +1,13 @@
 //! The group coordinator's configs. All of them can change at run time.
 
-use ottla_model::ErrorCode;
+use ottla_metadata::configs::{ConfigMap, Layers};
+use ottla_model::{ErrorCode, NodeId};
 
+use crate::group::consumer::ConsumerConfig;
 use crate::group::request::Request;
 
 /// The values of the broker's `group.*` and `offsets.*` configs. Times are in milliseconds.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorConfig {
     /// `group.min.session.timeout.ms`
     pub min_session_timeout_ms: i32,
@@ -23,6 +25,11 @@ pub struct CoordinatorConfig {
     pub offset_metadata_max: usize,
     /// `offsets.commit.timeout.ms`: how long a response waits for its records to be committed.
     pub write_timeout_ms: i64,
+    pub consumer: ConsumerConfig,
+    /// The broker whose dynamic configs apply.
+    pub node_id: NodeId,
+    /// The broker's own file. With the image, it yields the configs that a group or the cluster can override.
+    pub static_broker: ConfigMap,
 }
 
 impl CoordinatorConfig {
@@ -65,6 +72,9 @@ impl Default for CoordinatorConfig {
             offsets_retention_check_interval_ms: 600_000,
             offset_metadata_max: 4_096,
             write_timeout_ms: 5_000,
+            consumer: ConsumerConfig::new(&Layers::default()),
+            node_id: NodeId(0),
+            static_broker: ConfigMap::new(),
         }
     }
 }

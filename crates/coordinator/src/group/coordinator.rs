@@ -2,10 +2,13 @@
 
 mod admin;
 mod commit;
+mod consumer;
 mod expiry;
 mod fetch;
+mod modern;
 #[cfg(test)]
 mod random_walk;
+mod validation;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
@@ -16,10 +19,13 @@ use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 
-use crate::group::classic::{ClassicGroup, GroupState, Join, Step, sync_failure};
+use self::modern::Uncommitted;
+use crate::group::body::{Body, Modern};
+use crate::group::classic::{ClassicGroup, GroupState, Join, Step, join_response, sync_failure};
 use crate::group::config::CoordinatorConfig;
+use crate::group::consumer::{ConsumerWrite, classic_heartbeat, classic_join, classic_leave, classic_sync};
+use crate::group::modern::{Cluster, SoftState};
 use crate::group::offsets::{Offsets, Transactions};
-use crate::group::other::{GroupType, OtherGroup};
 use crate::group::outbox::{Effect, Outbox, Pending, Removal, append_error};
 use crate::group::records;
 use crate::group::request::{Actions, Event, Request, Response};
@@ -34,15 +40,36 @@ pub(crate) struct Group {
     pub offsets: Offsets,
     /// The number of offset commits that are appended but not yet committed.
     pub in_flight: u32,
-}
-
-#[derive(Debug)]
-pub(crate) enum Body {
-    Classic(Box<ClassicGroup>),
-    Other(OtherGroup),
+    /// The timers and cached values of a modern group.
+    soft: Option<Box<SoftState>>,
+    /// Set while `body` is a modern group that is ahead of the committed log.
+    uncommitted: Option<Box<Uncommitted>>,
 }
 
 impl Group {
+    /// Returns the group as the committed records describe it. A classic group has no such snapshot.
+    pub fn committed(&self) -> Option<&Body> {
+        self.uncommitted.as_ref().map_or(&self.body, |uncommitted| &uncommitted.committed).as_ref()
+    }
+
+    /// Returns whether the group's tombstones are appended and not committed yet.
+    pub fn is_ending(&self) -> bool {
+        self.soft.as_ref().is_some_and(|soft| soft.is_ending)
+            || self.classic().is_some_and(|group| group.state == GroupState::Dead)
+    }
+
+    /// Returns whether the group has no uncommitted records that a deletion could overtake or repeat.
+    pub fn is_settled(&self) -> bool {
+        self.uncommitted.is_none() && !self.is_ending()
+    }
+
+    pub fn modern(&self) -> Option<&Modern> {
+        match &self.body {
+            Some(Body::Modern(group)) => Some(group),
+            _ => None,
+        }
+    }
+
     pub fn classic(&self) -> Option<&ClassicGroup> {
         match &self.body {
             Some(Body::Classic(group)) => Some(group),
@@ -80,9 +107,7 @@ pub struct GroupCoordinator {
     pub(crate) transactions: Transactions,
     pub(crate) timers: Timers,
     pub(crate) expiry_timer: Timer,
-    /// The session timeout for all members of unsupported group types, whose heartbeats this coordinator does not
-    /// handle.
-    pub(crate) others_timer: Timer,
+    pub(crate) cluster: Cluster,
     /// Deleted topics, kept until a scan finds no more offsets for them.
     pub(crate) deleted_topics: Vec<(Str, Uuid)>,
     pub(crate) outbox: Outbox,
@@ -93,12 +118,12 @@ impl GroupCoordinator {
     /// Creates an empty coordinator. `hash_seed` must be random and secret, because clients choose the group ids.
     pub fn new(config: CoordinatorConfig, hash_seed: u64) -> Self {
         Self {
+            cluster: Cluster::new(&config, Default::default()),
             config,
             groups: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             transactions: Transactions::default(),
             timers: Timers::default(),
             expiry_timer: Timer::default(),
-            others_timer: Timer::default(),
             deleted_topics: Vec::new(),
             outbox: Outbox::new(),
             last_step: Millis(i64::MIN),
@@ -107,6 +132,7 @@ impl GroupCoordinator {
 
     /// Replaces the configs, with effect from the next step.
     pub fn set_config(&mut self, config: CoordinatorConfig) {
+        self.cluster.reconfigure(&config);
         self.config = config;
     }
 
@@ -116,7 +142,7 @@ impl GroupCoordinator {
             counts.offsets += group.offsets.len();
             let count = match &group.body {
                 None => continue,
-                Some(Body::Other(_)) => &mut counts.other,
+                Some(Body::Modern(_)) => &mut counts.other,
                 Some(Body::Classic(group)) => match group.state {
                     GroupState::Empty => &mut counts.empty,
                     GroupState::PreparingRebalance => &mut counts.preparing_rebalance,
@@ -141,7 +167,7 @@ impl GroupCoordinator {
             Event::Request { ticket, context, request } => self.request(now, ticket, &context, request),
             Event::Committed { append, base_offset } => self.committed(now, append, base_offset),
             Event::AppendFailed { append, error } => self.append_failed(now, append, error),
-            Event::Response { .. } => unreachable!("classic groups send no requests"),
+            Event::Response { .. } => unreachable!("the group coordinator sends no requests"),
             Event::Tick => {}
             Event::Unload => self.unload(now),
         }
@@ -161,12 +187,19 @@ impl GroupCoordinator {
                 self.join(now, ticket, context, &request, member_uuid)
             }
             Request::SyncGroup(request) => self.sync(now, ticket, &request),
-            Request::Heartbeat(request) => {
-                let error_code = self.heartbeat(now, &request).err().unwrap_or_default().code();
-                let response = HeartbeatResponse { error_code, ..Default::default() };
-                self.outbox.reply(ticket, Response::Heartbeat(response));
-            }
+            Request::Heartbeat(request) => self.heartbeat(now, ticket, &request),
             Request::LeaveGroup(request) => self.leave(now, ticket, &request),
+            Request::ConsumerGroupHeartbeat(request) => {
+                self.consumer_heartbeat(now, ticket, context, &request)
+            }
+            Request::ResolvedRegexes { group_id, resolved } => {
+                self.store_regexes(now, ticket, &group_id, resolved)
+            }
+            Request::ConsumerGroupDescribe { group_ids, image } => {
+                let described =
+                    group_ids.into_iter().map(|id| self.describe_consumer_group(id, &image)).collect();
+                self.outbox.reply(ticket, Response::ConsumerGroupDescribe(described));
+            }
             Request::DescribeGroups(groups) => {
                 let described = groups.iter().map(|group| self.describe(group, context.version)).collect();
                 self.outbox.reply(ticket, Response::DescribeGroups(described));
@@ -201,6 +234,18 @@ impl GroupCoordinator {
         Some(act(group, &mut step))
     }
 
+    /// Replaces or drops a group, but keeps the offsets committed under its id. Stops the timers of a modern group.
+    pub(crate) fn replace_body(&mut self, group_id: &Str, body: Option<Body>) {
+        let Some(group) = self.groups.get_mut(group_id) else { return };
+        if let Some(mut soft) = group.soft.take() {
+            soft.retain_timers(&mut self.timers, group_id, |_, _| false);
+        }
+        group.body = body;
+        if group.body.is_none() && group.offsets.is_empty() && group.in_flight == 0 {
+            self.groups.remove(group_id);
+        }
+    }
+
     /// Appends records that the coordinator generated, with the configured write timeout.
     pub(crate) fn append(
         &mut self,
@@ -231,37 +276,36 @@ impl GroupCoordinator {
         if let Some(error) = rejection {
             return self.reject_join(ticket, context, Str::from(&*request.member_id), error);
         }
-        let group = self.groups.get(&*request.group_id);
-        let is_new = match group.and_then(|group| group.body.as_ref()) {
-            Some(Body::Classic(_)) => false,
-            Some(Body::Other(other)) if other.kind != GroupType::Share && other.is_empty() => true,
-            Some(Body::Other(other)) => {
-                let error = match other.kind {
-                    GroupType::Share => ErrorCode::InconsistentGroupProtocol,
-                    // The client retries, and can join once the existing members have timed out.
-                    _ => ErrorCode::CoordinatorLoadInProgress,
-                };
-                return self.reject_join(ticket, context, Str::default(), error);
-            }
-            None => true,
-        };
-        let mut replaced = None;
+        let join = Join::new(ticket, context, request, member_uuid);
+        if self.is_active_consumer_group(&request.group_id) {
+            let respond = |response| join_response(response, context.version);
+            let failure = |error: ErrorCode| {
+                respond(JoinGroupResponse { error_code: error.code(), ..Default::default() })
+            };
+            let act = |write: &mut ConsumerWrite<'_>| classic_join(write, &join).map(respond);
+            return self.classic_request(now, ticket, &request.group_id, act, failure);
+        }
+        let group = self.groups.get(&request.group_id);
+        let is_new = group.is_none_or(|group| group.classic().is_none());
+        // An empty consumer or streams group makes way for the classic group.
+        let replaced = group.and_then(Group::modern).cloned();
+        if replaced.as_ref().is_some_and(|replaced| !replaced.is_empty() || !replaced.has_offsets()) {
+            return self.reject_join(ticket, context, Str::EMPTY, ErrorCode::InconsistentGroupProtocol);
+        }
         if is_new {
             if !request.member_id.is_empty() {
-                let member_id = Str::from(&*request.member_id);
-                return self.reject_join(ticket, context, member_id, ErrorCode::UnknownMemberId);
+                return self.reject_join(ticket, context, join.member_id, ErrorCode::UnknownMemberId);
             }
-            let body = self.groups.get_mut(&*request.group_id).and_then(|group| group.body.take());
-            if let Some(Body::Other(other)) = body {
-                replaced = Some(other);
+            if group.is_some_and(|group| !group.is_settled()) {
+                return self.reject_join(ticket, context, Str::EMPTY, ErrorCode::CoordinatorNotAvailable);
             }
+            self.replace_body(&request.group_id, None);
             self.create_classic(now, &request.group_id);
         }
-        let join = Join::new(ticket, context, request, member_uuid);
         self.with_classic(now, &request.group_id, |group, step| {
             if is_new {
                 // The group is first written without members, as generation 0.
-                let mut records = replaced.as_ref().map_or_else(Vec::new, OtherGroup::tombstones);
+                let mut records = replaced.as_ref().map_or_else(Vec::new, Modern::tombstones);
                 records.push(records::new_group(group));
                 let effect = Effect::GroupCreated { group: group.id.clone(), ticket, replaced };
                 step.append(records, effect, None);
@@ -272,7 +316,7 @@ impl GroupCoordinator {
 
     fn reject_join(&mut self, ticket: Ticket, context: &ClientContext, member_id: Str, error: ErrorCode) {
         let response = JoinGroupResponse { member_id, error_code: error.code(), ..Default::default() };
-        self.outbox.reply(ticket, crate::group::classic::join_response(response, context.version));
+        self.outbox.reply(ticket, join_response(response, context.version));
     }
 
     pub(crate) fn create_classic(&mut self, now: Millis, group_id: &str) {
@@ -285,6 +329,10 @@ impl GroupCoordinator {
         if request.group_id.is_empty() {
             return self.outbox.reply(ticket, sync_failure(ErrorCode::InvalidGroupId));
         }
+        if self.is_active_consumer_group(&request.group_id) {
+            let act = |write: &mut ConsumerWrite<'_>| classic_sync(write, request).map(Response::SyncGroup);
+            return self.classic_request(now, ticket, &request.group_id, act, sync_failure);
+        }
         let found =
             self.with_classic(now, &request.group_id, |group, step| group.sync(step, ticket, request));
         if found.is_none() {
@@ -292,19 +340,35 @@ impl GroupCoordinator {
         }
     }
 
-    fn heartbeat(&mut self, now: Millis, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
+    fn heartbeat(&mut self, now: Millis, ticket: Ticket, request: &HeartbeatRequest) {
+        let respond = |error: ErrorCode| {
+            Response::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
+        };
         if request.group_id.is_empty() {
-            return Err(ErrorCode::InvalidGroupId);
+            return self.outbox.reply(ticket, respond(ErrorCode::InvalidGroupId));
         }
-        let outcome = self.with_classic(now, &request.group_id, |group, step| group.heartbeat(step, request));
-        outcome.unwrap_or(Err(ErrorCode::UnknownMemberId))
+        match self.with_classic(now, &request.group_id, |group, step| group.heartbeat(step, request)) {
+            Some(outcome) => self.outbox.reply(ticket, respond(outcome.err().unwrap_or_default())),
+            None if self.is_active_consumer_group(&request.group_id) => {
+                let act = |write: &mut ConsumerWrite<'_>| classic_heartbeat(write, request).map(respond);
+                self.classic_request(now, ticket, &request.group_id, act, respond);
+            }
+            None => self.outbox.reply(ticket, respond(ErrorCode::UnknownMemberId)),
+        }
     }
 
     fn leave(&mut self, now: Millis, ticket: Ticket, request: &LeaveGroupRequest) {
+        let failure = |error: ErrorCode| {
+            Response::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
+        };
         if request.group_id.is_empty() {
-            let error_code = ErrorCode::InvalidGroupId.code();
-            let response = LeaveGroupResponse { error_code, ..Default::default() };
-            return self.outbox.reply(ticket, Response::LeaveGroup(response));
+            return self.outbox.reply(ticket, failure(ErrorCode::InvalidGroupId));
+        }
+        if self.is_active_consumer_group(&request.group_id) {
+            let act = |write: &mut ConsumerWrite<'_>| {
+                Ok(Response::LeaveGroup(classic_leave(write, &request.members)))
+            };
+            return self.classic_request(now, ticket, &request.group_id, act, failure);
         }
         let appends_before = self.outbox.pending.len();
         let left =
@@ -333,6 +397,7 @@ impl GroupCoordinator {
                 self.offsets_committed(now, group, offsets, producer.map(|it| it.id), base_offset)
             }
             Effect::Remove(removals) => self.removed(now, removals),
+            Effect::Modern(group) => self.batch_committed(now, group),
             Effect::Assignment { group, generation, assignments } => {
                 self.with_classic(now, &group, |group, step| {
                     group.assignment_stored(step, generation, assignments)
@@ -350,9 +415,9 @@ impl GroupCoordinator {
         self.complete_fetches();
     }
 
-    fn append_failed(&mut self, now: Millis, append: AppendId, error: ErrorCode) {
+    fn append_failed(&mut self, now: Millis, append: AppendId, cause: ErrorCode) {
         let Some(Pending { effect, reply, .. }) = self.outbox.decided(append) else { return };
-        let error = append_error(error);
+        let error = append_error(cause);
         match effect {
             Effect::Commit { group, .. } => {
                 if let Some(group) = self.groups.get_mut(&group) {
@@ -363,13 +428,17 @@ impl GroupCoordinator {
                 self.schedule_cleanup_retry(now);
                 for removal in removals {
                     if let Removal::Group(group) = removal {
-                        self.with_classic(now, &group, |group, _| {
-                            if group.state == GroupState::Dead {
-                                group.state = GroupState::Empty;
-                            }
-                        });
+                        self.set_ending(&group, false);
                     }
                 }
+            }
+            Effect::Modern(group) => {
+                tracing::warn!(
+                    ?group,
+                    "rolling back the group because its append failed with {}",
+                    cause.name()
+                );
+                self.roll_back(now, &group, error);
             }
             effect => self.abandon_effect(now, effect, error),
         }
@@ -382,7 +451,7 @@ impl GroupCoordinator {
     /// Reverts the changes that depended on a failed or timed-out append, and fails the requests waiting for it.
     fn abandon_effect(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
         match effect {
-            Effect::None | Effect::Commit { .. } | Effect::Remove(_) => {}
+            Effect::None | Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => {}
             Effect::GroupCreated { group: group_id, ticket, replaced } => {
                 let is_empty = self.with_classic(now, &group_id, |group, step| {
                     group.creation_failed(step, ticket, error);
@@ -395,7 +464,7 @@ impl GroupCoordinator {
                 if let Some(replaced) = replaced.filter(|_| is_empty == Some(true))
                     && let Some(group) = self.groups.get_mut(&group_id)
                 {
-                    group.body = Some(Body::Other(replaced));
+                    group.body = Some(Body::Modern(replaced));
                 }
             }
             Effect::Assignment { group, generation, .. } => {
@@ -417,12 +486,12 @@ impl GroupCoordinator {
             self.timer_popped(now, key);
         }
         while let Some(pending) = self.outbox.next_overdue(now) {
-            // The append timed out, so its request fails now. Offset commits and deletions may still be committed
-            // later, so their effects stay pending.
+            // The append timed out, so its request fails now. Offset commits, deletions and the records of modern
+            // groups may still be committed later, so their effects stay pending.
             let error = append_error(ErrorCode::RequestTimedOut);
             let reply = pending.reply.take();
             let mut effect = match &mut pending.effect {
-                Effect::Commit { .. } | Effect::Remove(_) => Effect::None,
+                Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => Effect::None,
                 other => std::mem::replace(other, Effect::None),
             };
             if let Effect::GroupCreated { replaced, .. } = &mut effect {
@@ -433,6 +502,7 @@ impl GroupCoordinator {
             }
             self.abandon_effect(now, effect, error);
         }
+        self.outbox.fail_deferred(now, append_error(ErrorCode::RequestTimedOut));
         while let Some(fetch) = self.outbox.next_overdue_fetch(now) {
             // As in Kafka: older consumers do not retry after COORDINATOR_NOT_AVAILABLE.
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, ErrorCode::NotCoordinator));
@@ -446,15 +516,7 @@ impl GroupCoordinator {
                     self.expire_offsets(now);
                 }
             }
-            TimerKey::Others => {
-                if self.timers.fired(&mut self.others_timer, now, key) {
-                    for group in self.groups.values_mut() {
-                        if let Some(Body::Other(other)) = &mut group.body {
-                            other.members_timed_out();
-                        }
-                    }
-                }
-            }
+            TimerKey::Modern { group, member, kind } => self.modern_timer_popped(now, &group, (member, kind)),
             TimerKey::Join { group } => {
                 self.with_classic(now, &group, |group, step| {
                     if step.timers.fired(&mut group.join_timer, now, key) {
@@ -492,6 +554,7 @@ impl GroupCoordinator {
                 self.outbox.reply(ticket, response.into_failure(error));
             }
         }
+        self.outbox.fail_deferred(Millis::MAX, error);
         for fetch in std::mem::take(&mut self.outbox.fetches) {
             self.outbox.reply(fetch.ticket, fetch::fetch_failure(&fetch.request, error));
         }
@@ -502,6 +565,5 @@ impl GroupCoordinator {
         self.groups.clear();
         self.timers = Timers::default();
         self.expiry_timer = Timer::default();
-        self.others_timer = Timer::default();
     }
 }

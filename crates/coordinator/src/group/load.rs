@@ -1,23 +1,23 @@
 //! Loading: rebuilds the coordinator's state by replaying the partition's records in order.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_metadata::MetadataImage;
 use ottla_model::{Millis, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupMetadataValue;
 
+use crate::group::body::{Body, Modern};
 use crate::group::classic::{ClassicGroup, GroupState, MemberState, Protocol};
-use crate::group::coordinator::{Body, Group, GroupCoordinator};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::group_type::is_group_key;
+use crate::group::modern::Cluster;
 use crate::group::offsets::OffsetAndMetadata;
-use crate::group::other::OtherGroup;
 use crate::group::records::{self, Decoded};
 use crate::group::request::Actions;
-use crate::group::timers::TimerKey;
 use crate::machine::{DecodeRecordError, Replayed, TransactionResult};
-
-/// Kafka's default of `group.consumer.session.timeout.ms`.
-const OTHERS_SESSION_MS: i64 = 45_000;
 
 impl GroupCoordinator {
     /// Implements [`StateMachine::replay`](crate::StateMachine::replay).
@@ -30,6 +30,7 @@ impl GroupCoordinator {
     ) -> Result<Replayed, DecodeRecordError> {
         match records::decode(key, value)? {
             Decoded::Unknown { record_type } => return Ok(Replayed::UnknownType(record_type)),
+            Decoded::UnknownVersion(version) => return Ok(Replayed::UnknownVersion(version)),
             Decoded::Offset { group, topic, partition, value: Some(mut value) } => {
                 value.record_offset = offset;
                 self.put_offset(producer, group, topic, partition, value);
@@ -46,25 +47,22 @@ impl GroupCoordinator {
             }
             Decoded::Group { group, value: None } => {
                 if self.groups.get(&group).is_some_and(|group| group.classic().is_some()) {
-                    self.drop_body(&group);
+                    self.replace_body(&group, None);
                 }
             }
-            Decoded::Other { kind, record_type, group, has_value } => {
-                let entry = self.groups.entry(group.clone()).or_default();
-                match &mut entry.body {
-                    Some(Body::Other(other)) if other.kind == kind => {
-                        other.replay(record_type, key, has_value);
-                        if other.is_gone() {
-                            self.drop_body(&group);
-                        }
+            Decoded::Modern { kind, group, key, value } => {
+                match self.groups.get_mut(&group).and_then(|group| group.body.as_mut()) {
+                    Some(Body::Modern(modern)) if modern.kind() == kind => match value {
+                        None if is_group_key(&key) => self.replace_body(&group, None),
+                        value => modern.replay(key, value),
+                    },
+                    // Compaction has removed the record that the tombstone deletes.
+                    _ if value.is_none() => {}
+                    _ => {
+                        let mut modern = Modern::new(kind, group.clone());
+                        modern.replay(key, value);
+                        self.groups.entry(group).or_default().body = Some(Body::Modern(modern));
                     }
-                    _ if has_value => {
-                        let mut other = OtherGroup::new(kind);
-                        other.replay(record_type, key, has_value);
-                        entry.body = Some(Body::Other(other));
-                    }
-                    Some(_) => {}
-                    None => self.drop_body(&group),
                 }
             }
         }
@@ -105,16 +103,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Restarts all session timers after loading. Groups that exceed `group.max.size` rebalance.
-    pub(super) fn start(&mut self, now: Millis) -> Actions {
+    /// Restarts all timers after loading. Classic groups that exceed `group.max.size` rebalance.
+    pub(super) fn start(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+        self.cluster = Cluster::new(&self.config, Arc::clone(image));
         self.schedule_expiry(now);
-        let is_other = |group: &Group| matches!(&group.body, Some(Body::Other(other)) if !other.is_empty());
-        if self.groups.values().any(is_other) {
-            self.timers.set(&mut self.others_timer, now + OTHERS_SESSION_MS, || TimerKey::Others);
-        }
         let group_ids: BTreeSet<Str> = self.groups.keys().cloned().collect();
         for group_id in group_ids {
             self.with_classic(now, &group_id, |group, step| group.loaded(step));
+            self.start_timers(now, &group_id);
         }
         std::mem::take(&mut self.outbox.actions)
     }

@@ -1,134 +1,76 @@
-//! Groups of unsupported types: consumer, share and streams.
+//! Groups whose protocol is not served: share and streams groups.
 //!
-//! Only the keys of their records are kept. That is enough to list such a group, to distinguish it from a classic
-//! group, and to delete it when it is empty.
+//! Only their member ids are kept. That is enough to list such a group, to distinguish it from other groups, and to
+//! delete it when it is empty.
 
-use std::collections::BTreeSet;
+use ottla_model::ErrorCode;
+use ottla_protocol::Str;
+use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue, StreamsGroupTopologyKey};
 
-use bytes::Bytes;
+use crate::group::error::GroupError;
+use crate::group::group_type::{GroupType, Key};
+use crate::group::modern::{Membership, ModernGroup, Write};
+use crate::group::timers::TimerKind;
 
-use crate::machine::Record;
+/// A share group, or else a streams group.
+#[derive(Clone, Debug)]
+pub(crate) struct OtherGroup<const IS_SHARE: bool>(Membership<(), ()>);
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum GroupType {
-    Consumer,
-    Share,
-    Streams,
-}
+impl<const IS_SHARE: bool> ModernGroup for OtherGroup<IS_SHARE> {
+    const TYPE: GroupType = if IS_SHARE { GroupType::Share } else { GroupType::Streams };
 
-impl GroupType {
-    /// Returns the group type that a record type belongs to.
-    pub fn of_record(record_type: i16) -> Option<Self> {
-        match record_type {
-            3..=8 | 16 => Some(Self::Consumer),
-            10..=15 => Some(Self::Share),
-            17 | 19..=23 => Some(Self::Streams),
-            _ => None,
+    type Member = ();
+    type Target = ();
+
+    fn new(id: Str) -> Self {
+        Self(Membership::new(id))
+    }
+
+    fn membership(&self) -> &Membership<(), ()> {
+        &self.0
+    }
+
+    fn replay(&mut self, key: GroupRecordKey, value: Option<GroupRecordValue>) {
+        let member_id = match key {
+            GroupRecordKey::ShareGroupMemberMetadata(key) => key.member_id,
+            GroupRecordKey::StreamsGroupMemberMetadata(key) => key.member_id,
+            _ => return,
+        };
+        match value {
+            Some(_) => self.0.set_member(&member_id, ()),
+            None => self.0.members.remove(&member_id),
+        };
+    }
+
+    fn target_value(_: &()) -> GroupRecordValue {
+        unreachable!("no assignment is computed for a group that is not served")
+    }
+
+    fn tombstones(&self) -> Vec<GroupRecordKey> {
+        let topology =
+            GroupRecordKey::StreamsGroupTopology(StreamsGroupTopologyKey { group_id: self.0.id.clone() });
+        [self.0.tombstones(Self::TYPE), vec![Self::TYPE.key(&self.0.id, Key::Group), topology]].concat()
+    }
+
+    fn state_name(&self) -> &'static str {
+        if self.0.members.is_empty() { "Empty" } else { "Stable" }
+    }
+
+    fn is_subscribed_to(&self, _: &str) -> bool {
+        !self.0.members.is_empty()
+    }
+
+    fn start_timers(_: &mut Write<'_, Self>) {}
+
+    fn timer_expired(_: &mut Write<'_, Self>, _: TimerKind, _: &Str) -> Result<(), GroupError> {
+        Ok(())
+    }
+
+    fn validate_delete(&self) -> Result<(), GroupError> {
+        if IS_SHARE {
+            let message = "This broker cannot delete share groups because it cannot delete their state.";
+            return Err(GroupError::new(ErrorCode::GroupDeletionFailed, message));
         }
-    }
-
-    /// Returns the type's name in responses. `ListGroups` also reports it as the protocol type.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Consumer => "consumer",
-            Self::Share => "share",
-            Self::Streams => "streams",
-        }
-    }
-
-    fn metadata_record(self) -> i16 {
-        match self {
-            Self::Consumer => 3,
-            Self::Share => 11,
-            Self::Streams => 17,
-        }
-    }
-
-    fn member_record(self) -> i16 {
-        match self {
-            Self::Consumer => 5,
-            Self::Share => 10,
-            Self::Streams => 19,
-        }
-    }
-
-    /// Returns the record type of the group's target assignment metadata. The next two record types are a member's
-    /// target assignment and its current assignment.
-    fn target_record(self) -> i16 {
-        match self {
-            Self::Consumer => 6,
-            Self::Share => 12,
-            Self::Streams => 20,
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct OtherGroup {
-    pub kind: GroupType,
-    /// Keys of the records that have a value, by record type.
-    keys: BTreeSet<(i16, Bytes)>,
-    /// The number of members according to the records.
-    members: usize,
-    have_timed_out: bool,
-}
-
-impl OtherGroup {
-    pub fn new(kind: GroupType) -> Self {
-        Self { kind, keys: BTreeSet::new(), members: 0, have_timed_out: false }
-    }
-
-    pub fn replay(&mut self, record_type: i16, key: &Bytes, has_value: bool) {
-        let key = (record_type, Bytes::copy_from_slice(key));
-        let is_member = usize::from(record_type == self.kind.member_record());
-        if has_value {
-            self.members += if self.keys.insert(key) { is_member } else { 0 };
-        } else {
-            self.members -= if self.keys.remove(&key) { is_member } else { 0 };
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.members == 0 || self.have_timed_out
-    }
-
-    /// Returns whether the records list members, which could resume if Apache Kafka becomes the coordinator.
-    pub fn has_members_on_record(&self) -> bool {
-        self.members > 0
-    }
-
-    /// Treats the group as empty from now on, even if the records list members.
-    pub fn members_timed_out(&mut self) {
-        self.have_timed_out = true;
-    }
-
-    /// Returns whether all records of the group have been deleted.
-    pub fn is_gone(&self) -> bool {
-        self.keys.is_empty()
-    }
-
-    pub fn state_name(&self) -> &'static str {
-        if self.is_empty() { "Empty" } else { "Stable" }
-    }
-
-    /// Returns tombstones for all records, in an order that Kafka can replay: members before the group itself.
-    ///
-    /// Kafka rejects the tombstone of a member or group unless tombstones for its assignments precede it, even if those
-    /// records never existed.
-    pub fn tombstones(&self) -> Vec<Record> {
-        let (metadata, member, target) =
-            (self.kind.metadata_record(), self.kind.member_record(), self.kind.target_record());
-        let mut keys = self.keys.clone();
-        for (kind, key) in &self.keys {
-            let assignments = match *kind {
-                kind if kind == member => target + 1..=target + 2,
-                kind if kind == metadata => target..=target,
-                _ => continue,
-            };
-            // A key starts with its record type. The rest is the same for all records of one member or one group.
-            keys.extend(assignments.map(|kind| (kind, [&kind.to_be_bytes(), &key[2..]].concat().into())));
-        }
-        let (group, rest): (Vec<_>, Vec<_>) = keys.into_iter().rev().partition(|(kind, _)| *kind == metadata);
-        rest.into_iter().chain(group).map(|(_, key)| Record { key, value: None }).collect()
+        if self.0.members.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup.into()) }
     }
 }

@@ -7,9 +7,9 @@ use ottla_model::{ErrorCode, Millis, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 
+use crate::group::body::Modern;
 use crate::group::classic::MemberState;
 use crate::group::offsets::OffsetAndMetadata;
-use crate::group::other::OtherGroup;
 use crate::group::request::{Actions, Response};
 use crate::machine::{Append, AppendId, Record, Ticket, TransactionalProducer};
 
@@ -30,7 +30,7 @@ pub(crate) enum Effect {
         group: Str,
         ticket: Ticket,
         /// The empty group of another type whose records the same append deletes.
-        replaced: Option<OtherGroup>,
+        replaced: Option<Modern>,
     },
     /// The leader's assignment of one generation.
     Assignment {
@@ -40,6 +40,8 @@ pub(crate) enum Effect {
     },
     /// A static member was replaced without a rebalance. `old` is the state to restore if the append fails.
     StaticReplaced(Box<StaticReplaced>),
+    /// The oldest uncommitted batch of this modern group.
+    Modern(Str),
 }
 
 #[derive(Debug)]
@@ -49,7 +51,7 @@ pub(crate) enum Removal {
         topic: Str,
         partition: i32,
     },
-    /// Follows the removals of the group's offsets. The group is `Dead` while this is pending.
+    /// Follows the removals of the group's offsets. The group accepts no changes while this is pending.
     Group(Str),
 }
 
@@ -84,6 +86,10 @@ pub(crate) struct WaitingFetch {
     pub request: OffsetFetchRequestGroup,
 }
 
+/// Identifies a deferred response. Ids ascend.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct ReplyId(u64);
+
 #[derive(Debug)]
 pub(crate) struct Outbox {
     pub actions: Actions,
@@ -95,6 +101,9 @@ pub(crate) struct Outbox {
     pub fetches: VecDeque<WaitingFetch>,
     /// The last committed append and its base offset.
     last_committed: Option<(AppendId, Offset)>,
+    /// The responses that wait for records of modern groups, with their deadlines.
+    deferred: BTreeMap<ReplyId, (Millis, Ticket, Response)>,
+    next_reply: u64,
 }
 
 impl Outbox {
@@ -106,11 +115,43 @@ impl Outbox {
             overdue_below: 0,
             fetches: VecDeque::new(),
             last_committed: None,
+            deferred: BTreeMap::new(),
+            next_reply: 0,
         }
     }
 
     pub fn reply(&mut self, ticket: Ticket, response: Response) {
         self.actions.replies.push((ticket, response));
+    }
+
+    /// Keeps a response until it is released or its deadline has passed.
+    pub fn defer(&mut self, deadline: Millis, ticket: Ticket, response: Response) -> ReplyId {
+        let id = ReplyId(self.next_reply);
+        self.next_reply += 1;
+        self.deferred.insert(id, (deadline, ticket, response));
+        id
+    }
+
+    pub fn is_deferred(&self, id: ReplyId) -> bool {
+        self.deferred.contains_key(&id)
+    }
+
+    /// Sends a deferred response or its failure, unless it has timed out.
+    pub fn release(&mut self, id: ReplyId, outcome: Result<(), ErrorCode>) {
+        match (self.deferred.remove(&id), outcome) {
+            (Some((_, ticket, response)), Ok(())) => self.reply(ticket, response),
+            (Some((_, ticket, response)), Err(error)) => self.reply(ticket, response.into_failure(error)),
+            (None, _) => {}
+        }
+    }
+
+    /// Fails the deferred responses whose deadline is at or before `until`.
+    pub fn fail_deferred(&mut self, until: Millis, error: ErrorCode) {
+        while let Some((&id, _)) =
+            self.deferred.first_key_value().filter(|(_, (deadline, ..))| *deadline <= until)
+        {
+            self.release(id, Err(error));
+        }
     }
 
     pub fn append(
@@ -169,6 +210,13 @@ impl Outbox {
         })
     }
 
+    /// Returns whether a pending append replaces a modern group with a classic group of this id.
+    pub fn replaces_group(&self, group_id: &Str) -> bool {
+        self.pending.iter().any(|pending| {
+            matches!(&pending.effect, Effect::GroupCreated { group, replaced: Some(_), .. } if group == group_id)
+        })
+    }
+
     /// Queues a stable read until all currently pending appends have been committed or have failed.
     pub fn wait_to_fetch(&mut self, deadline: Millis, ticket: Ticket, request: OffsetFetchRequestGroup) {
         let appends_below = AppendId(self.next_append);
@@ -188,7 +236,8 @@ impl Outbox {
 
     pub fn next_deadline(&self) -> Option<Millis> {
         let append = self.pending.get(self.first_not_overdue()).map(|pending| pending.deadline);
-        append.into_iter().chain(self.fetches.front().map(|fetch| fetch.deadline)).min()
+        let deferred = self.deferred.first_key_value().map(|(_, (deadline, ..))| *deadline);
+        [append, deferred, self.fetches.front().map(|fetch| fetch.deadline)].into_iter().flatten().min()
     }
 
     fn first_not_overdue(&self) -> usize {

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_model::{Millis, Offset};
 use ottla_protocol::records::group::{
-    GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue,
+    GroupMetadataKey, GroupMetadataValue, GroupRecordKey, GroupRecordValue, MemberMetadata, OffsetCommitKey,
+    OffsetCommitValue,
 };
 use ottla_protocol::{DecodeError, Decoder, Encoder, Message, Str};
 
 use crate::group::classic::ClassicGroup;
+use crate::group::group_type::GroupType;
 use crate::group::offsets::OffsetAndMetadata;
-use crate::group::other::GroupType;
 use crate::machine::{DecodeRecordError, Record};
 
 const LEGACY_OFFSET_COMMIT: i16 = 0;
@@ -26,6 +27,8 @@ const GROUP_METADATA: i16 = 2;
 const OFFSET_COMMIT_WITH_EXPIRY_VERSION: i16 = 1;
 const OFFSET_COMMIT_VERSION: i16 = 4;
 const GROUP_METADATA_VERSION: i16 = 3;
+/// The only version of the records of modern groups. They grow by tagged fields.
+const MODERN_VERSION: i16 = 0;
 
 /// Copies `bytes`, so that the result does not keep the original frame alive.
 pub(crate) fn copied(bytes: &Bytes) -> Bytes {
@@ -132,20 +135,29 @@ pub(crate) fn group_tombstone(group: &Str) -> Record {
     Record { key: group_key(group), value: None }
 }
 
+/// Encodes a record of a modern group. This cannot fail, for the same reason as [`framed`].
+pub(crate) fn modern(key: &GroupRecordKey, value: Option<&GroupRecordValue>) -> Record {
+    const INVARIANT: &str = "invariant: decoded fields can be encoded again";
+    Record {
+        key: key.encode().expect(INVARIANT),
+        value: value.map(|value| value.encode(MODERN_VERSION).expect(INVARIANT)),
+    }
+}
+
 fn group_key(group: &Str) -> Bytes {
     framed(GROUP_METADATA, &GroupMetadataKey { group: group.clone() }, 0)
 }
 
 /// Encodes `message` after an i16 prefix. This cannot fail: every field comes from a request or record with the same
 /// limits.
-fn framed(prefix: i16, message: &impl Message, version: i16) -> Bytes {
+pub(crate) fn framed(prefix: i16, message: &impl Message, version: i16) -> Bytes {
     let mut encoder = Encoder::new();
     encoder.i16(prefix);
     let encoded = message.encode(&mut encoder, version).and_then(|()| encoder.finish_bytes());
     encoded.expect("invariant: decoded fields can be encoded again")
 }
 
-/// The parts of a record that the coordinator uses. The strings are copies.
+/// The parts of a record that the coordinator uses. Group ids and topic names are copies.
 pub(crate) enum Decoded {
     Offset {
         group: Str,
@@ -157,13 +169,14 @@ pub(crate) enum Decoded {
         group: Str,
         value: Option<GroupMetadataValue>,
     },
-    /// A record of an unsupported group type.
-    Other {
+    /// The strings of `key` and `value` are slices of the record.
+    Modern {
         kind: GroupType,
-        record_type: i16,
         group: Str,
-        has_value: bool,
+        key: GroupRecordKey,
+        value: Option<GroupRecordValue>,
     },
+    UnknownVersion(i16),
     Unknown {
         record_type: i16,
     },
@@ -201,14 +214,16 @@ pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Decoded, Deco
             None => Ok(Decoded::Unknown { record_type }),
             Some(kind) => {
                 // Every key of these types starts with the group id, so it can be decoded as a `GroupMetadataKey`.
-                let mut decoder = Decoder::new(key.slice(2..));
-                let key = GroupMetadataKey::decode(&mut decoder, 0).map_err(body)?;
-                Ok(Decoded::Other {
-                    kind,
-                    record_type,
-                    group: key.group.detached(),
-                    has_value: value.is_some(),
-                })
+                let group =
+                    decode_versioned::<GroupMetadataKey>(key, Some(0)).map_err(body)?.group.detached();
+                let version = value.and_then(|value| value.first_chunk()).map(|it| i16::from_be_bytes(*it));
+                if let Some(version) = version.filter(|version| *version > MODERN_VERSION) {
+                    return Ok(Decoded::UnknownVersion(version));
+                }
+                let key = GroupRecordKey::decode(key.clone()).map_err(body)?;
+                let value = value.map(|value| GroupRecordValue::decode(record_type, value.clone()));
+                let value = value.transpose().map_err(body)?.map(|(_, value)| value);
+                Ok(Decoded::Modern { kind, group, key, value })
             }
         },
     }
@@ -265,7 +280,8 @@ mod tests {
                         group_metadata(&ClassicGroup::from_record(group, value), None)
                     }
                     Decoded::Group { group, value: None } => group_tombstone(&group),
-                    Decoded::Other { .. } => continue,
+                    Decoded::Modern { key, value, .. } => modern(&key, value.as_ref()),
+                    Decoded::UnknownVersion(version) => panic!("unknown version {version}"),
                     Decoded::Unknown { record_type } => panic!("unknown record type {record_type}"),
                 };
                 assert_eq!(ours, written, "offset {}", record.offset);

@@ -1,7 +1,12 @@
 //! The requests and responses of the group coordinator.
 
+use std::sync::Arc;
+
+use ottla_metadata::MetadataImage;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
+use ottla_protocol::api::consumer_group_describe::DescribedGroup as DescribedConsumerGroup;
+use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::api::delete_groups::DeletableGroupResult;
 use ottla_protocol::api::describe_groups::DescribedGroup;
 use ottla_protocol::api::heartbeat::{HeartbeatRequest, HeartbeatResponse};
@@ -13,6 +18,8 @@ use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteRespon
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchResponseGroup};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
+use crate::group::consumer::{HeartbeatOutcome, ResolvedRegexes};
+use crate::group::error::GroupError;
 use crate::machine::{self, TransactionalProducer};
 
 /// An input of the group coordinator.
@@ -32,6 +39,19 @@ pub enum Request {
     Heartbeat(HeartbeatRequest),
     /// Versions 0-2 name one member: the caller moves it to `members`.
     LeaveGroup(LeaveGroupRequest),
+    /// The caller has passed it to [`ConsumerConfig::validate`](super::ConsumerConfig::validate), and has generated a
+    /// member id if it was empty.
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
+    /// The result for [`HeartbeatOutcome::unresolved_regexes`].
+    ResolvedRegexes {
+        group_id: Str,
+        resolved: ResolvedRegexes,
+    },
+    /// `image` supplies the topic names, because a coordinator that is still loading has none.
+    ConsumerGroupDescribe {
+        group_ids: Vec<Str>,
+        image: Arc<MetadataImage>,
+    },
     DescribeGroups(Vec<Str>),
     ListGroups(ListGroupsRequest),
     DeleteGroups(Vec<Str>),
@@ -57,6 +77,9 @@ pub enum Response {
     SyncGroup(SyncGroupResponse),
     Heartbeat(HeartbeatResponse),
     LeaveGroup(LeaveGroupResponse),
+    ConsumerGroupHeartbeat(HeartbeatOutcome),
+    ResolvedRegexes,
+    ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
     DescribeGroups(Vec<DescribedGroup>),
     ListGroups(Vec<ListedGroup>),
     DeleteGroups(Vec<DeletableGroupResult>),
@@ -87,7 +110,11 @@ impl Response {
                 }
             }
             Self::JoinGroup(response) => response.error_code = code,
-            Self::SyncGroup(response) => response.error_code = code,
+            Self::SyncGroup(response) => {
+                *response = SyncGroupResponse { error_code: code, ..Default::default() }
+            }
+            Self::ConsumerGroupHeartbeat(outcome) => *outcome = GroupError::from(error).into(),
+            Self::ResolvedRegexes | Self::ConsumerGroupDescribe(_) => {}
             Self::Heartbeat(response) => response.error_code = code,
             Self::OffsetFetch(response) => response.error_code = code,
             Self::DescribeGroups(_) | Self::ListGroups(_) => {}

@@ -19,7 +19,7 @@ impl StateMachine for GroupCoordinator {
     type Response = Response;
 
     fn empty(config: &CoordinatorConfig, hash_seed: u64) -> Self {
-        Self::new(*config, hash_seed)
+        Self::new(config.clone(), hash_seed)
     }
 
     fn validate(config: &CoordinatorConfig, request: &Request) -> Result<(), ErrorCode> {
@@ -29,7 +29,10 @@ impl StateMachine for GroupCoordinator {
     /// As in Apache Kafka, groups can be listed and described. Offsets cannot be fetched, because the last
     /// acknowledged ones may be past the high watermark.
     fn tolerates_stale_state(request: &Request) -> bool {
-        matches!(request, Request::ListGroups(_) | Request::DescribeGroups(_))
+        matches!(
+            request,
+            Request::ListGroups(_) | Request::DescribeGroups(_) | Request::ConsumerGroupDescribe { .. }
+        )
     }
 
     fn replay(
@@ -46,11 +49,12 @@ impl StateMachine for GroupCoordinator {
         self.end_transaction(producer, result);
     }
 
-    fn on_loaded(&mut self, now: Millis, _: &Arc<MetadataImage>) -> Actions {
-        self.start(now)
+    fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
+        self.start(now, image)
     }
 
     fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
+        self.cluster.update(&self.config, update.image, update.changes);
         self.topics_deleted(now, update.deleted_topics.to_vec());
         self.finish_step(now)
     }

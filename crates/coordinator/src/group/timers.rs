@@ -16,8 +16,27 @@ pub(crate) enum TimerKey {
     Sync { group: Str },
     /// The periodic scan for expired offsets.
     Expiry,
-    /// The sessions of all members of unsupported group types.
-    Others,
+    /// A timer of a modern group.
+    Modern { group: Str, member: Str, kind: TimerKind },
+}
+
+/// The purpose of a modern group's timer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum TimerKind {
+    /// The time until a member's next heartbeat.
+    Session,
+    /// The time that a member has to revoke partitions or tasks.
+    Rebalance,
+    /// The time that a classic member of a consumer group has to rejoin.
+    Join,
+    /// The time that a classic member of a consumer group has to send SyncGroup.
+    Sync,
+    /// A timer of the group as a whole. It has a name in place of the member id.
+    Group,
+}
+
+impl TimerKind {
+    pub const OF_MEMBER: [Self; 4] = [Self::Session, Self::Rebalance, Self::Join, Self::Sync];
 }
 
 /// One deadline, stored by its owner. `armed` is the time of its entry in [`Timers`], and is never later than `due`.

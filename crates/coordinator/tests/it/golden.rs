@@ -1,6 +1,8 @@
 //! Replays the `__consumer_offsets` partition that Apache Kafka 4.4.0 wrote (testdata/golden/internal): all record
 //! types, committed and aborted transactions.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use ottla_coordinator::group::{CoordinatorConfig, Event, GroupCoordinator, Request, Response};
 use ottla_coordinator::{ClientContext, Replayed, StateMachine, Ticket, TransactionResult};
@@ -112,21 +114,32 @@ fn consumer_group_with_members_is_stable_and_cannot_be_deleted() {
     assert_eq!(results[0].error_code, 68);
 }
 
-/// This coordinator does not handle their heartbeats. They must be able to resume once Apache Kafka is the coordinator.
 #[test]
-fn offsets_of_unsupported_group_type_do_not_expire_while_it_has_members() {
+fn offsets_of_consumer_group_expire_after_its_members_have_timed_out() {
     let mut coordinator = replayed(13);
-    let days = |count: i64| Millis(1_795_364_800_000 + count * 86_400_000);
-    let mut expired = Vec::new();
-    for day in 1..30 {
-        let actions = coordinator.step(days(day), Event::Tick);
-        for append in actions.appends {
-            expired.extend(append.records.iter().map(|record| record.key.clone()));
-            let base_offset = Offset(1000 + expired.len() as i64);
-            coordinator.step(days(day), Event::Committed { append: append.id, base_offset });
+    let mut log_end = 1_000;
+    let mut tick = |coordinator: &mut GroupCoordinator, elapsed_ms: i64| {
+        let now = Millis(1_795_364_800_000 + elapsed_ms);
+        let mut appends = VecDeque::from(coordinator.step(now, Event::Tick).appends);
+        while let Some(append) = appends.pop_front() {
+            log_end += 1;
+            appends.extend(
+                coordinator
+                    .step(now, Event::Committed { append: append.id, base_offset: Offset(log_end) })
+                    .appends,
+            );
         }
-    }
-    let is_of =
-        |group: &str| expired.iter().any(|key| key.windows(group.len()).any(|part| part == group.as_bytes()));
-    assert!(is_of("g-classic") && !is_of("g-new"), "{expired:?}");
+        let list = Request::ListGroups(ListGroupsRequest {
+            types_filter: vec!["consumer".into()],
+            ..Default::default()
+        });
+        let event = Event::Request { ticket: Ticket(1), context: ClientContext::default(), request: list };
+        let Response::ListGroups(groups) = coordinator.step(now, event).replies.remove(0).1 else {
+            panic!("expected a ListGroups response");
+        };
+        groups.into_iter().map(|group| group.group_state).collect::<Vec<_>>()
+    };
+    assert_eq!(tick(&mut coordinator, 44_999), ["Stable"]);
+    assert_eq!(tick(&mut coordinator, 45_000), ["Empty"]);
+    assert!(tick(&mut coordinator, 8 * 86_400_000).is_empty());
 }

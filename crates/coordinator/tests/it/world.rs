@@ -46,7 +46,7 @@ pub struct World {
 impl Default for World {
     fn default() -> Self {
         let config = CoordinatorConfig::default();
-        let mut coordinator = GroupCoordinator::new(config, 7);
+        let mut coordinator = GroupCoordinator::new(config.clone(), 7);
         coordinator.on_loaded(Millis(0), &Default::default());
         Self {
             config,
@@ -127,7 +127,7 @@ impl World {
                 config.offsets_retention_ms = number("retention", config.offsets_retention_ms);
                 config.offset_metadata_max =
                     number("metadata-max", config.offset_metadata_max as i64) as usize;
-                self.coordinator.set_config(*config);
+                self.coordinator.set_config(config.clone());
             }
             "now" => {
                 // Each intermediate deadline gets its own tick, as in a running coordinator.
@@ -158,7 +158,7 @@ impl World {
                 self.step(Event::AppendFailed { append, error }, &mut output);
             }
             "reload" => {
-                self.coordinator = GroupCoordinator::new(self.config, 8);
+                self.coordinator = GroupCoordinator::new(self.config.clone(), 8);
                 self.undecided.clear();
                 for (index, (producer, record)) in self.log.iter().enumerate() {
                     let offset = Offset(index as i64);
@@ -560,5 +560,6 @@ fn describe(response: &Response) -> String {
             }
             text
         }
+        other => format!("{other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator};
+use ottla_coordinator::group::{ConsumerConfig, CoordinatorConfig, GroupCoordinator};
 use ottla_record::{Codec, Compression};
 use ottla_rpc::RpcNetwork;
 
@@ -26,6 +26,9 @@ pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoo
         offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,
         offset_metadata_max: usize::try_from(offsets.metadata_bytes_max).unwrap_or(0),
         write_timeout_ms: i64::from(offsets.commit_timeout_ms),
+        consumer: ConsumerConfig::new(&broker.config.layers()),
+        node_id: broker.node_id,
+        static_broker: broker.config.static_broker.clone(),
     };
     let codec = u8::try_from(offsets.topic_compression_codec).ok().and_then(Codec::from_id);
     let config = RuntimeConfig {

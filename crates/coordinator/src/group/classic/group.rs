@@ -13,7 +13,7 @@ use crate::group::timers::{Timer, TimerKey, Timers};
 use crate::machine::Ticket;
 
 /// The protocol type of Kafka consumers, the only type whose subscriptions the coordinator can parse.
-const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum GroupState {
@@ -119,6 +119,9 @@ pub(crate) struct ClassicGroup {
     pub subscribed_topics: Option<BTreeSet<Str>>,
     /// The number of members with a pending JoinGroup request.
     pub joining: usize,
+    /// From a downgrade until the next generation: the epoch that each member had in the consumer group. It is accepted
+    /// as the member's generation, so that a member that was behind keeps its partitions and rejoins.
+    pub member_epochs: BTreeMap<Str, i32>,
     /// The number of members that support each protocol.
     offers: BTreeMap<Str, usize>,
 }
@@ -144,6 +147,7 @@ impl ClassicGroup {
             new_member_added: false,
             subscribed_topics: None,
             joining: 0,
+            member_epochs: BTreeMap::new(),
             offers: BTreeMap::new(),
         }
     }
@@ -169,6 +173,11 @@ impl ClassicGroup {
         self.previous_state = self.state;
         self.state = state;
         self.state_since = Some(now);
+    }
+
+    /// Returns whether `generation` is the current one for this member.
+    pub fn is_current(&self, member_id: &str, generation: i32) -> bool {
+        generation == self.generation || self.member_epochs.get(member_id) == Some(&generation)
     }
 
     pub fn is_leader(&self, member_id: &str) -> bool {
@@ -315,7 +324,7 @@ impl ClassicGroup {
         }
         if generation >= 0 || !member_id.is_empty() || instance_id.is_some() {
             self.validate_member(member_id, instance_id)?;
-            if generation != self.generation {
+            if !self.is_current(member_id, generation) {
                 return Err(ErrorCode::IllegalGeneration);
             }
         } else {

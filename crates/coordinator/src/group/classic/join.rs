@@ -73,6 +73,11 @@ impl Join {
         }
     }
 
+    /// Returns whether the member must first be given an id, and then join again with it.
+    pub fn requires_member_id(&self) -> bool {
+        self.member_id.is_empty() && self.instance_id.is_none() && self.version >= MEMBER_ID_REQUIRED_SINCE
+    }
+
     /// Returns a member id in the format that Kafka's tools show: the instance id, or else the client id, and a UUID.
     fn new_member_id(&self) -> Str {
         let prefix: &str = self.instance_id.as_deref().unwrap_or(&self.state.client_id);
@@ -142,12 +147,12 @@ impl ClassicGroup {
                 Some(old_member_id) => self.replace_static(step, join, old_member_id, new_member_id),
                 None => self.add_and_rebalance(step, join, new_member_id),
             },
-            None if join.version >= MEMBER_ID_REQUIRED_SINCE
+            None if join.requires_member_id()
                 && self.pending_members.len() >= CoordinatorConfig::PENDING_MEMBERS_MAX =>
             {
                 join.reject(step, Str::EMPTY, ErrorCode::GroupMaxSizeReached);
             }
-            None if join.version >= MEMBER_ID_REQUIRED_SINCE => {
+            None if join.requires_member_id() => {
                 let mut timer = Timer::default();
                 let due = step.now + i64::from(join.state.session_timeout_ms);
                 step.timers.set(&mut timer, due, || session_key(&self.id, &new_member_id));

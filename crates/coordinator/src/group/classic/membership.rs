@@ -18,7 +18,7 @@ impl ClassicGroup {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         self.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
-        if request.generation_id != self.generation {
+        if !self.is_current(&request.member_id, request.generation_id) {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
@@ -132,6 +132,21 @@ impl ClassicGroup {
         if self.members.len() > step.config.max_size && self.state == GroupState::Stable {
             self.prepare_rebalance(step);
         }
+    }
+
+    /// Stops the group while a modern group replaces it. Members with pending requests are told to rejoin.
+    pub fn suspend(&mut self, step: &mut Step<'_>) {
+        self.fail_all(step, ErrorCode::RebalanceInProgress);
+        self.stop_timers(step);
+    }
+
+    /// Continues after the replacement has failed. An interrupted rebalance starts again.
+    pub fn resume(&mut self, step: &mut Step<'_>) {
+        self.members.values_mut().for_each(|member| member.is_new = false);
+        if matches!(self.state, GroupState::PreparingRebalance | GroupState::CompletingRebalance) {
+            self.prepare_rebalance(step);
+        }
+        self.loaded(step);
     }
 
     /// Fails all pending JoinGroup and SyncGroup requests with `error`.

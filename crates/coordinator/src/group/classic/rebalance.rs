@@ -111,8 +111,13 @@ impl ClassicGroup {
         true
     }
 
-    fn become_empty(&mut self, step: &mut Step<'_>) {
+    fn next_generation(&mut self) {
         self.generation = self.generation.wrapping_add(1);
+        self.member_epochs.clear();
+    }
+
+    fn become_empty(&mut self, step: &mut Step<'_>) {
+        self.next_generation();
         self.protocol_name = None;
         self.pending_sync.clear();
         self.update_subscribed_topics();
@@ -122,7 +127,7 @@ impl ClassicGroup {
     }
 
     fn start_generation(&mut self, step: &mut Step<'_>) {
-        self.generation = self.generation.wrapping_add(1);
+        self.next_generation();
         self.protocol_name = self.select_protocol();
         self.update_subscribed_topics();
         self.transition(step.now, GroupState::CompletingRebalance);

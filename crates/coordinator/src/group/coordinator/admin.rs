@@ -7,9 +7,10 @@ use ottla_protocol::api::describe_groups::{DescribedGroup, DescribedGroupMember}
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListedGroup};
 
 use super::expiry::Tombstone;
-use super::{Body, GroupCoordinator};
+use super::{Group, GroupCoordinator};
+use crate::group::body::Body;
 use crate::group::classic::{ClassicGroup, GroupState};
-use crate::group::other::GroupType;
+use crate::group::error::GroupError;
 use crate::group::outbox::Effect;
 use crate::group::request::Response;
 use crate::machine::Ticket;
@@ -17,11 +18,9 @@ use crate::machine::Ticket;
 /// From this version on, a missing group is an error. Earlier versions describe it as `Dead`.
 const DESCRIBE_NOT_FOUND_SINCE: i16 = 6;
 
-const SHARE_GROUP: &str = "This broker cannot delete share groups because it cannot delete their state.";
-
 impl GroupCoordinator {
     pub(super) fn describe(&self, group_id: &Str, version: i16) -> DescribedGroup {
-        match self.groups.get(&**group_id).and_then(|group| group.body.as_ref()) {
+        match self.groups.get(group_id).and_then(Group::committed) {
             Some(Body::Classic(group)) => describe_classic(group),
             body => {
                 let mut described = DescribedGroup {
@@ -49,12 +48,14 @@ impl GroupCoordinator {
         };
         let mut listed = Vec::new();
         for (group_id, group) in &self.groups {
-            let (group_type, state, protocol_type) = match &group.body {
+            let (group_type, state, protocol_type) = match group.committed() {
                 None => continue,
                 Some(Body::Classic(group)) => {
                     ("classic", group.state.name(), group.protocol_type.clone().unwrap_or_default())
                 }
-                Some(Body::Other(group)) => (group.kind.name(), group.state_name(), group.kind.name().into()),
+                Some(Body::Modern(group)) => {
+                    (group.kind().name(), group.state_name(), group.kind().name().into())
+                }
             };
             if matches(&states, state) && matches(&types, group_type) {
                 listed.push(ListedGroup {
@@ -79,27 +80,25 @@ impl GroupCoordinator {
             if outcome.is_ok() {
                 self.delete_group(&group_id, &mut tombstones);
             }
-            let error = outcome.err().unwrap_or_default();
-            let error_message = (error == ErrorCode::GroupDeletionFailed).then(|| SHARE_GROUP.into());
-            results.push(DeletableGroupResult { group_id, error_code: error.code(), error_message });
+            let GroupError { code, message } = outcome.err().unwrap_or(ErrorCode::None.into());
+            results.push(DeletableGroupResult { group_id, error_code: code.code(), error_message: message });
         }
         let reply = (ticket, Response::DeleteGroups(results));
         self.append_tombstones(now, tombstones, Some(reply));
     }
 
-    fn validate_delete(&self, group_id: &str) -> Result<(), ErrorCode> {
-        match self.groups.get(group_id).and_then(|group| group.body.as_ref()) {
-            None => Err(ErrorCode::GroupIdNotFound),
-            // A share group also has state in the share coordinator, which is not implemented. That state would leak.
-            Some(Body::Other(group)) if group.kind == GroupType::Share => Err(ErrorCode::GroupDeletionFailed),
-            Some(Body::Other(group)) if group.is_empty() => Ok(()),
-            Some(Body::Other(_)) => Err(ErrorCode::NonEmptyGroup),
-            Some(Body::Classic(group)) => match group.state {
-                GroupState::Dead => Err(ErrorCode::GroupIdNotFound),
-                GroupState::Empty => Ok(()),
-                _ => Err(ErrorCode::NonEmptyGroup),
-            },
-        }
+    fn validate_delete(&self, group_id: &str) -> Result<(), GroupError> {
+        let Some(group) = self.groups.get(group_id) else { return Err(ErrorCode::GroupIdNotFound.into()) };
+        let error = match &group.body {
+            None => ErrorCode::GroupIdNotFound,
+            // The last member's departure, or a downgrade, is not committed yet.
+            Some(Body::Modern(_)) if group.uncommitted.is_some() => ErrorCode::NonEmptyGroup,
+            Some(_) if group.is_ending() => ErrorCode::GroupIdNotFound,
+            Some(Body::Modern(modern)) => return modern.validate_delete(),
+            Some(Body::Classic(classic)) if classic.state == GroupState::Empty => return Ok(()),
+            Some(Body::Classic(_)) => ErrorCode::NonEmptyGroup,
+        };
+        Err(error.into())
     }
 
     /// Collects tombstones for all records of a group: the offsets first, the group itself last.

@@ -11,7 +11,8 @@ use ottla_protocol::api::offset_delete::{
 };
 
 use super::expiry::Tombstone;
-use super::{Body, GroupCoordinator};
+use super::{GroupCoordinator, validation};
+use crate::group::body::Body;
 use crate::group::classic::GroupState;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::outbox::Effect;
@@ -86,7 +87,7 @@ impl GroupCoordinator {
     /// simple group, which has no protocol type.
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE`, `ILLEGAL_GENERATION`, `UNKNOWN_MEMBER_ID`, `REBALANCE_IN_PROGRESS`,
-    /// `GROUP_ID_NOT_FOUND`, `FENCED_INSTANCE_ID`.
+    /// `GROUP_ID_NOT_FOUND`, `FENCED_INSTANCE_ID`, `STALE_MEMBER_EPOCH`, `UNSUPPORTED_VERSION`.
     fn validate_commit(
         &mut self,
         now: Millis,
@@ -94,10 +95,9 @@ impl GroupCoordinator {
         request: &OffsetCommitRequest,
     ) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
-        match self.groups.get(&*request.group_id).and_then(|group| group.body.as_ref()) {
+        match self.body_for_commit(&request.group_id)? {
             Some(Body::Classic(_)) => {}
-            Some(Body::Other(group)) if generation < 0 && group.is_empty() => return Ok(()),
-            Some(Body::Other(_)) => return Err(ErrorCode::UnknownMemberId),
+            Some(Body::Modern(group)) => return validation::validate_commit(group, request, version),
             None if generation < 0 => self.create_classic(now, &request.group_id),
             None if version >= GROUP_NOT_FOUND_SINCE => return Err(ErrorCode::GroupIdNotFound),
             None => return Err(ErrorCode::IllegalGeneration),
@@ -131,7 +131,7 @@ impl GroupCoordinator {
         let (generation, instance_id) =
             (request.generation_id_or_member_epoch, request.group_instance_id.as_deref());
         let is_anonymous = generation < 0 && request.member_id.is_empty() && instance_id.is_none();
-        match self.groups.get(&*request.group_id).and_then(|group| group.body.as_ref()) {
+        match self.body_for_commit(&request.group_id)? {
             Some(Body::Classic(group)) => {
                 match group.validate_offset_commit(&request.member_id, instance_id, generation) {
                     Err(ErrorCode::RebalanceInProgress) => Ok(()),
@@ -139,14 +139,24 @@ impl GroupCoordinator {
                     outcome => outcome,
                 }
             }
-            Some(Body::Other(group)) if is_anonymous || generation < 0 && group.is_empty() => Ok(()),
-            Some(Body::Other(_)) => Err(ErrorCode::UnknownMemberId),
+            Some(Body::Modern(group)) => validation::validate_transactional_commit(group, request, version),
             None if generation < 0 => {
                 self.create_classic(now, &request.group_id);
                 Ok(())
             }
             None if version >= TXN_GROUP_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+
+    /// Errors: `COORDINATOR_NOT_AVAILABLE` while the group is being deleted. A downgrade, which has uncommitted
+    /// batches, keeps the offsets and does not prevent commits.
+    fn body_for_commit(&self, group_id: &Str) -> Result<Option<&Body>, ErrorCode> {
+        match self.groups.get(group_id) {
+            Some(group) if group.is_ending() && group.uncommitted.is_none() => {
+                Err(ErrorCode::CoordinatorNotAvailable)
+            }
+            group => Ok(group.and_then(|group| group.body.as_ref())),
         }
     }
 
@@ -185,11 +195,7 @@ impl GroupCoordinator {
         let mut response = OffsetDeleteResponse::default();
         let mut tombstones = Vec::new();
         for topic in &request.topics {
-            let is_subscribed = match &group.body {
-                Some(Body::Classic(group)) => group.is_subscribed_to(&topic.name),
-                Some(Body::Other(group)) => !group.is_empty(),
-                None => false,
-            };
+            let is_subscribed = group.body.as_ref().is_some_and(|body| body.is_subscribed_to(&topic.name));
             let error = if is_subscribed { ErrorCode::GroupSubscribedToTopic } else { ErrorCode::None };
             let mut results = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -215,7 +221,8 @@ impl GroupCoordinator {
         }
         match self.groups.get(group_id).and_then(|group| group.body.as_ref()) {
             None => Err(ErrorCode::GroupIdNotFound),
-            Some(Body::Other(_)) => Ok(()),
+            Some(Body::Modern(group)) if group.has_offsets() => Ok(()),
+            Some(Body::Modern(_)) => Err(ErrorCode::GroupIdNotFound),
             Some(Body::Classic(group)) => match group.state {
                 GroupState::Dead => Err(ErrorCode::GroupIdNotFound),
                 GroupState::Empty => Ok(()),

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::Str;
 
-use super::{Body, Group, GroupCoordinator};
+use super::{Group, GroupCoordinator};
+use crate::group::body::Body;
 use crate::group::classic::GroupState;
 use crate::group::offsets::{OffsetAndMetadata, Slot};
-use crate::group::other::GroupType;
 use crate::group::outbox::{Effect, Removal};
 use crate::group::records;
 use crate::group::request::Response;
@@ -60,24 +60,30 @@ impl GroupCoordinator {
         }
     }
 
-    /// Adds the tombstones for an empty group's own records. A classic group is `Dead` until they are committed.
+    /// Adds the tombstones for an empty group's own records. The group accepts no changes until they are committed.
     pub(super) fn add_group_tombstones(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
-        match self.groups.get_mut(group_id).and_then(|group| group.body.as_mut()) {
+        let records = match self.groups.get(group_id).and_then(|group| group.body.as_ref()) {
             None => return,
-            Some(Body::Classic(group)) => {
-                // Bypasses `transition` so that a failed append does not reset the time at which the group became
-                // empty.
-                group.state = GroupState::Dead;
-                let record = records::group_tombstone(&group.id);
-                tombstones.push(Tombstone { record, removal: None });
-            }
-            Some(Body::Other(group)) => {
-                tombstones
-                    .extend(group.tombstones().into_iter().map(|record| Tombstone { record, removal: None }));
-            }
-        }
+            Some(Body::Classic(group)) => vec![records::group_tombstone(&group.id)],
+            Some(Body::Modern(group)) => group.tombstones(),
+        };
+        self.set_ending(group_id, true);
+        tombstones.extend(records.into_iter().map(|record| Tombstone { record, removal: None }));
         if let Some(last) = tombstones.last_mut() {
             last.removal = Some(Removal::Group(group_id.clone()));
+        }
+    }
+
+    /// Marks an empty group as being deleted, or reverts that.
+    pub(super) fn set_ending(&mut self, group_id: &Str, is_ending: bool) {
+        let Some(group) = self.groups.get_mut(group_id) else { return };
+        match &mut group.body {
+            // Bypasses `transition` so that a failed append does not reset the time at which the group became empty.
+            Some(Body::Classic(group)) => {
+                group.state = if is_ending { GroupState::Dead } else { GroupState::Empty }
+            }
+            Some(Body::Modern(_)) => group.soft.get_or_insert_default().is_ending = is_ending,
+            None => {}
         }
     }
 
@@ -91,27 +97,10 @@ impl GroupCoordinator {
                         group.offsets.remove(&topic, partition);
                     }
                 }
-                Removal::Group(group_id) if self.is_joined_again(&group_id) => {}
                 Removal::Group(group_id) => {
                     self.with_classic(now, &group_id, |group, step| group.stop_timers(step));
-                    self.drop_body(&group_id);
+                    self.replace_body(&group_id, None);
                 }
-            }
-        }
-    }
-
-    /// Returns whether a member has joined a new group with this id since the old group's tombstones were appended.
-    fn is_joined_again(&self, group_id: &str) -> bool {
-        let group = self.groups.get(group_id).and_then(|group| group.classic());
-        group.is_some_and(|group| group.state != GroupState::Dead)
-    }
-
-    /// Drops the group but keeps the offsets committed under its id.
-    pub(crate) fn drop_body(&mut self, group_id: &str) {
-        if let Some(group) = self.groups.get_mut(group_id) {
-            group.body = None;
-            if group.offsets.is_empty() && group.in_flight == 0 {
-                self.groups.remove(group_id);
             }
         }
     }
@@ -125,7 +114,7 @@ impl GroupCoordinator {
         let mut tombstones = Vec::new();
         let mut dead = Vec::new();
         for (group_id, group) in &self.groups {
-            if group.in_flight > 0 {
+            if group.in_flight > 0 || !group.is_settled() {
                 continue;
             }
             let Some(expires) = expiry_rule(group, now, self.config.offsets_retention_ms) else { continue };
@@ -217,25 +206,23 @@ fn expiry_rule(
     retention_ms: i64,
 ) -> Option<impl Fn(&Str, &OffsetAndMetadata) -> bool + '_> {
     // Retention starts when an offset is committed, or when the group becomes empty.
-    let (classic, empty_since) = match group.body.as_ref()? {
+    let body = group.body.as_ref()?;
+    let empty_since = match body {
         Body::Classic(group) => match (&group.protocol_type, group.state) {
-            (None, GroupState::Empty) => (Some(group), None),
-            (Some(_), GroupState::Empty) => (Some(group), group.state_since),
-            (Some(_), GroupState::Stable) if group.subscribed_topics.is_some() => (Some(group), None),
+            (None, GroupState::Empty) => None,
+            (Some(_), GroupState::Empty) => group.state_since,
+            (Some(_), GroupState::Stable) if group.subscribed_topics.is_some() => None,
             _ => return None,
         },
-        // This coordinator cannot receive these members' heartbeats. They may still be alive, so keep their offsets.
-        Body::Other(group) if !group.has_members_on_record() && group.kind != GroupType::Share => {
-            (None, None)
-        }
-        Body::Other(_) => return None,
+        Body::Modern(group) if group.has_offsets() => None,
+        Body::Modern(_) => return None,
     };
     Some(move |topic: &Str, value: &OffsetAndMetadata| {
         let has_expired = match value.expire_timestamp {
             Some(expire_timestamp) => now >= expire_timestamp,
             None => now - empty_since.unwrap_or(value.commit_timestamp) >= retention_ms,
         };
-        has_expired && !classic.is_some_and(|group| group.is_subscribed_to(topic))
+        has_expired && !body.is_subscribed_to(topic)
     })
 }
 
@@ -243,7 +230,7 @@ fn expiry_rule(
 fn may_delete(group: &Group) -> bool {
     match &group.body {
         Some(Body::Classic(group)) => group.state == GroupState::Empty && group.pending_members.is_empty(),
-        Some(Body::Other(group)) => !group.has_members_on_record() && group.kind != GroupType::Share,
+        Some(Body::Modern(group)) => group.validate_delete().is_ok(),
         None => false,
     }
 }

@@ -7,7 +7,8 @@ use ottla_protocol::api::offset_fetch::{
     OffsetFetchResponseTopics,
 };
 
-use super::GroupCoordinator;
+use super::{Group, GroupCoordinator, validation};
+use crate::group::body::Body;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::request::Response;
 use crate::machine::Ticket;
@@ -31,7 +32,13 @@ impl GroupCoordinator {
         request: OffsetFetchRequestGroup,
         require_stable: bool,
     ) {
-        let in_flight = self.groups.get(&*request.group_id).is_some_and(|group| group.in_flight > 0);
+        let group = self.groups.get(&request.group_id);
+        if let Some(Body::Modern(group)) = group.and_then(Group::committed)
+            && let Err(error) = validation::validate_fetch(group, &request)
+        {
+            return self.outbox.reply(ticket, fetch_failure(&request, error));
+        }
+        let in_flight = group.is_some_and(|group| group.in_flight > 0);
         if require_stable && (in_flight || self.outbox.removes_from(&request.group_id)) {
             return self.outbox.wait_to_fetch(now + self.config.write_timeout_ms, ticket, request);
         }

@@ -274,7 +274,7 @@ impl Walk {
         while !self.undecided.is_empty() {
             self.decide();
         }
-        let mut replayed = GroupCoordinator::new(self.coordinator.config, 1);
+        let mut replayed = GroupCoordinator::new(self.coordinator.config.clone(), 1);
         for (offset, record) in self.log.iter().enumerate() {
             replayed.replay(Offset(offset as i64), None, &record.key, record.value.as_ref()).unwrap();
         }

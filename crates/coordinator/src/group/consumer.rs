@@ -1,0 +1,29 @@
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and each member converges on it by heartbeats.
+//!
+//! A change of members, subscriptions or topics raises the group epoch. A heartbeat then computes the target assignment
+//! for that epoch. A member reaches the epoch once it has revoked the partitions outside its target, and receives each
+//! new partition once its previous owner has revoked it.
+//!
+//! Invariant: a partition is in the current assignment, or pending revocation, of at most one member.
+
+mod classic_members;
+mod config;
+mod describe;
+mod embedded;
+mod group;
+mod heartbeat;
+mod member;
+mod membership;
+mod migration;
+mod re2;
+mod reconcile;
+mod regexes;
+mod target;
+
+pub(crate) use classic_members::{classic_heartbeat, classic_join, classic_leave, classic_sync};
+pub use config::{Assignor, ConsumerConfig, MigrationPolicy};
+pub(crate) use group::{ConsumerGroup, ConsumerWrite};
+pub use heartbeat::HeartbeatOutcome;
+pub(crate) use heartbeat::heartbeat;
+pub use regexes::ResolvedRegexes;
+pub(crate) use regexes::store_regexes;

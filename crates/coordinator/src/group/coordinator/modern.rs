@@ -1,0 +1,281 @@
+//! Runs the writes of modern groups: the lookup by type, appends, responses, rollback and timers.
+//!
+//! A group has at most one append in flight, and its later records wait behind it. The log therefore never contains a
+//! record whose predecessor failed, and a rollback leads to exactly the state that the log has.
+
+use std::collections::VecDeque;
+
+use ottla_model::{ErrorCode, Millis};
+use ottla_protocol::Str;
+
+use super::{Group, GroupCoordinator};
+use crate::group::body::{Body, Modern, Variant, with_group};
+use crate::group::classic::GroupState;
+use crate::group::error::GroupError;
+use crate::group::group_type::GroupType;
+use crate::group::modern::{Changes, FollowUp, Write};
+use crate::group::outbox::{Effect, ReplyId};
+use crate::group::request::Response;
+use crate::group::timers::TimerKind;
+use crate::machine::{Record, Ticket};
+
+/// Waiting writes are combined into batches of up to this many bytes. A larger write has a batch of its own.
+const BATCH_BYTES_MAX: usize = 128 * 1024;
+/// The number of uncommitted batches at which a group rejects further writes.
+const UNCOMMITTED_BATCHES_MAX: usize = 64;
+/// The delay before a timer whose write has failed fires again.
+const TIMER_RETRY_MS: i64 = 500;
+
+/// How a request treats a group that does not exist.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lookup {
+    /// A member joins. It creates the group, or replaces a classic one.
+    Create,
+    /// A member of the group sends a heartbeat. The error names the group type.
+    Member,
+    Existing,
+}
+
+/// The records of a group that are not committed yet.
+#[derive(Debug)]
+pub(crate) struct Uncommitted {
+    /// The group without these records.
+    pub committed: Option<Body>,
+    /// Never empty. The first batch is in flight.
+    batches: VecDeque<Batch>,
+}
+
+#[derive(Debug)]
+struct Batch {
+    records: Vec<Record>,
+    bytes: usize,
+    /// The group after this batch.
+    group: Modern,
+    replies: VecDeque<ReplyId>,
+    follow_ups: Vec<FollowUp>,
+    expired_timers: Vec<(Str, TimerKind)>,
+}
+
+impl GroupCoordinator {
+    /// Runs `act` on a group of type `G`, and applies its changes unless it fails.
+    ///
+    /// Errors: `GROUP_ID_NOT_FOUND`; `COORDINATOR_NOT_AVAILABLE` while the group is being deleted or downgraded, or has
+    /// too many uncommitted records.
+    pub(crate) fn write<G: Variant, T>(
+        &mut self,
+        now: Millis,
+        group_id: &Str,
+        lookup: Lookup,
+        act: impl FnOnce(&mut Write<'_, G>) -> Result<T, GroupError>,
+    ) -> Result<T, GroupError> {
+        let entry = self.groups.get(group_id);
+        let (existing, classic) = match (entry.and_then(|entry| entry.body.as_ref()), lookup) {
+            (None, Lookup::Create) => (None, None),
+            (None, Lookup::Member) => {
+                let message = format!("{} group {group_id} not found.", G::TYPE.title());
+                return Err(GroupError::new(ErrorCode::GroupIdNotFound, message));
+            }
+            (None, Lookup::Existing) => return Err(GroupError::not_found(group_id)),
+            (Some(Body::Modern(group)), _) if group.kind() == G::TYPE => (G::of(group).cloned(), None),
+            (Some(Body::Classic(classic)), Lookup::Create) if G::TYPE != GroupType::Share => {
+                (None, Some(classic))
+            }
+            (Some(_), _) => return Err(GroupError::wrong_type(group_id, G::TYPE)),
+        };
+        if entry.is_some_and(Group::is_ending) || classic.is_some() && self.outbox.replaces_group(group_id) {
+            return Err(ErrorCode::CoordinatorNotAvailable.into());
+        }
+        let group = existing.unwrap_or_else(|| G::new(group_id.detached()).into());
+        let soft = entry.and_then(|entry| entry.soft.as_deref());
+        let mut write = Write::new(now, &self.config, &mut self.cluster, group, soft);
+        if let Some(classic) = classic {
+            write.delete_classic_group();
+            if classic.state != GroupState::Empty {
+                G::upgrade(&mut write, classic)?;
+            }
+        }
+        let output = act(&mut write)?;
+        let limits = (write.cluster.config_version(), write.limits);
+        let (group, changes) = write.finish();
+        if changes.records.is_empty() {
+            if entry.is_none_or(|entry| entry.body.is_none()) {
+                return Ok(output);
+            }
+        } else if entry
+            .and_then(|entry| entry.uncommitted.as_ref())
+            .is_some_and(|uncommitted| uncommitted.batches.len() >= UNCOMMITTED_BATCHES_MAX)
+        {
+            return Err(ErrorCode::CoordinatorNotAvailable.into());
+        }
+        if classic.is_some() {
+            self.with_classic(now, group_id, |classic, step| classic.suspend(step));
+        }
+        let group = G::wrap(group);
+        let entry = self.groups.entry(group.id().clone()).or_default();
+        entry.soft.get_or_insert_default().limits = Some(limits);
+        self.apply_changes(now, group, changes);
+        Ok(output)
+    }
+
+    /// Makes `group` the live state, and queues the records that lead to it.
+    fn apply_changes(&mut self, now: Millis, group: Modern, changes: Changes) {
+        let Changes { records, timers, expired, follow_ups, topics_version, is_ending } = changes;
+        let group_id = group.id().clone();
+        let Some(entry) = self.groups.get_mut(&group_id) else { return };
+        let soft = entry.soft.get_or_insert_default();
+        (soft.topics_version, soft.is_ending) = (topics_version, is_ending);
+        for (id, due) in timers {
+            soft.set_timer(&mut self.timers, &group_id, id, due);
+        }
+        let committed = entry.body.replace(Body::Modern(group.clone()));
+        if records.is_empty() && entry.uncommitted.is_none() {
+            return follow_ups.into_iter().for_each(|follow_up| self.follow_up(now, follow_up));
+        }
+        let is_first = entry.uncommitted.is_none();
+        let new = || Box::new(Uncommitted { committed, batches: VecDeque::new() });
+        let batches = &mut entry.uncommitted.get_or_insert_with(new).batches;
+        let bytes = records.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len())).sum();
+        let is_waiting = batches.len() > 1;
+        let expired = expired.filter(|_| !records.is_empty());
+        match batches.back_mut() {
+            Some(last) if records.is_empty() || is_waiting && last.bytes + bytes <= BATCH_BYTES_MAX => {
+                last.records.extend(records);
+                last.bytes += bytes;
+                last.group = group;
+                last.follow_ups.extend(follow_ups);
+                last.expired_timers.extend(expired);
+            }
+            _ => {
+                let (replies, expired_timers) = (VecDeque::new(), expired.into_iter().collect());
+                batches.push_back(Batch { records, bytes, group, replies, follow_ups, expired_timers });
+            }
+        }
+        if is_first {
+            let records = std::mem::take(&mut batches[0].records);
+            self.append(now, records, Effect::Modern(group_id), None);
+        }
+    }
+
+    /// Sends `response` once everything that the group has written is committed, because it may depend on any of it.
+    pub(crate) fn reply_when_committed(
+        &mut self,
+        now: Millis,
+        group_id: &Str,
+        ticket: Ticket,
+        response: Response,
+    ) {
+        let uncommitted = self.groups.get_mut(group_id).and_then(|entry| entry.uncommitted.as_mut());
+        let Some(last) = uncommitted.and_then(|uncommitted| uncommitted.batches.back_mut()) else {
+            return self.outbox.reply(ticket, response);
+        };
+        // Responses time out oldest first.
+        while last.replies.pop_front_if(|id| !self.outbox.is_deferred(*id)).is_some() {}
+        last.replies.push_back(self.outbox.defer(now + self.config.write_timeout_ms, ticket, response));
+    }
+
+    /// Returns the last committed state of a group of type `G`.
+    ///
+    /// Errors: `GROUP_ID_NOT_FOUND`.
+    pub(crate) fn committed_group<G: Variant>(&self, group_id: &str) -> Result<&G, GroupError> {
+        let group = match self.groups.get(group_id).and_then(Group::committed) {
+            None => return Err(GroupError::not_found(group_id)),
+            Some(Body::Modern(group)) => G::of(group),
+            Some(Body::Classic(_)) => None,
+        };
+        group.map(|group| &**group).ok_or_else(|| GroupError::wrong_type(group_id, G::TYPE))
+    }
+
+    /// Releases the responses of the group's committed batch, and appends the next one.
+    pub(super) fn batch_committed(&mut self, now: Millis, group_id: Str) {
+        let Some(entry) = self.groups.get_mut(&group_id) else { return };
+        let Some(uncommitted) = &mut entry.uncommitted else { return };
+        let Some(batch) = uncommitted.batches.pop_front() else { return };
+        uncommitted.committed = Some(Body::Modern(batch.group));
+        match uncommitted.batches.front_mut().map(|next| std::mem::take(&mut next.records)) {
+            Some(records) => self.append(now, records, Effect::Modern(group_id), None),
+            None => entry.uncommitted = None,
+        }
+        for id in batch.replies {
+            self.outbox.release(id, Ok(()));
+        }
+        for follow_up in batch.follow_ups {
+            self.follow_up(now, follow_up);
+        }
+    }
+
+    fn follow_up(&mut self, now: Millis, follow_up: FollowUp) {
+        match follow_up {
+            FollowUp::Downgrade { classic, needs_rebalance } => {
+                let group_id = classic.id.clone();
+                self.replace_body(&group_id, Some(Body::Classic(classic)));
+                self.with_classic(now, &group_id, |classic, step| {
+                    classic.loaded(step);
+                    if needs_rebalance {
+                        classic.prepare_rebalance(step);
+                    }
+                });
+            }
+        }
+    }
+
+    /// Returns a group to its committed state after its append has failed, and fails the responses that waited.
+    pub(super) fn roll_back(&mut self, now: Millis, group_id: &Str, error: ErrorCode) {
+        let Some(entry) = self.groups.get_mut(group_id) else { return };
+        let Some(uncommitted) = entry.uncommitted.take() else { return };
+        let Uncommitted { committed, batches } = *uncommitted;
+        for id in batches.iter().flat_map(|batch| &batch.replies) {
+            self.outbox.release(*id, Err(error));
+        }
+        let Some(Body::Modern(group)) = committed else {
+            self.replace_body(group_id, committed);
+            self.with_classic(now, group_id, |classic, step| classic.resume(step));
+            return;
+        };
+        let soft = entry.soft.get_or_insert_default();
+        (soft.topics_version, soft.is_ending) = (None, false);
+        for id in batches.into_iter().flat_map(|batch| batch.expired_timers) {
+            soft.set_timer(&mut self.timers, group_id, id, Some(now + TIMER_RETRY_MS));
+        }
+        let applies = |member_id: &Str, kind| kind == TimerKind::Group || group.has_member(member_id);
+        soft.retain_timers(&mut self.timers, group_id, applies);
+        entry.body = Some(Body::Modern(group));
+        self.start_timers(now, group_id);
+    }
+
+    /// Starts the timers that a modern group needs and that are not running.
+    pub(crate) fn start_timers(&mut self, now: Millis, group_id: &Str) {
+        fn start<G: Variant>(coordinator: &mut GroupCoordinator, now: Millis, group: &G) {
+            let started = coordinator.write::<G, _>(now, &group.membership().id, Lookup::Existing, |write| {
+                G::start_timers(write);
+                Ok(())
+            });
+            debug_assert_eq!(started, Ok(()));
+        }
+        if let Some(group) = self.groups.get(group_id).and_then(Group::modern).cloned() {
+            with_group!(group, group => start(self, now, &*group));
+        }
+    }
+
+    /// Passes the timer of a popped entry to its group if it has expired.
+    pub(super) fn modern_timer_popped(&mut self, now: Millis, group_id: &Str, id: (Str, TimerKind)) {
+        fn expire<G: Variant>(
+            coordinator: &mut GroupCoordinator,
+            now: Millis,
+            group: &G,
+            id: &(Str, TimerKind),
+        ) -> bool {
+            let group_id = &group.membership().id;
+            coordinator.write::<G, _>(now, group_id, Lookup::Existing, |write| write.expire_timer(id)).is_ok()
+        }
+        let Some(entry) = self.groups.get_mut(group_id) else { return };
+        let (Some(Body::Modern(group)), Some(soft)) = (&entry.body, &mut entry.soft) else { return };
+        if !soft.has_fired(&mut self.timers, now, group_id, &id)
+            || with_group!(group.clone(), group => expire(self, now, &*group, &id))
+        {
+            return;
+        }
+        if let Some(soft) = self.groups.get_mut(group_id).and_then(|entry| entry.soft.as_mut()) {
+            soft.set_timer(&mut self.timers, group_id, id, Some(now + TIMER_RETRY_MS));
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Errors of group requests whose responses have a message.
+
+use ottla_model::ErrorCode;
+use ottla_protocol::Str;
+
+use crate::group::group_type::GroupType;
+
+/// An error code, with a message if the code alone does not name the cause.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupError {
+    pub code: ErrorCode,
+    pub message: Option<Str>,
+}
+
+impl GroupError {
+    /// The message is truncated to the longest string that a response can hold, because it may quote the request.
+    pub fn new(code: ErrorCode, message: impl Into<Str>) -> Self {
+        let mut message: Str = message.into();
+        if message.len() > i16::MAX as usize {
+            message = message[..message.floor_char_boundary(i16::MAX as usize)].into();
+        }
+        Self { code, message: Some(message) }
+    }
+
+    pub(crate) fn unknown_member(group_id: &str, member_id: &str) -> Self {
+        Self::new(
+            ErrorCode::UnknownMemberId,
+            format!("Member {member_id} is not a member of group {group_id}."),
+        )
+    }
+
+    pub(crate) fn not_found(group_id: &str) -> Self {
+        Self::new(ErrorCode::GroupIdNotFound, format!("Group {group_id} not found."))
+    }
+
+    pub(crate) fn wrong_type(group_id: &str, expected: GroupType) -> Self {
+        Self::new(ErrorCode::GroupIdNotFound, format!("Group {group_id} is not a {} group.", expected.name()))
+    }
+}
+
+impl From<ErrorCode> for GroupError {
+    fn from(code: ErrorCode) -> Self {
+        Self { code, message: None }
+    }
+}
