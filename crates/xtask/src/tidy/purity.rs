@@ -14,6 +14,7 @@ pub const PURE_CRATES: &[&str] = &[
     "assignor",
     "coordinator",
     "replication",
+    "delivery",
 ];
 
 /// Paths that a pure crate must not mention, with everything below them.

@@ -1,0 +1,251 @@
+//! Random schedules of members, timeouts, compaction, failed and late writes, and crashes of the leader.
+//!
+//! No record is delivered while it is locked, or after its acceptance or rejection was confirmed. In the end, each
+//! record is accepted, or was given up for a reason and is in the dead-letter topic if there is one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use ottla_delivery::{AcquireMode, DeadLetters, Read, StateWrite};
+use ottla_model::Millis;
+use ottla_model::random::Random;
+
+use crate::leader::{ACCEPT, Delivery, GAP, Leader, REJECT, RELEASE, RENEW};
+
+const MEMBERS: [&str; 3] = ["a", "b", "c"];
+
+/// What the members and the dead-letter topic have seen of one offset.
+#[derive(Clone, Debug, Default)]
+struct History {
+    /// The member that holds the record, and until when.
+    lock: Option<(&'static str, Millis)>,
+    delivery_count_max: i16,
+    /// The types that members have sent, and those that were confirmed.
+    sent: BTreeSet<i8>,
+    confirmed: BTreeSet<i8>,
+    is_dead_letter: bool,
+}
+
+struct Walk {
+    random: Random,
+    leader: Leader,
+    offsets: BTreeMap<i64, History>,
+    /// The deliveries that members may still acknowledge, also after they have lost the lock.
+    held: Vec<(&'static str, Delivery)>,
+    /// A read whose acquisition is delayed.
+    read: Option<Read>,
+    /// The offsets and types that wait for the next write.
+    staged: Vec<(i64, i8)>,
+    in_flight: Option<(StateWrite, Vec<(i64, i8)>)>,
+    /// Writes that were reported as failed, and may still arrive.
+    late: Vec<StateWrite>,
+    letters: Vec<DeadLetters>,
+}
+
+impl Walk {
+    fn new(seed: u64) -> Self {
+        let (mut random, mut leader, mut end) = (Random::new(seed), Leader::new(0, 0), 0);
+        for _ in 0..25 {
+            let start = end + if random.below(8) == 0 { random.below(40) as i64 } else { 0 };
+            end = start + 1 + random.below(8) as i64;
+            leader.batches.push(start..end);
+            leader.aborted.extend((random.below(8) == 0).then_some(start..end));
+        }
+        leader.config.in_flight_max = 5 + random.below(40) as i64;
+        leader.config.delivery_count_max = 2 + random.below(5) as i16;
+        leader.config.has_dead_letter_topic = random.below(2) == 0;
+        let offsets = (0..end).map(|offset| (offset, History::default())).collect();
+        let (held, staged, late, letters) = Default::default();
+        Self { random, leader, offsets, held, read: None, staged, in_flight: None, late, letters }
+    }
+
+    fn history(&mut self, offset: i64) -> &mut History {
+        self.offsets.get_mut(&offset).expect("an offset past the log end was delivered")
+    }
+
+    fn has_record(&self, offset: i64) -> bool {
+        self.leader.batches.iter().any(|batch| batch.contains(&offset))
+    }
+
+    fn step(&mut self) {
+        let member = MEMBERS[self.random.below(3) as usize];
+        match self.random.below(100) {
+            0..25 => self.fetch(member),
+            25..28 => self.read = self.leader.read(10),
+            28..53 => self.acknowledge(&[ACCEPT, ACCEPT, ACCEPT, RELEASE, RELEASE, REJECT, RENEW]),
+            53..75 => self.complete_write(),
+            75..81 => self.fail_write(),
+            81..83 => self.late.pop().iter().for_each(|write| self.leader.coordinator.store(write)),
+            83..88 => self.write_dead_letters(),
+            88..94 => self.leader.wait(self.random.below(20_000) as i64),
+            94..96 => {
+                self.leader.partition.release_member(self.leader.now, member, &self.leader.config);
+                self.offsets.values_mut().for_each(|it| _ = it.lock.take_if(|lock| lock.0 == member));
+            }
+            96 if self.leader.batches.len() > 10 => {
+                let removed = self.leader.batches.remove(self.random.below(10) as usize);
+                self.leader.aborted.retain(|batch| *batch != removed);
+            }
+            97 => self.leader.log_start += self.random.below(5) as i64,
+            _ => self.crash(),
+        }
+        self.start_writes();
+    }
+
+    fn fetch(&mut self, member: &'static str) {
+        let records_max = 1 + self.random.below(15) as i64;
+        self.leader.mode =
+            [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.random.below(2) as usize];
+        let Some(read) = self.read.take().or_else(|| self.leader.read(records_max)) else { return };
+        let (now, limit) = (self.leader.now, self.leader.config.delivery_count_max);
+        let mut count = 0;
+        for delivery @ (first, last, delivery_count) in self.leader.acquire(member, records_max, &read) {
+            assert!(read.batches.start.0 <= first && last < read.batches.end.0 && delivery_count <= limit);
+            for offset in first..=last {
+                assert!(
+                    !self.leader.aborted.iter().any(|batch| batch.contains(&offset)),
+                    "{offset} is aborted"
+                );
+                let history = self.history(offset);
+                let is_finished = [ACCEPT, REJECT, GAP].iter().any(|kind| history.confirmed.contains(kind));
+                let is_locked = history.lock.is_some_and(|(_, deadline)| now < deadline);
+                assert!(!is_finished && !is_locked && !history.is_dead_letter, "{offset}: {history:?}");
+                history.lock = Some((member, now + 30_000));
+                history.delivery_count_max = history.delivery_count_max.max(delivery_count);
+                count += 1;
+            }
+            self.held.push((member, delivery));
+        }
+        assert!(self.leader.mode == AcquireMode::BatchOptimized || count <= records_max);
+    }
+
+    /// Acknowledges the first part of a delivery.
+    fn acknowledge(&mut self, choices: &[i8]) {
+        if self.held.is_empty() {
+            return;
+        }
+        let (member, (first, end, count)) =
+            self.held.swap_remove(self.random.below(self.held.len() as u64) as usize);
+        let last = end.min(first + self.random.below(12) as i64);
+        self.held.extend((last < end).then_some((member, (last + 1, end, count))));
+        let mut types = Vec::new();
+        for offset in first..=last {
+            let kind = choices[self.random.below(choices.len() as u64) as usize];
+            types.push(if self.has_record(offset) { kind } else { GAP });
+        }
+        let (now, start) = (self.leader.now, self.leader.start());
+        if self.leader.stage(member, first, last, &types).is_err() {
+            return;
+        }
+        for (offset, kind) in (first..).zip(types).filter(|(offset, _)| *offset >= start) {
+            let history = self.history(offset);
+            // An offset that the member does not hold was deleted meanwhile, and its acknowledgement is ignored.
+            let Some((_, deadline)) = history.lock.as_mut().filter(|it| it.0 == member && now < it.1) else {
+                assert!(
+                    offset < self.leader.log_start || !self.has_record(offset),
+                    "{member} lacks {offset}"
+                );
+                continue;
+            };
+            if kind == RENEW {
+                *deadline = now + 30_000;
+            } else {
+                history.sent.insert(kind);
+                self.staged.push((offset, kind));
+            }
+        }
+    }
+
+    fn start_writes(&mut self) {
+        if let Some(write) = self.leader.partition.take_write(self.leader.now) {
+            assert!(self.in_flight.replace((write, mem::take(&mut self.staged))).is_none());
+        }
+        assert!(self.staged.is_empty() || self.in_flight.is_some(), "an acknowledgement waits for no write");
+        self.letters.extend(self.leader.partition.take_dead_letters());
+    }
+
+    fn complete_write(&mut self) {
+        let Some((write, acknowledged)) = self.in_flight.take() else { return };
+        self.leader.coordinator.store(&write);
+        self.leader.partition.write_succeeded();
+        for (offset, kind) in acknowledged {
+            self.history(offset).confirmed.insert(kind);
+            self.history(offset).lock = None;
+        }
+    }
+
+    fn fail_write(&mut self) {
+        let Some((write, _)) = self.in_flight.take() else { return };
+        self.late.extend((self.random.below(2) == 0).then_some(write));
+        self.leader.partition.write_failed(self.leader.now, &self.leader.config);
+    }
+
+    fn write_dead_letters(&mut self) {
+        let letters = mem::take(&mut self.letters);
+        for offset in letters.iter().flat_map(|it| it.offsets.start.0..it.offsets.end.0) {
+            self.history(offset).is_dead_letter = true;
+        }
+        if !letters.is_empty() {
+            self.leader.partition.dead_letters_written(self.leader.now, &letters);
+        }
+    }
+
+    /// Changes the leader. The write in flight is either stored before the new leader's read, or fenced by it.
+    fn crash(&mut self) {
+        if let Some((write, _)) = self.in_flight.take().filter(|_| self.random.below(2) == 0) {
+            self.leader.coordinator.store(&write);
+        }
+        (self.read, self.staged, self.late, self.letters) = Default::default();
+        self.offsets.values_mut().for_each(|history| history.lock = None);
+        self.leader.reload();
+    }
+
+    /// Accepts all remaining records without further faults.
+    fn drain(&mut self) {
+        let end = self.offsets.len() as i64;
+        for _ in 0..1_000 {
+            if self.leader.start() >= end && self.leader.partition.is_idle() {
+                return;
+            }
+            self.held.clear();
+            self.fetch("a");
+            while !self.held.is_empty() {
+                self.acknowledge(&[ACCEPT]);
+            }
+            self.start_writes();
+            self.complete_write();
+            self.write_dead_letters();
+            self.leader.wait(10_000);
+        }
+        panic!("the start offset is stuck: {:?}", self.leader.partition);
+    }
+
+    fn check_outcomes(&mut self) {
+        self.leader.reload();
+        assert!(self.leader.start() >= self.offsets.len() as i64, "the stored state is incomplete");
+        let (config, aborted) = (self.leader.config, &self.leader.aborted);
+        for (&offset, history) in self.offsets.range(self.leader.log_start..) {
+            if !self.has_record(offset) || aborted.iter().any(|batch| batch.contains(&offset)) {
+                continue;
+            }
+            let is_given_up =
+                history.sent.contains(&REJECT) || history.delivery_count_max == config.delivery_count_max;
+            let is_archived = is_given_up && history.is_dead_letter == config.has_dead_letter_topic;
+            assert!(is_archived || history.sent.contains(&ACCEPT), "{offset} is lost: {history:?}");
+            assert!(is_archived || !history.confirmed.contains(&REJECT), "{offset}: {history:?}");
+            assert!(is_given_up || !history.is_dead_letter, "{offset}: {history:?}");
+        }
+    }
+}
+
+#[test]
+fn every_record_ends_accepted_or_archived_and_none_is_delivered_after_its_confirmation() {
+    let seeds = std::env::var("DELIVERY_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let mut walk = Walk::new(seed);
+        (0..400).for_each(|_| walk.step());
+        walk.drain();
+        walk.check_outcomes();
+    }
+}
