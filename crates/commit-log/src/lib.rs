@@ -9,6 +9,7 @@
 //! In reading order: [`disk`] (system calls), `file_cache`, the formats (`checkpoint`, `names`, `index`,
 //! [`producer_state`], [`epoch_cache`]), `segment`, [`LogView`] (reading), [`Log`] (the owner), [`LogDir`].
 
+mod batch_run;
 mod checked_reader;
 pub mod checkpoint;
 mod cleaner;
@@ -28,6 +29,7 @@ mod segment;
 mod tail;
 mod view;
 
+pub use batch_run::BatchRun;
 pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};

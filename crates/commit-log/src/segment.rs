@@ -49,6 +49,8 @@ pub(crate) struct Located {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub max_timestamp: Millis,
+    /// The format. Below 2, `base_offset` is that of the last record.
+    pub magic: i8,
 }
 
 /// Sizes of a segment's files as found in the directory; 0 for what is not there.
@@ -188,6 +190,7 @@ impl Segment {
                     base_offset: batch.header.base_offset,
                     last_offset: batch.header.last_offset(),
                     max_timestamp: batch.header.max_timestamp,
+                    magic: batch.magic,
                 }));
             }
         }

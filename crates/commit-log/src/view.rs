@@ -314,32 +314,8 @@ impl LogView {
             found_bytes: found,
             parts: Vec::new(),
         };
-        if size == 0 {
-            return Ok(Some(plan));
-        }
-        if !batch.has_bytes() {
-            plan.parts.push(ReadPart::File {
-                file: tail.segment.log.clone(),
-                position: batch.position,
-                len: size,
-            });
-        } else {
-            let end = batch.position + size as u64;
-            // Small batches are copied together: a part costs more than its bytes.
-            let mut together = BytesMut::new();
-            for batch in tail.batches.range(first..).take_while(|batch| batch.position < end) {
-                if batch.size <= COPIED_BYTES_MAX && batch.size < size {
-                    together.extend_from_slice(&batch.bytes);
-                    continue;
-                }
-                if !together.is_empty() {
-                    plan.parts.push(ReadPart::Memory(together.split().freeze()));
-                }
-                plan.parts.push(ReadPart::Memory(batch.bytes.clone()));
-            }
-            if !together.is_empty() {
-                plan.parts.push(ReadPart::Memory(together.freeze()));
-            }
+        if size > 0 {
+            plan.parts = tail_parts(&tail, first, size);
         }
         Ok(Some(plan))
     }
@@ -443,6 +419,30 @@ impl LogView {
         let Some((timestamp, segment)) = best else { return Ok(None) };
         segment.locate_timestamp(timestamp, self.log_start_offset())
     }
+}
+
+/// Returns `size` bytes from the tail's `first` batch on: from memory if the tail has them, or else as a file range.
+pub(crate) fn tail_parts(tail: &Tail, first: usize, size: usize) -> Vec<ReadPart> {
+    let position = tail.batches[first].position;
+    if !tail.batches[first].has_bytes() {
+        return vec![ReadPart::File { file: tail.segment.log.clone(), position, len: size }];
+    }
+    // Small batches are copied together: a part costs more than its bytes.
+    let (mut parts, mut together) = (Vec::new(), BytesMut::new());
+    for batch in tail.batches.range(first..).take_while(|batch| batch.position < position + size as u64) {
+        if batch.size <= COPIED_BYTES_MAX && batch.size < size {
+            together.extend_from_slice(&batch.bytes);
+            continue;
+        }
+        if !together.is_empty() {
+            parts.push(ReadPart::Memory(together.split().freeze()));
+        }
+        parts.push(ReadPart::Memory(batch.bytes.clone()));
+    }
+    if !together.is_empty() {
+        parts.push(ReadPart::Memory(together.freeze()));
+    }
+    parts
 }
 
 /// Aborted transactions of a log's segments that overlap `[from, upper_bound)`.

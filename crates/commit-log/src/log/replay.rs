@@ -56,6 +56,7 @@ pub(super) fn replay(
                 base_offset: batch.header.base_offset,
                 last_offset: batch.header.last_offset(),
                 max_timestamp: batch.header.max_timestamp,
+                magic: batch.magic,
             };
             let batch = segment.read_batch(located)?;
             replay_batch_parts(&batch.header, &batch.payload(), producers);

@@ -98,10 +98,25 @@ impl Segment {
     /// Returns a scan that starts shortly before the batch that holds `offset`.
     pub(crate) fn scan_from(&self, offset: Offset, walk: Walk) -> Result<BatchScan, StorageError> {
         // The last entry is cached, which spares a search when it is the one that is wanted.
-        let mut floor = match offset {
+        let floor = match offset {
             Offset::MAX => self.index.last(),
             _ => self.index.floor(|entry| entry.offset <= offset),
         };
+        self.scan_from_entry(floor, walk)
+    }
+
+    /// Returns a scan of headers that starts shortly before the batch that holds `offset`, and before `position`.
+    pub(crate) fn scan_near(&self, offset: Offset, position: u64) -> Result<BatchScan, StorageError> {
+        let floor = self.index.floor(|entry| entry.offset <= offset && u64::from(entry.position) < position);
+        self.scan_from_entry(floor, Walk::Headers)
+    }
+
+    /// Returns a scan from the index entry `floor`, or from an earlier one if that is wrong.
+    fn scan_from_entry(
+        &self,
+        mut floor: io::Result<Option<OffsetEntry>>,
+        walk: Walk,
+    ) -> Result<BatchScan, StorageError> {
         for _ in 0..WRONG_ENTRIES_MAX {
             let Some(entry) = found_in(&self.index, floor)? else { break };
             if let Some(scan) = self.scan_at(entry, walk)? {

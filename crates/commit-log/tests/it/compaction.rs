@@ -527,6 +527,10 @@ fn segments_of_older_formats_are_read_and_compacted() {
     // Of the old messages only the last of the key that was not written again is left.
     assert_eq!(read(&log, 0).to_bytes().unwrap(), bytes[27 * size..28 * size]);
     assert!(read(&log, 28).base_offset >= Some(Offset(30)));
+    // A legacy entry does not reveal its first offset, so a run must not report the offsets before it as removed.
+    let run =
+        log.view().read_run(Offset(3)..Offset(9), ottla_commit_log::ReadLimit::LogEnd, 1).unwrap().unwrap();
+    assert_eq!(run.offsets, Offset(3)..Offset(28));
     // A damaged one ends the log like any other batch.
     bytes[5 * size + 30] ^= 1;
     let disk = SimDisk::new();
