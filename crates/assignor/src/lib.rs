@@ -1,13 +1,16 @@
 //! Algorithms that assign the partitions of topics to the members of a group.
 //!
 //! Topics, subscriptions and members are indexes, so the algorithms neither hash nor compare names, and the caller
-//! chooses their order. Every assignor gives each partition of a subscribed topic to exactly one of its subscribers,
-//! and returns the sorted partitions of each member. The result depends only on the input.
+//! chooses their order. Every assignor gives each partition of a subscribed topic to one of its subscribers, or to
+//! several in the case of [`simple()`], and returns the sorted partitions of each member. The result depends only on
+//! the input.
 
 mod range;
+mod simple;
 mod uniform;
 
 pub use range::range;
+pub use simple::simple;
 pub use uniform::uniform;
 
 /// The input of an assignor.
@@ -27,7 +30,7 @@ pub struct Member {
     /// An index into [`Group::subscriptions`].
     pub subscription: usize,
     /// The member's previous assignment. Partitions that do not exist, that the member does not subscribe to, or that
-    /// an earlier member also lists are ignored.
+    /// too many earlier members also list are ignored.
     pub owned: Vec<Partition>,
 }
 

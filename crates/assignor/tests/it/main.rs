@@ -1,8 +1,8 @@
 //! Properties of the assignors on random groups, and examples.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_assignor::{Group, Member, Partition, range, uniform};
+use ottla_assignor::{Group, Member, Partition, range, simple, uniform};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -132,4 +132,62 @@ fn uniform_spreads_partitions_along_a_chain_of_subscriptions() {
         Group { partition_counts: vec![6, 6], subscriptions: vec![vec![0], vec![0, 1], vec![1]], members };
     let loads: Vec<usize> = uniform(&group).iter().map(Vec::len).collect();
     assert_eq!(loads, [4, 4, 4]);
+}
+
+/// A group whose members have no previous assignment and subscribe to one topic.
+fn share_group(members: usize, partitions: u32) -> Group {
+    Group {
+        partition_counts: vec![partitions],
+        subscriptions: vec![vec![0]],
+        members: vec![Member::default(); members],
+    }
+}
+
+fn members_by_partition(assignment: &[Vec<Partition>]) -> BTreeMap<Partition, usize> {
+    let mut counts = BTreeMap::new();
+    assignment.iter().flatten().for_each(|partition| *counts.entry(*partition).or_default() += 1);
+    counts
+}
+
+proptest! {
+    #[test]
+    fn simple_covers_all_partitions_and_members_and_is_stable(group in groups(3)) {
+        let assignment = simple(&group);
+        let counts = members_by_partition(&assignment);
+        for (topic, &count) in (0..).zip(&group.partition_counts) {
+            let assigned = counts.keys().filter(|partition| partition.topic == topic).map(|it| it.index);
+            let expected = if subscribers(&group, topic).count() > 0 { count } else { 0 };
+            prop_assert!(assigned.eq(0..expected));
+            prop_assert!(count == 0 || subscribers(&group, topic).all(|member| !assignment[member].is_empty()));
+        }
+        for (member, partitions) in assignment.iter().enumerate() {
+            prop_assert!(partitions.is_sorted_by(|a, b| a < b));
+            prop_assert!(partitions.iter().all(|partition| subscribes(&group, member, partition.topic)));
+        }
+        prop_assert_eq!(simple(&with_owned(group, &assignment)), assignment);
+    }
+
+    #[test]
+    fn simple_balances_members_and_partitions_of_one_subscription(group in groups(1)) {
+        let assignment = simple(&group);
+        let counts = members_by_partition(&assignment);
+        prop_assert!(counts.values().all(|count| *count == group.members.len().div_ceil(counts.len())));
+        let loads = || assignment.iter().map(Vec::len);
+        prop_assert!(loads().max().unwrap_or(0) <= loads().min().unwrap_or(0) + 1);
+    }
+}
+
+#[test]
+fn simple_moves_few_partitions_when_a_member_joins() {
+    for partitions in 1..=12 {
+        let mut before = simple(&share_group(1, partitions));
+        for members in 2..=40 {
+            let after = simple(&with_owned(share_group(members, partitions), &before));
+            let kept = |member: usize| before[member].iter().filter(|it| after[member].contains(it)).count();
+            let lost: usize = (0..members - 1).map(|member| before[member].len() - kept(member)).sum();
+            assert!(lost <= after[members - 1].len(), "{before:?} became {after:?}");
+            assert!((0..members - 1).all(|member| kept(member) > 0), "{before:?} became {after:?}");
+            before = after;
+        }
+    }
 }
