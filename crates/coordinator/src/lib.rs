@@ -1,14 +1,15 @@
 //! Coordinators: state machines whose state is the replay of one partition of an internal topic.
 //!
 //! [`StateMachine`] is the contract between a coordinator and the broker's coordinator runtime, which owns loading,
-//! leader epochs, appends, timers and outbound requests. [`group`] implements it for consumer groups, and
-//! [`transaction`] for transactional producers.
+//! leader epochs, appends, timers and outbound requests. [`group`] implements it for groups, [`transaction`] for
+//! transactional producers, and [`share`] for the delivery state of share groups.
 //!
 //! This crate has no logs, sockets, threads, clock or randomness. The time and random bytes arrive with each event.
 
 pub mod group;
 mod machine;
 mod partitioning;
+pub mod share;
 pub mod transaction;
 
 pub use machine::{

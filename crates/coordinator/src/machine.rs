@@ -113,11 +113,13 @@ pub struct Actions<R> {
     pub replies: Vec<(Ticket, R)>,
     /// Requests to brokers. Each results in [`Event::Response`], in any order.
     pub requests: Vec<Outbound>,
+    /// Deletes the records below this committed offset, in the background. A failure is only logged.
+    pub delete_below: Option<Offset>,
 }
 
 impl<R> Default for Actions<R> {
     fn default() -> Self {
-        Self { appends: Vec::new(), replies: Vec::new(), requests: Vec::new() }
+        Self { appends: Vec::new(), replies: Vec::new(), requests: Vec::new(), delete_below: None }
     }
 }
 

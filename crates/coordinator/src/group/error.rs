@@ -22,6 +22,31 @@ impl GroupError {
         Self { code, message: Some(message) }
     }
 
+    /// Returns the message, or else Apache Kafka's default message for the code, which some responses contain.
+    pub fn message_or_default(&self) -> Str {
+        let default = match self.code {
+            ErrorCode::UnknownTopicOrPartition => "This server does not host this topic-partition.",
+            ErrorCode::CoordinatorLoadInProgress => {
+                "The coordinator is loading and hence can't process requests."
+            }
+            ErrorCode::CoordinatorNotAvailable => "The coordinator is not available.",
+            ErrorCode::NotCoordinator => "This is not the correct coordinator.",
+            ErrorCode::InvalidGroupId => "The group id is invalid.",
+            ErrorCode::TopicAuthorizationFailed => "Topic authorization failed.",
+            ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",
+            ErrorCode::UnsupportedVersion => "The version of API is not supported.",
+            ErrorCode::NonEmptyGroup => "The group is not empty.",
+            ErrorCode::FencedLeaderEpoch => {
+                "The leader epoch in the request is older than the epoch on the broker."
+            }
+            ErrorCode::FencedStateEpoch => {
+                "The share coordinator rejected the request because the share-group state epoch did not match."
+            }
+            other => other.name(),
+        };
+        self.message.clone().unwrap_or(Str::from_static(default))
+    }
+
     pub(crate) fn unknown_member(group_id: &str, member_id: &str) -> Self {
         Self::new(
             ErrorCode::UnknownMemberId,

@@ -30,7 +30,7 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    fn change(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
+    pub fn change(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
         let mut delta = MetadataDelta::new(&self.image);
         for record in records {
             delta.replay(&record).unwrap();
@@ -89,7 +89,7 @@ pub fn read(
     id: &str,
     operation: Operation,
 ) -> Response {
-    let Actions { mut replies, appends, requests } =
+    let Actions { mut replies, appends, requests, .. } =
         coordinator.step(now, request_event(Ticket(0), id, operation));
     assert!(replies.len() == 1 && appends.is_empty() && requests.is_empty());
     replies.remove(0).1
