@@ -37,3 +37,6 @@ pub use coordinator::{GroupCoordinator, GroupCounts};
 pub use error::GroupError;
 pub use outbox::append_error;
 pub use request::{Actions, Event, Request, Response};
+pub use share::{
+    ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind, validate_share_heartbeat,
+};

@@ -8,6 +8,7 @@ mod fetch;
 mod modern;
 #[cfg(test)]
 mod random_walk;
+mod share;
 mod validation;
 
 use foldhash::quality::FixedState;
@@ -219,6 +220,9 @@ impl GroupCoordinator {
                 self.fetch_offsets(now, ticket, group, require_stable)
             }
             Request::OffsetDelete(request) => self.delete_offsets(now, ticket, request),
+            Request::Share { group_id, operation } => {
+                self.share_request(now, ticket, context, &group_id, operation)
+            }
         }
     }
 

@@ -20,6 +20,7 @@ use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::group::consumer::{HeartbeatOutcome, ResolvedRegexes};
 use crate::group::error::GroupError;
+use crate::group::share::{ShareOperation, ShareReply};
 use crate::machine::{self, TransactionalProducer};
 
 /// An input of the group coordinator.
@@ -68,6 +69,10 @@ pub enum Request {
         require_stable: bool,
     },
     OffsetDelete(OffsetDeleteRequest),
+    Share {
+        group_id: Str,
+        operation: ShareOperation,
+    },
 }
 
 /// The response to the [`Request`] variant of the same name.
@@ -86,6 +91,7 @@ pub enum Response {
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponseGroup),
     OffsetDelete(OffsetDeleteResponse),
+    Share(Result<ShareReply, GroupError>),
 }
 
 impl Response {
@@ -117,6 +123,7 @@ impl Response {
             Self::ResolvedRegexes | Self::ConsumerGroupDescribe(_) => {}
             Self::Heartbeat(response) => response.error_code = code,
             Self::OffsetFetch(response) => response.error_code = code,
+            Self::Share(result) => *result = Err(error.into()),
             Self::DescribeGroups(_) | Self::ListGroups(_) => {}
         }
         self

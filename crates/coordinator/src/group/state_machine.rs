@@ -9,6 +9,7 @@ use ottla_model::{ErrorCode, Millis, Offset, ProducerId};
 use super::config::CoordinatorConfig;
 use super::coordinator::GroupCoordinator;
 use super::request::{Actions, Event, Request, Response};
+use super::share::ShareOperation;
 use crate::machine::{DecodeRecordError, ImageUpdate, Replayed, StateMachine, TransactionResult};
 
 impl StateMachine for GroupCoordinator {
@@ -31,7 +32,10 @@ impl StateMachine for GroupCoordinator {
     fn tolerates_stale_state(request: &Request) -> bool {
         matches!(
             request,
-            Request::ListGroups(_) | Request::DescribeGroups(_) | Request::ConsumerGroupDescribe { .. }
+            Request::ListGroups(_)
+                | Request::DescribeGroups(_)
+                | Request::ConsumerGroupDescribe { .. }
+                | Request::Share { operation: ShareOperation::Describe(_), .. }
         )
     }
 
@@ -56,6 +60,9 @@ impl StateMachine for GroupCoordinator {
     fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions {
         self.cluster.update(&self.config, update.image, update.changes);
         self.topics_deleted(now, update.deleted_topics.to_vec());
+        if !update.deleted_topics.is_empty() {
+            self.forget_deleted_share_topics(now);
+        }
         self.finish_step(now)
     }
 

@@ -3,5 +3,6 @@
 mod golden;
 mod limits;
 mod scenario;
+mod share;
 mod transaction;
 mod world;

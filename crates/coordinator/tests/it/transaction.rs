@@ -1,6 +1,6 @@
 //! Tests of the transaction coordinator. `World::run` defines the commands of `testdata/transaction/*.txt`.
 
-mod fixture;
+pub mod fixture;
 mod golden;
 mod limits;
 mod random_walk;
