@@ -18,6 +18,8 @@ pub mod producer_ids;
 pub mod reconcile;
 pub mod replication;
 pub mod session;
+pub mod share_groups;
+pub mod share_state;
 pub mod transactions;
 pub mod verification;
 

@@ -14,8 +14,8 @@ const DEFAULT_BUFFER_IS_AUTOMATIC: Support =
     Support::Partial("The default value, 102400, leaves the size to the operating system, like -1.");
 pub(super) const PREALLOCATES_AHEAD: Support =
     Support::Partial("Allocates 4 MiB ahead of the end of the log, not the whole segment.");
-const TOPIC_CREATION_ONLY: Support =
-    Support::Partial("Only used to create the internal topic; share groups are not implemented.");
+const SIMPLE_ASSIGNOR_ONLY: Support =
+    Support::Partial("Any other value is replaced by `simple`, with a warning.");
 const NO_POLICY_CLASSES: Support = Support::Rejected(
     "Java policy classes cannot be loaded, and running without the policy would allow requests that it \
      rejects",
@@ -114,31 +114,31 @@ config_table! {
     Int "group.max.session.timeout.ms" = "1800000", Any, ReadOnly, Honoured, "Largest session timeout a member of a classic group may request.";
     Int "group.max.size" = "2147483647", AtLeast(1), ReadOnly, Honoured, "Most members of one classic group.";
     Int "group.min.session.timeout.ms" = "6000", Any, ReadOnly, Honoured, "Smallest session timeout a member of a classic group may request.";
-    Int "group.share.assignment.interval.ms" = "1000", AtLeast(0), ClusterWide, Ignored, "Least time between two assignments computed for one share group.";
-    Boolean "group.share.assignor.offload.enable" = "true", Any, ClusterWide internal, Ignored, "Whether share-group assignments are computed off the coordinator's thread.";
-    List "group.share.assignors" = "simple", NonEmptyList, ReadOnly, Ignored, "Server-side assignors of share groups; only the first is used.";
+    Int "group.share.assignment.interval.ms" = "1000", AtLeast(0), ClusterWide, Honoured, "Least time between two assignments computed for one share group.";
+    Boolean "group.share.assignor.offload.enable" = "true", Any, ClusterWide internal, JvmTuning, "Whether share-group assignments are computed off the coordinator's thread.";
+    List "group.share.assignors" = "simple", NonEmptyList, ReadOnly, SIMPLE_ASSIGNOR_ONLY, "Server-side assignors of share groups; only the first is used.";
     Int "group.share.delivery.count.limit" = "5", Between(2, 10), ReadOnly, Ignored, "Deliveries of a record before a share group gives it up.";
     String "group.share.dlq.manager.class.name" = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, ReadOnly internal, Ignored, "Java class that writes dead letters of share groups; Ottla cannot load it.";
-    Int "group.share.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Ignored, "Heartbeat interval sent to members of share groups.";
-    Int "group.share.initialize.retry.interval.ms" = "30000", AtLeast(1), ReadOnly internal, Ignored, "Wait before the state of a share partition is initialised again.";
-    Int "group.share.max.assignment.interval.ms" = "15000", AtLeast(0), ReadOnly, Ignored, "Largest `share.assignment.interval.ms` a group may have.";
+    Int "group.share.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Honoured, "Heartbeat interval sent to members of share groups.";
+    Int "group.share.initialize.retry.interval.ms" = "30000", AtLeast(1), ReadOnly internal, Honoured, "Wait before the state of a share partition is initialised again.";
+    Int "group.share.max.assignment.interval.ms" = "15000", AtLeast(0), ReadOnly, Honoured, "Largest `share.assignment.interval.ms` a group may have.";
     Int "group.share.max.delivery.count.limit" = "10", Between(5, 25), ReadOnly, Ignored, "Largest `share.delivery.count.limit` a group may have.";
-    Int "group.share.max.heartbeat.interval.ms" = "15000", AtLeast(1), ReadOnly, Ignored, "Largest `share.heartbeat.interval.ms` a group may have.";
+    Int "group.share.max.heartbeat.interval.ms" = "15000", AtLeast(1), ReadOnly, Honoured, "Largest `share.heartbeat.interval.ms` a group may have.";
     Int "group.share.max.partition.max.record.locks" = "4000", Between(2000, 10_000), ReadOnly, Ignored, "Largest `share.partition.max.record.locks` a group may have.";
     Int "group.share.max.record.lock.duration.ms" = "60000", Between(30_000, 3_600_000), ReadOnly, Ignored, "Largest `share.record.lock.duration.ms` a group may have.";
-    Int "group.share.max.session.timeout.ms" = "60000", AtLeast(1), ReadOnly, Ignored, "Largest `share.session.timeout.ms` a group may have.";
+    Int "group.share.max.session.timeout.ms" = "60000", AtLeast(1), ReadOnly, Honoured, "Largest `share.session.timeout.ms` a group may have.";
     Int "group.share.max.share.sessions" = "2000", AtLeast(1), ReadOnly, Ignored, "Most share sessions of one broker.";
-    Int "group.share.max.size" = "200", Between(1, 1000), ReadOnly, Ignored, "Most members of one share group.";
-    Int "group.share.min.assignment.interval.ms" = "0", AtLeast(0), ReadOnly, Ignored, "Smallest `share.assignment.interval.ms` a group may have.";
+    Int "group.share.max.size" = "200", Between(1, 1000), ReadOnly, Honoured, "Most members of one share group.";
+    Int "group.share.min.assignment.interval.ms" = "0", AtLeast(0), ReadOnly, Honoured, "Smallest `share.assignment.interval.ms` a group may have.";
     Int "group.share.min.delivery.count.limit" = "2", Between(2, 5), ReadOnly, Ignored, "Smallest `share.delivery.count.limit` a group may have.";
-    Int "group.share.min.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Ignored, "Smallest `share.heartbeat.interval.ms` a group may have.";
+    Int "group.share.min.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Honoured, "Smallest `share.heartbeat.interval.ms` a group may have.";
     Int "group.share.min.partition.max.record.locks" = "100", Between(100, 2000), ReadOnly, Ignored, "Smallest `share.partition.max.record.locks` a group may have.";
     Int "group.share.min.record.lock.duration.ms" = "15000", Between(1000, 30_000), ReadOnly, Ignored, "Smallest `share.record.lock.duration.ms` a group may have.";
-    Int "group.share.min.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Ignored, "Smallest `share.session.timeout.ms` a group may have.";
+    Int "group.share.min.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Honoured, "Smallest `share.session.timeout.ms` a group may have.";
     Int "group.share.partition.max.record.locks" = "2000", Between(100, 10_000), ReadOnly, Ignored, "Most records of a partition acquired by one share group.";
     String "group.share.persister.class.name" = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, ReadOnly internal, Ignored, "Java class that stores share-group state; Ottla cannot load it.";
     Int "group.share.record.lock.duration.ms" = "30000", Between(1000, 3_600_000), ReadOnly, Ignored, "Time a member has to acknowledge a record before it is delivered to another.";
-    Int "group.share.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Ignored, "Time without a heartbeat after which a member leaves its share group.";
+    Int "group.share.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Honoured, "Time without a heartbeat after which a member leaves its share group.";
     Long "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0), ReadOnly internal, Ignored, "Most records a task may lag and still count as caught up.";
     Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), ClusterWide, Ignored, "Least time between two assignments computed for one streams group.";
     Boolean "group.streams.assignor.offload.enable" = "true", Any, ClusterWide internal, Ignored, "Whether streams-group assignments are computed off the coordinator's thread.";
@@ -359,17 +359,17 @@ config_table! {
     Long "server.max.startup.time.ms" = "9223372036854775807", AtLeast(0), ReadOnly internal, Ignored, "Time in which the start must complete, for tests.";
     Int "share.coordinator.append.linger.ms" = "-1", AtLeast(-1), ReadOnly, Ignored, "Time the share coordinator collects records before it writes them; -1 adapts to the load.";
     Int "share.coordinator.cached.buffer.max.bytes" = "1048588", AtLeast(524_288), ClusterWide, JvmTuning, "Largest write buffer that the share coordinator keeps for reuse.";
-    Int "share.coordinator.cold.partition.snapshot.interval.ms" = "300000", AtLeast(1), ReadOnly internal, Ignored, "Age at which the state of an idle share partition is rewritten.";
-    Int "share.coordinator.load.buffer.size" = "5242880", AtLeast(1), ReadOnly, Ignored, "Bytes read at a time when share state is loaded.";
-    Int "share.coordinator.snapshot.update.records.per.snapshot" = "500", Between(0, 500), ReadOnly, Ignored, "Updates after which a full snapshot of share state is written.";
-    Int "share.coordinator.state.topic.compression.codec" = "0", Any, ReadOnly, Ignored, "Codec of `__share_group_state`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
-    Short "share.coordinator.state.topic.min.isr" = "2", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "min.insync.replicas of `__share_group_state`.";
-    Int "share.coordinator.state.topic.num.partitions" = "50", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Partitions of `__share_group_state`; not to be changed once it exists.";
-    Int "share.coordinator.state.topic.prune.interval.ms" = "300000", AtLeast(1), ReadOnly internal, Ignored, "Time between deletions of outdated share state.";
-    Short "share.coordinator.state.topic.replication.factor" = "3", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Replication factor of `__share_group_state`.";
-    Int "share.coordinator.state.topic.segment.bytes" = "104857600", AtLeast(1), ReadOnly, TOPIC_CREATION_ONLY, "Segment size of `__share_group_state`.";
+    Int "share.coordinator.cold.partition.snapshot.interval.ms" = "300000", AtLeast(1), ReadOnly internal, Honoured, "Age at which the state of an idle share partition is rewritten.";
+    Int "share.coordinator.load.buffer.size" = "5242880", AtLeast(1), ReadOnly, Honoured, "Bytes read at a time when share state is loaded.";
+    Int "share.coordinator.snapshot.update.records.per.snapshot" = "500", Between(0, 500), ReadOnly, Honoured, "Updates after which a full snapshot of share state is written.";
+    Int "share.coordinator.state.topic.compression.codec" = "0", Any, ReadOnly, Honoured, "Codec of `__share_group_state`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+    Short "share.coordinator.state.topic.min.isr" = "2", AtLeast(1), ReadOnly, Honoured, "min.insync.replicas of `__share_group_state`.";
+    Int "share.coordinator.state.topic.num.partitions" = "50", AtLeast(1), ReadOnly, Honoured, "Partitions of `__share_group_state`; not to be changed once it exists.";
+    Int "share.coordinator.state.topic.prune.interval.ms" = "300000", AtLeast(1), ReadOnly internal, Honoured, "Time between deletions of outdated share state.";
+    Short "share.coordinator.state.topic.replication.factor" = "3", AtLeast(1), ReadOnly, Honoured, "Replication factor of `__share_group_state`.";
+    Int "share.coordinator.state.topic.segment.bytes" = "104857600", AtLeast(1), ReadOnly, Honoured, "Segment size of `__share_group_state`.";
     Int "share.coordinator.threads" = "1", AtLeast(1), ReadOnly, JvmTuning, "Threads of the share coordinator.";
-    Int "share.coordinator.write.timeout.ms" = "5000", AtLeast(1), ReadOnly, Ignored, "Time a write of share state waits for its replicas.";
+    Int "share.coordinator.write.timeout.ms" = "5000", AtLeast(1), ReadOnly, Honoured, "Time a write of share state waits for its replicas.";
     Int "share.fetch.purgatory.purge.interval.requests" = "1000", Any, ReadOnly, JvmTuning, "Has no effect in Ottla: waiting share fetches are dropped as soon as they complete.";
     Long "socket.connection.setup.timeout.max.ms" = "30000", Any, ReadOnly, Ignored, "Upper bound of the time to set up a connection to another node.";
     Long "socket.connection.setup.timeout.ms" = "10000", Any, ReadOnly, Ignored, "First timeout when a connection to another node is set up.";

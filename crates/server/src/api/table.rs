@@ -273,12 +273,28 @@ api_table! {
         local(list_config_resources::handle), none;
     DescribeTopicPartitions: filtered, offloaded(250_000, 32 * MIB),
         local(describe_topic_partitions::handle), none;
+    ShareGroupHeartbeat: filtered, inline(100_000, 16 * MIB), local(share_group_heartbeat::handle), none;
+    ShareGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(share_group_describe::handle), none;
     AddRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(quorum::handle::<AddRaftVoterRequest>);
     RemoveRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(quorum::handle::<RemoveRaftVoterRequest>);
     UpdateRaftVoter: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(quorum::handle::<UpdateRaftVoterRequest>);
+    InitializeShareGroupState: [ClusterAction Cluster], offloaded(100_000, 16 * MIB),
+        local(share_state::initialize), none;
+    ReadShareGroupState: [ClusterAction Cluster], offloaded(100_000, 16 * MIB), local(share_state::read), none;
+    WriteShareGroupState: [ClusterAction Cluster], inline(250_000, 16 * MIB), local(share_state::write), none;
+    DeleteShareGroupState: [ClusterAction Cluster], offloaded(100_000, 16 * MIB),
+        local(share_state::delete), none;
+    ReadShareGroupStateSummary: [ClusterAction Cluster], offloaded(100_000, 16 * MIB),
+        local(share_state::read_summary), none;
+    DescribeShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
+        local(describe_share_group_offsets::handle), none;
+    AlterShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
+        local(alter_share_group_offsets::handle), none;
+    DeleteShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
+        local(delete_share_group_offsets::handle), none;
     UnregisterController: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(decisions::unregister_controller::handle);
 }

@@ -19,6 +19,7 @@ use crate::controller::ControllerError;
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
 
 /// Sends CreateTopics requests for missing topics, at most one at a time for each name.
+#[derive(Clone)]
 pub struct AutoTopics {
     broker: Arc<BrokerContext>,
     in_flight: Arc<Mutex<HashSet<Str>>>,

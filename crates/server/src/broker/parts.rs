@@ -22,6 +22,8 @@ use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::replication::Replication;
 use super::session::Session;
+use super::share_groups::{ShareGroups, StateClient};
+use super::share_state::ShareState;
 use super::transactions::Transactions;
 use super::verification::Verifier;
 
@@ -38,6 +40,9 @@ pub struct Broker {
     pub transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
     pub groups: Arc<GroupCoordinators>,
+    /// The coordinators of the partitions of `__share_group_state` that this broker leads.
+    pub share_state: Arc<ShareState>,
+    pub share_groups: Arc<ShareGroups>,
     /// Verifies transactional writes with their coordinators.
     pub verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
@@ -78,6 +83,11 @@ impl Broker {
             groups.clone(),
             producer_ids.clone(),
         );
+        let auto_topics = AutoTopics::new(context.clone());
+        let share_state = ShareState::new(&context, network.clone());
+        let state_client =
+            StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
+        let share_groups = ShareGroups::new(groups.clone(), state_client);
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let reconciler = Reconciler::new(
             context.clone(),
@@ -85,7 +95,7 @@ impl Broker {
             log_dirs.clone(),
             log_dir_moves.clone(),
             fetchers.clone(),
-            vec![groups.clone(), transactions.coordinators.clone()],
+            vec![groups.clone(), transactions.coordinators.clone(), share_state.coordinators.clone()],
         );
         let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
         let sessions = FetchSessions::new(slots_max, context.config.resources.budgets().fetch_sessions, seed);
@@ -96,11 +106,13 @@ impl Broker {
             log_dir_moves,
             transactions,
             groups,
+            share_state,
+            share_groups,
             verifier,
             reconciler: Arc::new(Mutex::new(reconciler)),
             fetch_sessions: if context.authorizer.is_some() { sessions.with_random_ids() } else { sessions },
             producer_ids,
-            auto_topics: AutoTopics::new(context.clone()),
+            auto_topics,
             session: Session::new(&context.config),
             reads: Stalls::default(),
             consumer_reads: Semaphore::new(CONSUMER_READS_MAX),

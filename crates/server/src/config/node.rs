@@ -214,6 +214,13 @@ pub struct ShareCoordinatorConfig {
     pub topic_replication_factor: i16,
     pub topic_min_insync_replicas: i16,
     pub topic_segment_bytes: i32,
+    /// 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
+    pub topic_compression_codec: i32,
+    pub load_buffer_bytes: i32,
+    pub write_timeout_ms: i32,
+    pub updates_per_snapshot: i32,
+    pub cold_snapshot_interval_ms: i32,
+    pub prune_interval_ms: i32,
 }
 
 impl ServerConfig {
@@ -443,6 +450,13 @@ impl ServerConfig {
                 topic_replication_factor: values.short("share.coordinator.state.topic.replication.factor"),
                 topic_min_insync_replicas: values.short("share.coordinator.state.topic.min.isr"),
                 topic_segment_bytes: values.int("share.coordinator.state.topic.segment.bytes"),
+                topic_compression_codec: values.int("share.coordinator.state.topic.compression.codec"),
+                load_buffer_bytes: values.int("share.coordinator.load.buffer.size"),
+                write_timeout_ms: values.int("share.coordinator.write.timeout.ms"),
+                updates_per_snapshot: values.int("share.coordinator.snapshot.update.records.per.snapshot"),
+                cold_snapshot_interval_ms: values
+                    .int("share.coordinator.cold.partition.snapshot.interval.ms"),
+                prune_interval_ms: values.int("share.coordinator.state.topic.prune.interval.ms"),
             },
             tokens: TokenConfig {
                 secret: values.secret("delegation.token.secret.key"),

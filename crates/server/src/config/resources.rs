@@ -73,6 +73,11 @@ impl ResourceConfig {
         usize::try_from(self.memory_bytes() / 8).unwrap_or(usize::MAX)
     }
 
+    /// Returns the limit for the share-partitions of the cluster. It is taken from the memory that the budgets leave.
+    pub fn share_partitions_bytes(&self) -> usize {
+        self.transactional_ids_bytes() / 2
+    }
+
     pub fn budgets(&self) -> MemoryBudgets {
         let part = |divisor: u64, mib_max: u64| (self.memory_bytes() / divisor).min(mib_max * MIB);
         MemoryBudgets {

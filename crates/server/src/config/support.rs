@@ -103,6 +103,11 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
     if !tuning.is_empty() {
         warnings.push(format!("ignoring configs that only tune Apache Kafka's JVM: {}", tuning.join(", ")));
     }
+    if let Some(Property { name, value, place, .. }) = properties.get("group.share.assignors")
+        && !matches!(value.trim(), "simple" | "org.apache.kafka.coordinator.group.assignor.SimpleAssignor")
+    {
+        warnings.push(format!("{place}: {name} names an assignor that cannot be loaded; using simple"));
+    }
     if let Some(class) = config.replication.selector_class.as_deref().filter(|class| *class != RACK_SELECTOR)
     {
         let instead = match class.ends_with("RackAwareReplicaSelector") {

@@ -14,15 +14,20 @@ use ottla_protocol::api::alter_configs::{AlterConfigsRequest, AlterConfigsResour
 use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
+use ottla_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
 use ottla_protocol::api::delete_records::{DeleteRecordsRequest, DeleteRecordsTopic};
+use ottla_protocol::api::delete_share_group_offsets::DeleteShareGroupOffsetsRequest;
 use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
 use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use ottla_protocol::api::describe_groups::DescribeGroupsRequest;
 use ottla_protocol::api::describe_log_dirs::DescribeLogDirsRequest;
 use ottla_protocol::api::describe_producers::{self, DescribeProducersRequest};
+use ottla_protocol::api::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use ottla_protocol::api::describe_topic_partitions::{self, DescribeTopicPartitionsRequest};
 use ottla_protocol::api::describe_transactions::DescribeTransactionsRequest;
 use ottla_protocol::api::end_txn::EndTxnRequest;
@@ -42,6 +47,8 @@ use ottla_protocol::api::offset_delete::OffsetDeleteRequest;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::api::offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderTopic};
 use ottla_protocol::api::produce::ProduceRequest;
+use ottla_protocol::api::share_group_describe::ShareGroupDescribeRequest;
+use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 use ottla_protocol::api::write_txn_markers::WriteTxnMarkersRequest;
 use ottla_protocol::{ApiKey, Listener, Request, Tree, decode_any_response};
@@ -200,6 +207,14 @@ fn group_samples() -> Vec<Sample> {
         sample(DeleteGroupsRequest { groups_names: vec![g()] }, 2, denied),
         sample(OffsetDeleteRequest { group_id: g(), topics: Vec::new() }, 0, denied),
     ];
+    let offsets = DescribeShareGroupOffsetsRequestGroup { group_id: g(), topics: None };
+    samples.extend([
+        sample(ShareGroupHeartbeatRequest { group_id: g(), ..Default::default() }, 1, denied),
+        sample(ShareGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, 1, denied),
+        sample(DescribeShareGroupOffsetsRequest { groups: vec![offsets] }, 1, denied),
+        sample(AlterShareGroupOffsetsRequest { group_id: g(), topics: Vec::new() }, 0, denied),
+        sample(DeleteShareGroupOffsetsRequest { group_id: g(), topics: Vec::new() }, 0, denied),
+    ]);
     samples.extend(config_samples(32, "g", denied));
     samples
 }

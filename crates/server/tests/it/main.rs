@@ -31,6 +31,7 @@ mod replication;
 mod request_limits;
 mod rpc;
 mod security;
+mod share_groups;
 mod storage;
 mod tiered_topics;
 mod transaction_coordinator;

@@ -45,6 +45,8 @@ pub const SERVER_ORDER: &[Order] = &[
             "log_dirs",
             "coordinator_runtime",
             "groups",
+            "share_state",
+            "share_groups",
             "markers",
             "transactions",
             "verification",

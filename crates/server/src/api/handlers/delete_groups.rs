@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ottla_auth::acl::Operation;
-use ottla_coordinator::group::Request;
+use ottla_auth::acl::{Operation, ResourceType};
+use ottla_coordinator::group::{Request, Response, ShareOperation};
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::groups::{self, expect_response};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
 
@@ -24,9 +25,7 @@ pub async fn handle(
     let mut seen = HashSet::new();
     let group_ids = request.groups_names.into_iter().filter(|id| seen.insert(id.clone()));
     let delete = |group_id: Str| async move {
-        let request = Request::DeleteGroups(vec![group_id.clone()]);
-        let outcome =
-            groups::request_if_allowed(broker, context, Operation::Delete, &group_id, request).await;
+        let outcome = delete_group(broker, context, &group_id).await;
         expect_response!(outcome, DeleteGroups, error => {
             vec![DeletableGroupResult { group_id, error_code: error.code(), ..Default::default() }]
         })
@@ -41,4 +40,19 @@ pub async fn handle(
         }
     }
     DeleteGroupsResponse { results, ..Default::default() }
+}
+
+/// Deletes one group. A share group first loses its state in the share coordinators.
+async fn delete_group(
+    broker: &Arc<Broker>,
+    context: &RequestContext,
+    group_id: &Str,
+) -> Result<Response, ErrorCode> {
+    Access::new(broker, context).check(Operation::Delete, ResourceType::Group, group_id)?;
+    let deleted = broker.share_groups.change_offsets(group_id, ShareOperation::DeleteOffsets(None)).await;
+    match deleted.and_then(|topics| topics.into_values().collect::<Result<(), _>>()) {
+        Err(error) if error.code != ErrorCode::GroupIdNotFound => return Err(error.code),
+        _ => {}
+    }
+    groups::request(broker, context, group_id, Request::DeleteGroups(vec![group_id.clone()])).await
 }

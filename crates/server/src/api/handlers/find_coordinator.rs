@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_coordinator::partition_for;
+use ottla_coordinator::share::SharePartitionKey;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -59,8 +60,8 @@ fn find(broker: &Arc<Broker>, context: &RequestContext, key_type: i8, key: Str) 
 
 /// Returns the id, host and port of the broker that leads the partition for `key`.
 ///
-/// If the topic of groups or transactions is missing, this starts creating it and returns COORDINATOR_NOT_AVAILABLE, so
-/// the client retries. Share groups have a coordinator only on partitions that Apache Kafka leads.
+/// If the internal topic is missing, this starts creating it and returns COORDINATOR_NOT_AVAILABLE, so the client
+/// retries.
 fn endpoint(
     broker: &Arc<Broker>,
     context: &RequestContext,
@@ -81,18 +82,16 @@ fn endpoint(
         _ => return Err(ErrorCode::InvalidRequest),
     };
     Access::new(broker, context).check(operation, resource_type, name)?;
+    let share_key =
+        (key_type == SHARE).then(|| SharePartitionKey::parse(key).ok_or(ErrorCode::InvalidRequest));
+    let share_key = share_key.transpose()?.map(|key| key.to_string());
     let image = broker.image();
     let Some(topic) = image.topics.by_name(topic) else {
-        if key_type != SHARE {
-            broker.auto_topics.create_in_background(vec![Str::from_static(topic)]);
-        }
+        broker.auto_topics.create_in_background(vec![Str::from_static(topic)]);
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
-    let index = partition_for(key, topic.partitions.len() as i32);
+    let index = partition_for(share_key.as_deref().unwrap_or(key), topic.partitions.len() as i32);
     let partition = topic.partitions.get(&index).ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    if key_type == SHARE && partition.leader == broker.context.node_id {
-        return Err(ErrorCode::CoordinatorNotAvailable);
-    }
     let at = leaders::endpoint(&image, partition.leader, &context.listener)
         .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     Ok((partition.leader.0, Str::from(at.host.as_ref()), i32::from(at.port)))

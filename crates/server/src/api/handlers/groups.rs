@@ -6,7 +6,8 @@ use std::task::Poll;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::ClientContext;
-use ottla_coordinator::group::{Request, Response};
+use ottla_coordinator::group::{GroupError, Request, Response};
+use ottla_metadata::features::SHARE_VERSION;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 
@@ -45,6 +46,26 @@ pub async fn request_if_allowed(
 ) -> Result<Response, ErrorCode> {
     Access::new(broker, context).check(operation, ResourceType::Group, group_id)?;
     self::request(broker, context, group_id, request).await
+}
+
+/// Checks that the cluster has enabled share groups, and that the sender may perform `operation` on the group.
+///
+/// Errors: UNSUPPORTED_VERSION, GROUP_AUTHORIZATION_FAILED.
+pub fn check_share_group(
+    broker: &Broker,
+    context: &RequestContext,
+    operation: Operation,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
+    if broker.image().features.level(SHARE_VERSION) == 0 {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    Access::new(broker, context).check(operation, ResourceType::Group, group_id)
+}
+
+/// Returns the error code and message of a response in which every error has a message.
+pub fn error_fields(error: Option<&GroupError>) -> (i16, Option<Str>) {
+    error.map_or((0, None), |error| (error.code.code(), Some(error.message_or_default())))
 }
 
 /// Runs coordinator requests concurrently, because each may wait for replication. Returns their outputs in order.

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
-use tracing::{debug, error};
+use tracing::{debug, error, warn};
 
 use super::config::RuntimeConfig;
 use super::load::{LoadError, replay_log, result_of};
@@ -252,12 +252,14 @@ impl<M: StateMachine> Host<M> {
 
 /// Steps and their actions.
 impl<M: StateMachine> Host<M> {
+    /// Passes a request to the machine at once, and returns its pending response.
+    ///
     /// Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS.
-    pub async fn request(
+    pub fn submit(
         self: &Arc<Self>,
         context: ClientContext,
         request: M::Request,
-    ) -> Result<M::Response, ErrorCode> {
+    ) -> Result<oneshot::Receiver<M::Response>, ErrorCode> {
         let (sender, response) = oneshot::channel();
         let appended = {
             let mut state = self.state.lock();
@@ -267,7 +269,8 @@ impl<M: StateMachine> Host<M> {
                     let event = Event::Request { ticket: Ticket(0), context, request };
                     let now = stale.advance_clock();
                     let reply = stale.machine.step(now, event).replies.pop();
-                    return reply.map(|(_, response)| response).ok_or(ErrorCode::CoordinatorLoadInProgress);
+                    let _ = sender.send(reply.ok_or(ErrorCode::CoordinatorLoadInProgress)?.1);
+                    return Ok(response);
                 }
                 State::Loading { .. } => return Err(ErrorCode::CoordinatorLoadInProgress),
                 State::Failed | State::Closed => return Err(ErrorCode::NotCoordinator),
@@ -280,7 +283,7 @@ impl<M: StateMachine> Host<M> {
         if appended {
             self.settle();
         }
-        response.await.map_err(|_| ErrorCode::NotCoordinator)
+        Ok(response)
     }
 
     pub fn marker_target(self: Arc<Self>) -> Option<MarkerTarget<M>> {
@@ -335,6 +338,9 @@ impl<M: StateMachine> Host<M> {
         for outbound in actions.requests {
             self.send(outbound);
         }
+        if let Some(offset) = actions.delete_below {
+            self.delete_records(offset);
+        }
         let mut appended = !actions.appends.is_empty();
         for append in actions.appends {
             let id = append.id;
@@ -374,6 +380,19 @@ impl<M: StateMachine> Host<M> {
             let result = shared.brokers.send(broker, request).await;
             if let Some(host) = host.upgrade() {
                 host.step(Event::Response { request: id, result });
+            }
+        });
+    }
+
+    /// Raises the log start offset in the background. Followers learn it from their next fetch.
+    fn delete_records(&self, offset: Offset) {
+        let (partition, epoch) = (Arc::clone(&self.partition), self.epoch());
+        if offset <= partition.view().log_start_offset() || partition.check_leader_epoch(epoch).is_err() {
+            return;
+        }
+        self.shared.tokio.spawn(async move {
+            if let Err(error) = partition.run(move |replica| replica.delete_records(offset)).await {
+                warn!(partition = %partition.name, %offset, "cannot prune the log of the {}: {}", M::NAME, error.name());
             }
         });
     }

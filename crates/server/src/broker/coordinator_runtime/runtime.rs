@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_coordinator::{ClientContext, ImageUpdate, StateMachine, partition_for};
 use ottla_model::{ErrorCode, LeaderEpoch};
 use parking_lot::RwLock;
+use tokio::sync::oneshot;
 
 use super::config::RuntimeConfig;
 use super::host::{Host, MarkerTarget, Shared};
@@ -63,9 +64,24 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         context: ClientContext,
         request: M::Request,
     ) -> Result<M::Response, ErrorCode> {
-        M::validate(&self.shared.machine_config, &request)?;
-        let host = self.host(self.partition_of(key)).ok_or(ErrorCode::NotCoordinator)?;
-        host.request(context, request).await
+        self.submit(key, context, request).await
+    }
+
+    /// As [`Self::request`], but passes the request on before the result is polled, so that several can be in flight.
+    pub fn submit(
+        &self,
+        key: &str,
+        context: ClientContext,
+        request: M::Request,
+    ) -> impl Future<Output = Result<M::Response, ErrorCode>> + use<M> {
+        response_to(M::validate(&self.shared.machine_config, &request).and_then(|()| {
+            self.host(self.partition_of(key)).ok_or(ErrorCode::NotCoordinator)?.submit(context, request)
+        }))
+    }
+
+    /// Returns whether the broker is shutting down.
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Acquire)
     }
 
     /// Passes a request to every coordinator on this broker, for APIs that name no key.
@@ -79,7 +95,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         let hosts = self.all_hosts();
         let mut responses = Vec::with_capacity(hosts.len());
         for host in hosts {
-            match host.request(context.clone(), request()).await {
+            match response_to(host.submit(context.clone(), request())).await {
                 Ok(response) => responses.push(response),
                 Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
@@ -109,13 +125,18 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 }
 
+/// Waits for the response to a request. A coordinator that is unloaded without responding is no longer the coordinator.
+async fn response_to<R>(submitted: Result<oneshot::Receiver<R>, ErrorCode>) -> Result<R, ErrorCode> {
+    submitted?.await.map_err(|_| ErrorCode::NotCoordinator)
+}
+
 impl<M: StateMachine> Coordinators for CoordinatorRuntime<M> {
     fn topic(&self) -> &'static str {
         self.shared.config.topic
     }
 
     fn follow(&self, index: i32, led: Option<&Arc<PartitionHandle>>, epoch: LeaderEpoch) {
-        let Some(partition) = led.filter(|_| !self.stopped.load(Ordering::Acquire)) else {
+        let Some(partition) = led.filter(|_| !self.is_stopped()) else {
             return self.resign(index);
         };
         if self.hosts.read().get(&index).is_some_and(|host| host.continues_in(partition, epoch)) {

@@ -13,7 +13,6 @@ use tracing::{error, info, warn};
 
 use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
 use crate::broker::coordinator_runtime::Coordinators;
-use crate::broker::internal_topics;
 use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer};
 use crate::broker::parts::Broker;
 use crate::config::Endpoint;
@@ -87,11 +86,6 @@ impl BrokerRole {
         );
         // Register before loading, so that the image is at least as recent as the start of this process.
         lifecycle.register(&registration).await?;
-        if broker.image().topics.by_name(internal_topics::SHARE_GROUP_STATE).is_some() {
-            warn!(
-                "this cluster has used share groups, which are not implemented and fail wherever this node is leader"
-            );
-        }
         let loaded = loops::run_long_here(|| broker.reconciler.lock().load(&broker.image()))?;
         publishing.add_publisher(Box::new(BrokerPublisher(Arc::clone(broker)))).await?;
         for dir in broker.log_dirs.online() {
@@ -140,6 +134,7 @@ impl BrokerRole {
         // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();
         self.broker.transactions.coordinators.stop();
+        self.broker.share_state.coordinators.stop();
         let moved =
             tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, self.lifecycle.controlled_shutdown()).await;
         if !matches!(moved, Ok(Ok(()))) {
