@@ -7,7 +7,7 @@ mod expiry;
 mod fetch;
 mod modern;
 #[cfg(test)]
-mod random_walk;
+pub(super) mod random_walk;
 mod share;
 mod validation;
 
@@ -111,6 +111,8 @@ pub struct GroupCoordinator {
     pub(crate) cluster: Cluster,
     /// Deleted topics, kept until a scan finds no more offsets for them.
     pub(crate) deleted_topics: Vec<(Str, Uuid)>,
+    /// During loading: the modern group that the previous record has deleted.
+    pub(crate) just_deleted: Option<Str>,
     pub(crate) outbox: Outbox,
     last_step: Millis,
 }
@@ -126,6 +128,7 @@ impl GroupCoordinator {
             timers: Timers::default(),
             expiry_timer: Timer::default(),
             deleted_topics: Vec::new(),
+            just_deleted: None,
             outbox: Outbox::new(),
             last_step: Millis(i64::MIN),
         }

@@ -37,7 +37,7 @@ impl GroupType {
         }
     }
 
-    /// Returns the type's name in responses and configs. `ListGroups` also reports it as the protocol type.
+    /// Returns the type's name in responses. `ListGroups` also reports it as the protocol type.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",

@@ -28,6 +28,7 @@ impl GroupCoordinator {
         key: &Bytes,
         value: Option<&Bytes>,
     ) -> Result<Replayed, DecodeRecordError> {
+        let just_deleted = self.just_deleted.take();
         match records::decode(key, value)? {
             Decoded::Unknown { record_type } => return Ok(Replayed::UnknownType(record_type)),
             Decoded::UnknownVersion(version) => return Ok(Replayed::UnknownVersion(version)),
@@ -42,8 +43,10 @@ impl GroupCoordinator {
                 }
             }
             Decoded::Group { group, value: Some(value) } => {
-                let body = Body::Classic(Box::new(ClassicGroup::from_record(group.clone(), value)));
-                self.groups.entry(group).or_default().body = Some(body);
+                let mut classic = ClassicGroup::from_record(group.clone(), value);
+                // No generation has followed a downgrade if this is the group's last record.
+                classic.needs_rebalance = just_deleted.as_ref() == Some(&group);
+                self.groups.entry(group).or_default().body = Some(Body::Classic(Box::new(classic)));
             }
             Decoded::Group { group, value: None } => {
                 if self.groups.get(&group).is_some_and(|group| group.classic().is_some()) {
@@ -53,7 +56,10 @@ impl GroupCoordinator {
             Decoded::Modern { kind, group, key, value } => {
                 match self.groups.get_mut(&group).and_then(|group| group.body.as_mut()) {
                     Some(Body::Modern(modern)) if modern.kind() == kind => match value {
-                        None if is_group_key(&key) => self.replace_body(&group, None),
+                        None if is_group_key(&key) => {
+                            self.replace_body(&group, None);
+                            self.just_deleted = Some(group);
+                        }
                         value => modern.replay(key, value),
                     },
                     // Compaction has removed the record that the tombstone deletes.

@@ -115,7 +115,14 @@ impl Response {
                     result.error_code = code;
                 }
             }
-            Self::JoinGroup(response) => response.error_code = code,
+            Self::JoinGroup(response) => {
+                // Older versions do not allow a null protocol name.
+                *response = JoinGroupResponse {
+                    error_code: code,
+                    protocol_name: Some(Str::EMPTY),
+                    ..Default::default()
+                };
+            }
             Self::SyncGroup(response) => {
                 *response = SyncGroupResponse { error_code: code, ..Default::default() }
             }

@@ -122,6 +122,8 @@ pub(crate) struct ClassicGroup {
     /// From a downgrade until the next generation: the epoch that each member had in the consumer group. It is accepted
     /// as the member's generation, so that a member that was behind keeps its partitions and rejoins.
     pub member_epochs: BTreeMap<Str, i32>,
+    /// Whether the group comes from a downgrade, and its assignment may be incomplete.
+    pub needs_rebalance: bool,
     /// The number of members that support each protocol.
     offers: BTreeMap<Str, usize>,
 }
@@ -147,6 +149,7 @@ impl ClassicGroup {
             new_member_added: false,
             subscribed_topics: None,
             joining: 0,
+            needs_rebalance: false,
             member_epochs: BTreeMap::new(),
             offers: BTreeMap::new(),
         }

@@ -124,12 +124,14 @@ impl ClassicGroup {
     }
 
     /// Restarts all session timers after the group was loaded. Starts a rebalance if the group exceeds
-    /// `group.max.size`.
+    /// `group.max.size` or needs one after a downgrade.
     pub fn loaded(&mut self, step: &mut Step<'_>) {
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {
             self.touch_session(step, &member_id);
         }
-        if self.members.len() > step.config.max_size && self.state == GroupState::Stable {
+        let needs_rebalance =
+            std::mem::take(&mut self.needs_rebalance) || self.members.len() > step.config.max_size;
+        if needs_rebalance && self.state == GroupState::Stable {
             self.prepare_rebalance(step);
         }
     }

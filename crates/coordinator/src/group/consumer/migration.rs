@@ -148,7 +148,8 @@ pub(super) fn downgrade(write: &mut ConsumerWrite<'_>, leaving: &[Str]) -> Optio
     let protocol = classic.select_protocol()?;
     classic.protocol_name = Some(protocol.clone());
     classic.update_subscribed_topics();
+    classic.needs_rebalance = !leaving.is_empty() || group.state_name() != "Stable";
     tracing::info!(group = ?classic.id, members = remaining, "downgrading consumer group to a classic group");
-    write.downgrade(classic, !leaving.is_empty() || group.state_name() != "Stable");
+    write.downgrade(classic);
     Some(protocol)
 }

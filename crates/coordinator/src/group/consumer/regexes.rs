@@ -31,24 +31,37 @@ pub struct ResolvedRegexes {
 impl ResolvedRegexes {
     /// Matches each expression against the whole name of every topic, and keeps those that the member `may_describe`.
     /// An invalid expression, which only another broker can have stored, matches nothing.
-    pub fn new(regexes: Vec<Str>, image: &MetadataImage, may_describe: impl Fn(&str) -> bool) -> Self {
+    ///
+    /// Gives up and returns `None` as soon as the caller's time limit `is_exceeded`.
+    pub fn new(
+        regexes: Vec<Str>,
+        image: &MetadataImage,
+        may_describe: impl Fn(&str) -> bool,
+        is_exceeded: impl Fn() -> bool,
+    ) -> Option<Self> {
         let resolve = |regex: Str| {
-            let topics = match re2::compile(&regex) {
+            let mut topics = Vec::new();
+            match re2::compile(&regex) {
                 Ok(compiled) => {
-                    let names = image.topics.iter_by_name("").map(|topic| &*topic.name);
-                    names
-                        .filter(|name| compiled.is_match(name.as_bytes()) && may_describe(name))
-                        .map(Str::from)
-                        .collect()
+                    for topic in image.topics.iter_by_name("") {
+                        if is_exceeded() {
+                            return None;
+                        }
+                        if compiled.is_match(topic.name.as_bytes()) && may_describe(&topic.name) {
+                            topics.push(Str::from(&*topic.name));
+                        }
+                    }
                 }
                 Err(reason) => {
-                    tracing::warn!(?regex, "ignoring a member's invalid regular expression: {reason}");
-                    Vec::new()
+                    tracing::warn!(?regex, "ignoring a member's invalid regular expression: {reason}")
                 }
-            };
-            (regex, topics)
+            }
+            Some((regex, topics))
         };
-        Self { version: image.provenance.offset, topics: regexes.into_iter().map(resolve).collect() }
+        Some(Self {
+            version: image.provenance.offset,
+            topics: regexes.into_iter().map(resolve).collect::<Option<_>>()?,
+        })
     }
 }
 

@@ -205,15 +205,10 @@ impl GroupCoordinator {
 
     fn follow_up(&mut self, now: Millis, follow_up: FollowUp) {
         match follow_up {
-            FollowUp::Downgrade { classic, needs_rebalance } => {
+            FollowUp::Downgrade(classic) => {
                 let group_id = classic.id.clone();
                 self.replace_body(&group_id, Some(Body::Classic(classic)));
-                self.with_classic(now, &group_id, |classic, step| {
-                    classic.loaded(step);
-                    if needs_rebalance {
-                        classic.prepare_rebalance(step);
-                    }
-                });
+                self.with_classic(now, &group_id, |classic, step| classic.loaded(step));
             }
         }
     }

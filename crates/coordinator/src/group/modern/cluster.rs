@@ -114,12 +114,31 @@ impl Cluster {
         let int = |value: Option<ConfigValue>| {
             value.and_then(|value| value.as_i64()).expect("invariant: these configs have defaults") as i32
         };
-        let of_group = |name: &str| int(self.group_config(group_id, &format!("{}.{name}", kind.name())));
+        let [session, heartbeat, assignment, max_size] = match kind {
+            GroupType::Consumer => [
+                "consumer.session.timeout.ms",
+                "consumer.heartbeat.interval.ms",
+                "consumer.assignment.interval.ms",
+                "group.consumer.max.size",
+            ],
+            GroupType::Share => [
+                "share.session.timeout.ms",
+                "share.heartbeat.interval.ms",
+                "share.assignment.interval.ms",
+                "group.share.max.size",
+            ],
+            GroupType::Streams => [
+                "streams.session.timeout.ms",
+                "streams.heartbeat.interval.ms",
+                "streams.assignment.interval.ms",
+                "group.streams.max.size",
+            ],
+        };
         GroupLimits {
-            session_timeout_ms: of_group("session.timeout.ms"),
-            heartbeat_interval_ms: of_group("heartbeat.interval.ms"),
-            assignment_interval_ms: of_group("assignment.interval.ms"),
-            max_size: int(self.broker_config(&format!("group.{}.max.size", kind.name()))) as usize,
+            session_timeout_ms: int(self.group_config(group_id, session)),
+            heartbeat_interval_ms: int(self.group_config(group_id, heartbeat)),
+            assignment_interval_ms: int(self.group_config(group_id, assignment)),
+            max_size: int(self.broker_config(max_size)) as usize,
         }
     }
 

@@ -48,7 +48,7 @@ pub(crate) struct Changes {
 #[derive(Debug)]
 pub(crate) enum FollowUp {
     /// Replaces a consumer group with a classic group.
-    Downgrade { classic: Box<ClassicGroup>, needs_rebalance: bool },
+    Downgrade(Box<ClassicGroup>),
 }
 
 impl<'a, G: ModernGroup> Write<'a, G> {
@@ -108,12 +108,12 @@ impl<'a, G: ModernGroup> Write<'a, G> {
 
     /// Deletes the group's records and writes `classic` instead. The group stays as it is, and accepts no more writes,
     /// until the records are committed.
-    pub fn downgrade(&mut self, classic: ClassicGroup, needs_rebalance: bool) {
+    pub fn downgrade(&mut self, classic: ClassicGroup) {
         let tombstones = self.group.tombstones();
         self.changes.records.extend(tombstones.iter().map(|key| records::modern(key, None)));
         self.changes.records.push(records::group_metadata(&classic, None));
         self.changes.is_ending = true;
-        self.after_commit(FollowUp::Downgrade { classic: Box::new(classic), needs_rebalance });
+        self.after_commit(FollowUp::Downgrade(Box::new(classic)));
     }
 
     pub fn after_commit(&mut self, follow_up: FollowUp) {
