@@ -19,6 +19,8 @@ mod re2;
 mod reconcile;
 mod regexes;
 mod target;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use classic_members::{classic_heartbeat, classic_join, classic_leave, classic_sync};
 pub use config::{Assignor, ConsumerConfig, MigrationPolicy};

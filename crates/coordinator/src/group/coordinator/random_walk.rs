@@ -28,21 +28,25 @@ const TOPICS: [&str; 2] = ["t", "u"];
 const PROTOCOLS: [&str; 3] = ["range", "roundrobin", "sticky"];
 
 /// An xorshift64* random number generator.
-struct Rng(u64);
+pub(crate) struct Rng(u64);
 
 impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub fn new(seed: u64) -> Self {
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) % bound
     }
 
-    fn one_of<T: Clone>(&mut self, of: &[T]) -> T {
+    pub fn one_of<T: Clone>(&mut self, of: &[T]) -> T {
         of[self.below(of.len() as u64) as usize].clone()
     }
 
-    fn percent_true(&mut self, percent: u64) -> bool {
+    pub fn percent_true(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
@@ -65,7 +69,7 @@ impl Walk {
         let mut coordinator = GroupCoordinator::new(config, seed);
         coordinator.on_loaded(Millis(0), &Default::default());
         Self {
-            rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            rng: Rng::new(seed),
             coordinator,
             now: Millis(0),
             tickets: 0,
