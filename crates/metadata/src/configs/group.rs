@@ -6,10 +6,10 @@ config_table! {
     /// Kafka's configs, by name.
     pub static GROUP: scoped;
 
-    Int "consumer.assignment.interval.ms" = "1000", AtLeast(0), [same("group.consumer.assignment.interval.ms")], Ignored, "Least time between two assignments.";
-    Boolean "consumer.assignor.offload.enable" = "true", Any, [same("group.consumer.assignor.offload.enable")] internal, Ignored, "Whether assignments are computed off the coordinator's thread.";
-    Int "consumer.heartbeat.interval.ms" = "5000", AtLeast(1), [same("group.consumer.heartbeat.interval.ms")], Ignored, "Heartbeat interval sent to members.";
-    Int "consumer.session.timeout.ms" = "45000", AtLeast(1), [same("group.consumer.session.timeout.ms")], Ignored, "Time without a heartbeat after which a member leaves the group.";
+    Int "consumer.assignment.interval.ms" = "1000", AtLeast(0), [same("group.consumer.assignment.interval.ms")], Honoured, "Least time between two assignments.";
+    Boolean "consumer.assignor.offload.enable" = "true", Any, [same("group.consumer.assignor.offload.enable")] internal, JvmTuning, "Whether assignments are computed off the coordinator's thread.";
+    Int "consumer.heartbeat.interval.ms" = "5000", AtLeast(1), [same("group.consumer.heartbeat.interval.ms")], Honoured, "Heartbeat interval sent to members.";
+    Int "consumer.session.timeout.ms" = "45000", AtLeast(1), [same("group.consumer.session.timeout.ms")], Honoured, "Time without a heartbeat after which a member leaves the group.";
     Boolean "errors.deadletterqueue.copy.record.enable" = "false", Any, [], Ignored, "Whether dead letters carry the original record.";
     String "errors.deadletterqueue.topic.name" = "", Any, [], Ignored, "Topic for records the share group gives up; empty turns it off.";
     Int "share.assignment.interval.ms" = "1000", AtLeast(0), [same("group.share.assignment.interval.ms")], Honoured, "Least time between two assignments.";

@@ -265,6 +265,8 @@ api_table! {
     ListTransactions: filtered, offloaded(250_000, 32 * MIB), local(list_transactions::handle), none;
     AllocateProducerIds: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::allocate_producer_ids::handle);
+    ConsumerGroupHeartbeat: filtered, inline(250_000, 16 * MIB), local(consumer_group_heartbeat::handle), none;
+    ConsumerGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(consumer_group_describe::handle), none;
     ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::register_controller::handle);
     AssignReplicasToDirs: [ClusterAction Cluster], offloaded(500_000, 32 * MIB),

@@ -162,7 +162,7 @@ fn configuration_page_matches_the_config_table() {
 #[test]
 fn every_honoured_config_is_named_by_the_code_of_a_node() {
     let mut code = String::new();
-    for directory in ["src", "../controller/src", "../providers/src", "../tls/src", "../login/src"] {
+    for directory in ["src", "../controller/src", "../coordinator/src", "../providers/src", "../tls/src", "../login/src"] {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
     let between_quotes: BTreeSet<&str> = code.split('"').collect();
@@ -172,15 +172,23 @@ fn every_honoured_config_is_named_by_the_code_of_a_node() {
         is_quoted(name)
             || [".num", ".size.seconds"].iter().any(|end| name.strip_suffix(end).is_some_and(is_quoted))
     };
-    let is_default_of_topics = |name: &str| {
+    let is_default_of_named = |name: &str| {
         configs::all_topic()
-            .any(|def| is_named(def.name) && def.synonyms.iter().any(|synonym| synonym.name == name))
+            .chain(configs::all_group())
+            .any(|def| def.synonyms.iter().any(|synonym| synonym.name == name) && is_named(def.name))
+    };
+    // `Layers::group_in_range` derives the names of a group config's bounds from that of its broker default.
+    let is_bound_of_named = |name: &str| {
+        let defaults = [(".min.", "."), (".max.", "."), (".max.", ".num.")];
+        name.starts_with("group.")
+            && defaults.iter().any(|(bound, plain)| is_default_of_named(&name.replacen(bound, plain, 1)))
     };
     let unread: Vec<&str> = configs::all_broker()
         .chain(configs::all_topic())
         .chain(configs::all_group())
         .chain(configs::all_client_metrics())
-        .filter(|def| def.support.takes_effect() && !is_named(def.name) && !is_default_of_topics(def.name))
+        .filter(|def| def.support.takes_effect() && !is_named(def.name))
+        .filter(|def| !is_default_of_named(def.name) && !is_bound_of_named(def.name))
         .map(|def| def.name)
         .collect();
     assert!(unread.is_empty(), "marked as honoured, but never read: {unread:?}");

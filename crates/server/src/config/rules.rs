@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ottla_coordinator::group::Assignor;
+
 use super::listeners::Endpoint;
 use super::node::ServerConfig;
 use super::properties::Properties;
@@ -226,8 +228,7 @@ fn groups(config: &ServerConfig, reject: Reject<'_>) {
         }
     }
     for assignor in &config.groups.consumer_assignors {
-        let class = assignor.strip_prefix("org.apache.kafka.coordinator.group.assignor.").unwrap_or(assignor);
-        if !matches!(class, "uniform" | "range" | "UniformAssignor" | "RangeAssignor") {
+        if Assignor::from_config(assignor).is_none() {
             reject("group.consumer.assignors", format!("{assignor} is neither uniform nor range"));
         }
     }

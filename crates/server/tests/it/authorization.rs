@@ -15,6 +15,8 @@ use ottla_protocol::api::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
 use ottla_protocol::api::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
+use ottla_protocol::api::consumer_group_describe::ConsumerGroupDescribeRequest;
+use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::delete_groups::DeleteGroupsRequest;
 use ottla_protocol::api::delete_records::{DeleteRecordsRequest, DeleteRecordsTopic};
@@ -204,6 +206,8 @@ fn group_samples() -> Vec<Sample> {
         sample(LeaveGroupRequest { group_id: g(), ..Default::default() }, 5, denied),
         sample(SyncGroupRequest { group_id: g(), ..Default::default() }, 4, denied),
         sample(DescribeGroupsRequest { groups: vec![g()], ..Default::default() }, 5, denied),
+        sample(ConsumerGroupHeartbeatRequest { group_id: g(), ..Default::default() }, 1, denied),
+        sample(ConsumerGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, 1, denied),
         sample(DeleteGroupsRequest { groups_names: vec![g()] }, 2, denied),
         sample(OffsetDeleteRequest { group_id: g(), topics: Vec::new() }, 0, denied),
     ];

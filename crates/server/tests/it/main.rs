@@ -9,6 +9,7 @@ mod cluster;
 mod cluster_apis;
 mod configs;
 mod connections;
+mod consumer_groups;
 mod coordinator_runtime;
 mod disk_changes;
 mod exactly_once;

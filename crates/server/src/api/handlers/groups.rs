@@ -26,6 +26,12 @@ pub fn client_context(context: &RequestContext) -> ClientContext {
     }
 }
 
+/// Returns whether `group.coordinator.rebalance.protocols` lists `protocol` and the cluster has enabled its `feature`.
+pub fn is_enabled(broker: &Broker, protocol: &str, feature: &str) -> bool {
+    broker.context.config.groups.protocols.iter().any(|enabled| enabled == protocol)
+        && broker.image().features.level(feature) > 0
+}
+
 /// Sends a request to the coordinator of one group. Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS.
 pub async fn request(
     broker: &Arc<Broker>,

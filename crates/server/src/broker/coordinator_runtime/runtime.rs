@@ -55,6 +55,11 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         Self { shared, hosts: RwLock::default(), stopped: AtomicBool::new(false) }
     }
 
+    /// Returns the configs of the state machines.
+    pub fn config(&self) -> &M::Config {
+        &self.shared.machine_config
+    }
+
     /// Passes a request to the coordinator of `key` and waits for the response.
     ///
     /// Errors: NOT_COORDINATOR, COORDINATOR_LOAD_IN_PROGRESS, and those of [`StateMachine::validate`].
