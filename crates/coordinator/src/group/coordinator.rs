@@ -303,19 +303,19 @@ impl GroupCoordinator {
             if !request.member_id.is_empty() {
                 return self.reject_join(ticket, context, join.member_id, ErrorCode::UnknownMemberId);
             }
-            if group.is_some_and(|group| !group.is_settled()) {
-                return self.reject_join(ticket, context, Str::EMPTY, ErrorCode::CoordinatorNotAvailable);
+            if let Some(replaced) = replaced {
+                if let Err(error) = self.replace_with_classic(now, replaced, join) {
+                    self.reject_join(ticket, context, Str::EMPTY, error.code);
+                }
+                return;
             }
-            self.replace_body(&request.group_id, None);
             self.create_classic(now, &request.group_id);
         }
         self.with_classic(now, &request.group_id, |group, step| {
             if is_new {
                 // The group is first written without members, as generation 0.
-                let mut records = replaced.as_ref().map_or_else(Vec::new, Modern::tombstones);
-                records.push(records::new_group(group));
-                let effect = Effect::GroupCreated { group: group.id.clone(), ticket, replaced };
-                step.append(records, effect, None);
+                let effect = Effect::GroupCreated { group: group.id.clone(), ticket };
+                step.append(vec![records::new_group(group)], effect, None);
             }
             group.join(step, join);
         });
@@ -459,20 +459,8 @@ impl GroupCoordinator {
     fn abandon_effect(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
         match effect {
             Effect::None | Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => {}
-            Effect::GroupCreated { group: group_id, ticket, replaced } => {
-                let is_empty = self.with_classic(now, &group_id, |group, step| {
-                    group.creation_failed(step, ticket, error);
-                    if replaced.is_some() && group.members.is_empty() {
-                        group.stop_timers(step);
-                    }
-                    group.members.is_empty()
-                });
-                // The records of the replaced group are still in the log.
-                if let Some(replaced) = replaced.filter(|_| is_empty == Some(true))
-                    && let Some(group) = self.groups.get_mut(&group_id)
-                {
-                    group.body = Some(Body::Modern(replaced));
-                }
+            Effect::GroupCreated { group, ticket } => {
+                self.with_classic(now, &group, |group, step| group.creation_failed(step, ticket, error));
             }
             Effect::Assignment { group, generation, .. } => {
                 self.with_classic(now, &group, |group, step| {
@@ -497,13 +485,10 @@ impl GroupCoordinator {
             // groups may still be committed later, so their effects stay pending.
             let error = append_error(ErrorCode::RequestTimedOut);
             let reply = pending.reply.take();
-            let mut effect = match &mut pending.effect {
+            let effect = match &mut pending.effect {
                 Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => Effect::None,
                 other => std::mem::replace(other, Effect::None),
             };
-            if let Effect::GroupCreated { replaced, .. } = &mut effect {
-                *replaced = None;
-            }
             if let Some((ticket, response)) = reply {
                 self.outbox.reply(ticket, response.into_failure(error));
             }

@@ -7,7 +7,6 @@ use ottla_model::{ErrorCode, Millis, Offset};
 use ottla_protocol::Str;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 
-use crate::group::body::Modern;
 use crate::group::classic::MemberState;
 use crate::group::offsets::OffsetAndMetadata;
 use crate::group::request::{Actions, Response};
@@ -29,8 +28,6 @@ pub(crate) enum Effect {
     GroupCreated {
         group: Str,
         ticket: Ticket,
-        /// The empty group of another type whose records the same append deletes.
-        replaced: Option<Modern>,
     },
     /// The leader's assignment of one generation.
     Assignment {
@@ -145,6 +142,12 @@ impl Outbox {
         }
     }
 
+    /// Drops the deferred response to a request that will get another. Returns false if it has timed out.
+    pub fn cancel_deferred(&mut self, ticket: Ticket) -> bool {
+        let id = self.deferred.iter().find(|(_, (_, deferred, _))| *deferred == ticket).map(|(id, _)| *id);
+        id.is_some_and(|id| self.deferred.remove(&id).is_some())
+    }
+
     /// Fails the deferred responses whose deadline is at or before `until`.
     pub fn fail_deferred(&mut self, until: Millis, error: ErrorCode) {
         while let Some((&id, _)) =
@@ -207,13 +210,6 @@ impl Outbox {
         self.pending.iter().any(|pending| match &pending.effect {
             Effect::Remove(removals) => removals.iter().any(is_of_group),
             _ => false,
-        })
-    }
-
-    /// Returns whether a pending append replaces a modern group with a classic group of this id.
-    pub fn replaces_group(&self, group_id: &Str) -> bool {
-        self.pending.iter().any(|pending| {
-            matches!(&pending.effect, Effect::GroupCreated { group, replaced: Some(_), .. } if group == group_id)
         })
     }
 

@@ -23,6 +23,7 @@ const PROTOCOL_NAME_NOT_NULL_UNTIL: i16 = 6;
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 /// A JoinGroup request, copied out of its frame.
+#[derive(Debug)]
 pub(crate) struct Join {
     pub ticket: Ticket,
     pub version: i16,

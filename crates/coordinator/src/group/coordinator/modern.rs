@@ -10,7 +10,7 @@ use ottla_protocol::Str;
 
 use super::{Group, GroupCoordinator};
 use crate::group::body::{Body, Modern, Variant, with_group};
-use crate::group::classic::GroupState;
+use crate::group::classic::{ClassicGroup, GroupState, Join};
 use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;
 use crate::group::modern::{Changes, FollowUp, Write};
@@ -82,7 +82,7 @@ impl GroupCoordinator {
             }
             (Some(_), _) => return Err(GroupError::wrong_type(group_id, G::TYPE)),
         };
-        if entry.is_some_and(Group::is_ending) || classic.is_some() && self.outbox.replaces_group(group_id) {
+        if entry.is_some_and(Group::is_ending) {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
         let group = existing.unwrap_or_else(|| G::new(group_id.detached()).into());
@@ -195,11 +195,11 @@ impl GroupCoordinator {
             Some(records) => self.append(now, records, Effect::Modern(group_id), None),
             None => entry.uncommitted = None,
         }
-        for id in batch.replies {
-            self.outbox.release(id, Ok(()));
-        }
         for follow_up in batch.follow_ups {
             self.follow_up(now, follow_up);
+        }
+        for id in batch.replies {
+            self.outbox.release(id, Ok(()));
         }
     }
 
@@ -210,7 +210,39 @@ impl GroupCoordinator {
                 self.replace_body(&group_id, Some(Body::Classic(classic)));
                 self.with_classic(now, &group_id, |classic, step| classic.loaded(step));
             }
+            FollowUp::Join(group_id, join) => {
+                if self.outbox.cancel_deferred(join.ticket) {
+                    self.with_classic(now, &group_id, |classic, step| classic.join(step, *join));
+                }
+            }
         }
+    }
+
+    /// Replaces an empty group with a classic group. The member joins only when that is committed, because the classic
+    /// group's own records would not wait for it.
+    pub(super) fn replace_with_classic(
+        &mut self,
+        now: Millis,
+        group: Modern,
+        join: Join,
+    ) -> Result<(), GroupError> {
+        fn replace<G: Variant>(
+            coordinator: &mut GroupCoordinator,
+            now: Millis,
+            group: &G,
+            join: Join,
+        ) -> Result<(), GroupError> {
+            coordinator.write::<G, _>(now, &group.membership().id, Lookup::Existing, |write| {
+                write.downgrade(ClassicGroup::new(write.id(), now));
+                write.after_commit(FollowUp::Join(write.id(), Box::new(join)));
+                Ok(())
+            })
+        }
+        let ticket = join.ticket;
+        with_group!(&group, group => replace(self, now, &**group, join))?;
+        // Only the failure of this response is ever sent.
+        self.reply_when_committed(now, group.id(), ticket, Response::JoinGroup(Default::default()));
+        Ok(())
     }
 
     /// Returns a group to its committed state after its append has failed, and fails the responses that waited.

@@ -8,7 +8,7 @@ use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
 use super::cluster::GroupLimits;
 use super::{Cluster, ModernGroup, SoftState};
-use crate::group::classic::ClassicGroup;
+use crate::group::classic::{ClassicGroup, Join};
 use crate::group::config::CoordinatorConfig;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
@@ -47,8 +47,10 @@ pub(crate) struct Changes {
 /// Work that waits until the records of a write are committed. It is dropped if they are rolled back.
 #[derive(Debug)]
 pub(crate) enum FollowUp {
-    /// Replaces a consumer group with a classic group.
+    /// Replaces the group with a classic group.
     Downgrade(Box<ClassicGroup>),
+    /// Continues the JoinGroup request for which a classic group has replaced an empty one.
+    Join(Str, Box<Join>),
 }
 
 impl<'a, G: ModernGroup> Write<'a, G> {
