@@ -281,6 +281,8 @@ async fn requests_need_the_feature_a_valid_member_id_and_a_valid_coordinator_key
     for member_id in ["", " ", &"m".repeat(37)] {
         assert_eq!(error(heartbeat(&mut client, member_id, 0).await.error_code), InvalidRequest);
     }
+    assert_eq!(offsets(&mut client, Some(&["t"])).await, [NO_OFFSET; 2]);
+    assert!(node.running.node.image().topics.by_name("__share_group_state").is_none());
     assert_eq!(find_share_coordinator(&mut client, "g:t:0").await, Err(InvalidRequest));
     assert_eq!(find_share_coordinator(&mut client, &format!("g:{t}:0")).await, Ok(1));
     node.running.stop().await;

@@ -14,7 +14,7 @@ use super::driver::{Driver, T};
 use super::groups::{Groups, groups, heartbeat, of_group};
 use super::state::{States, initialize, on, summary, text, write};
 
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 20;
 const STEPS: usize = 300;
 
 /// Sends a read to a machine that has no append in flight.

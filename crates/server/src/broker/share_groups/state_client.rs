@@ -119,6 +119,11 @@ impl StateClient {
         deadline: Instant,
     ) -> Vec<((Uuid, i32), Result<Summary, GroupError>)> {
         if self.broker.image().topics.by_name(SHARE_GROUP_STATE).is_none() {
+            // No state exists yet. A group can therefore be deleted even if the topic cannot be created.
+            if !matches!(call, Call::Change(StateChangeKind::Initialize { .. })) {
+                let absent = Summary { start_offset: -1, ..Default::default() };
+                return entries.iter().map(|(partition, _)| (*partition, Ok(absent.clone()))).collect();
+            }
             self.auto_topics.create_in_background(vec![Str::from_static(SHARE_GROUP_STATE)]);
         }
         let mut by_broker: BTreeMap<NodeId, Vec<Entry>> = BTreeMap::new();
