@@ -4,13 +4,17 @@
 //! chooses their order. Every assignor gives each partition of a subscribed topic to one of its subscribers, or to
 //! several in the case of [`simple()`], and returns the sorted partitions of each member. The result depends only on
 //! the input.
+//!
+//! [`sticky()`] assigns the tasks of a streams group instead, and has input types of its own.
 
 mod range;
 mod simple;
+mod sticky;
 mod uniform;
 
 pub use range::range;
 pub use simple::simple;
+pub use sticky::{StreamsGroup, StreamsMember, Subtopology, Task, Tasks, sticky};
 pub use uniform::uniform;
 
 /// The input of an assignor.

@@ -1,5 +1,7 @@
 //! Properties of the assignors on random groups, and examples.
 
+mod sticky;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_assignor::{Group, Member, Partition, range, simple, uniform};
