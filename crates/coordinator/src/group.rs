@@ -18,6 +18,8 @@ mod config;
 mod consumer;
 mod coordinator;
 mod error;
+#[cfg(test)]
+mod fixture;
 mod group_type;
 mod load;
 mod modern;

@@ -4,23 +4,11 @@ use ottla_protocol::records::group::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupCurrentMemberAssignmentValueTopicPartitions,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecordKey, GroupRecordValue,
 };
-use ottla_record::Batches;
 
 use super::*;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::ModernGroup;
 use crate::machine::Replayed;
-
-const LOG: &[u8] = include_bytes!(
-    "../../../../../../testdata/golden/internal/__consumer_offsets-0/00000000000000000000.log"
-);
-
-/// Returns the records that Apache Kafka wrote at these offsets.
-fn written_by_kafka(offsets: std::ops::RangeInclusive<i64>) -> Vec<Record> {
-    let records = Batches::new(Bytes::from_static(LOG)).flat_map(|batch| batch.unwrap().records().unwrap());
-    let records = records.map(Result::unwrap).filter(|record| offsets.contains(&record.offset.0));
-    records.map(|record| Record { key: record.key.unwrap(), value: record.value }).collect()
-}
 
 #[test]
 fn join_and_session_expiry_write_the_same_bytes_as_apache_kafka() {
@@ -162,14 +150,4 @@ fn log_of_apache_kafka_loads_to_the_same_groups_at_every_stage_of_compaction() {
             assert_eq!(expected, actual, "{end} records, of which {cleaned} are compacted");
         }
     }
-}
-
-/// Returns `log` without the records in `range` that a later record overwrites.
-pub(super) fn compacted(log: &[Record], range: std::ops::Range<usize>) -> impl Iterator<Item = &Record> {
-    let last: std::collections::BTreeMap<&Bytes, usize> =
-        log.iter().map(|record| &record.key).zip(0..).collect();
-    log.iter()
-        .enumerate()
-        .filter(move |(at, it)| !range.contains(at) || last[&it.key] == *at)
-        .map(|(_, it)| it)
 }

@@ -16,7 +16,6 @@ use ottla_protocol::api::leave_group::{LeaveGroupRequest, MemberIdentity};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use ottla_protocol::records::group::GroupRecordKey;
 
-use super::logs::compacted;
 use super::*;
 use crate::group::body::Body;
 use crate::group::consumer::member::sorted;
