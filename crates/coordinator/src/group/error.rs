@@ -15,11 +15,7 @@ pub struct GroupError {
 impl GroupError {
     /// The message is truncated to the longest string that a response can hold, because it may quote the request.
     pub fn new(code: ErrorCode, message: impl Into<Str>) -> Self {
-        let mut message: Str = message.into();
-        if message.len() > i16::MAX as usize {
-            message = message[..message.floor_char_boundary(i16::MAX as usize)].into();
-        }
-        Self { code, message: Some(message) }
+        Self { code, message: Some(truncated(message.into())) }
     }
 
     /// Returns the message, or else Apache Kafka's default message for the code, which some responses contain.
@@ -67,4 +63,15 @@ impl From<ErrorCode> for GroupError {
     fn from(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
+}
+
+/// Truncates `text` to the longest string that a response or record can hold.
+pub(crate) fn truncated(text: Str) -> Str {
+    let end = text.floor_char_boundary(i16::MAX as usize);
+    if end < text.len() { text[..end].into() } else { text }
+}
+
+/// Returns whether an id is empty after Java's `trim`, which removes control characters too.
+pub(crate) fn is_blank(text: &Str) -> bool {
+    text.as_bytes().iter().all(|byte| *byte <= b' ')
 }

@@ -8,6 +8,7 @@ mod cluster;
 mod counts;
 mod membership;
 mod soft_state;
+mod static_members;
 mod write;
 
 use std::fmt::Debug;
@@ -20,6 +21,7 @@ pub(crate) use cluster::Cluster;
 pub(crate) use counts::Counts;
 pub(crate) use membership::{Membership, check_member_epoch};
 pub(crate) use soft_state::SoftState;
+pub(crate) use static_members::{STATIC_LEAVE_EPOCH, StaticMembers};
 pub(crate) use write::{Changes, FollowUp, Write};
 
 use crate::group::classic::ClassicGroup;

@@ -2,12 +2,12 @@
 
 use ottla_metadata::configs::Layers;
 use ottla_model::ErrorCode;
-use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
-use super::member::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use super::member::LEAVE_EPOCH;
 use super::re2;
-use crate::group::error::GroupError;
+use crate::group::error::{GroupError, is_blank};
+use crate::group::modern::STATIC_LEAVE_EPOCH;
 
 /// From this version on, the client generates its member id.
 const CLIENT_MEMBER_ID_SINCE: i16 = 1;
@@ -112,8 +112,6 @@ impl ConsumerConfig {
 
 /// Returns Kafka's message for the first field that is invalid.
 fn invalid_field(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<&'static str> {
-    // Java's `trim` removes control characters too.
-    let is_blank = |text: &Str| text.as_bytes().iter().all(|byte| *byte <= b' ');
     let (epoch, is_joining) = (request.member_epoch, request.member_epoch == 0);
     let needs_member_id = version >= CLIENT_MEMBER_ID_SINCE || epoch > 0 || epoch == LEAVE_EPOCH;
     let has_subscription =

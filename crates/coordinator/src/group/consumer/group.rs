@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use ottla_model::{ErrorCode, Uuid};
+use ottla_model::Uuid;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey,
@@ -19,7 +19,7 @@ use super::{membership, migration};
 use crate::group::classic::ClassicGroup;
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::{Committer, Counts, Membership, ModernGroup, Write};
+use crate::group::modern::{Committer, Counts, Membership, ModernGroup, StaticMembers, Write};
 use crate::group::timers::TimerKind;
 
 /// A change of a consumer group.
@@ -34,8 +34,7 @@ pub(crate) struct ConsumerGroup {
     pub(super) resolved: OrdMap<Str, Arc<ConsumerGroupRegularExpressionValue>>,
     /// Whether the log has the record that Kafka 4.0 wrote instead of a metadata hash.
     pub(super) has_partition_metadata: bool,
-    /// Instance id to member id.
-    pub(super) static_members: OrdMap<Str, Str>,
+    pub(super) static_members: StaticMembers,
     subscriptions: Counts<Arc<Subscription>>,
     /// The topics of all subscriptions and resolved regular expressions.
     pub(super) topics: Counts<Str>,
@@ -58,7 +57,7 @@ impl ModernGroup for ConsumerGroup {
             membership: Membership::new(id),
             resolved: OrdMap::new(),
             has_partition_metadata: false,
-            static_members: OrdMap::new(),
+            static_members: StaticMembers::default(),
             subscriptions: Counts::default(),
             topics: Counts::default(),
             regexes: Counts::default(),
@@ -206,14 +205,7 @@ impl ConsumerGroup {
         {
             let [old_instance, new_instance] =
                 [&old, &new].map(|it| it.as_ref()?.metadata.instance_id.as_ref());
-            if let Some(instance_id) =
-                old_instance.filter(|id| self.static_members.get(*id) == Some(member_id))
-            {
-                self.static_members.remove(instance_id);
-            }
-            if let Some(instance_id) = new_instance {
-                self.static_members.insert(instance_id.clone(), member_id.detached());
-            }
+            self.static_members.replace(member_id, old_instance, new_instance);
             // Adding first leaves `topics` untouched if the subscription is the same.
             if let Some(new) = &new {
                 self.classic_members += usize::from(new.is_classic());
@@ -294,18 +286,7 @@ impl ConsumerGroup {
     ///
     /// Errors: `UNKNOWN_MEMBER_ID`, `FENCED_INSTANCE_ID`.
     pub(super) fn identify(&self, member_id: &Str, instance_id: Option<&Str>) -> Result<&Member, GroupError> {
-        if let Some(instance_id) = instance_id {
-            let Some(owner) = self.static_members.get(instance_id) else {
-                let message = format!("Instance id {instance_id} is unknown.");
-                return Err(GroupError::new(ErrorCode::UnknownMemberId, message));
-            };
-            if owner != member_id {
-                let message = format!(
-                    "Static member {member_id} with instance id {instance_id} was fenced by member {owner}."
-                );
-                return Err(GroupError::new(ErrorCode::FencedInstanceId, message));
-            }
-        }
+        self.static_members.check(member_id, instance_id)?;
         self.membership.member(member_id)
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -11,13 +10,12 @@ use ottla_protocol::api::consumer_group_heartbeat::{
 
 use super::group::ConsumerWrite;
 use super::member::{
-    CurrentAssignment, Member, MemberMetadata, Partition, STATIC_LEAVE_EPOCH, Subscription, by_topic,
-    epoch_in, flatten,
+    CurrentAssignment, Member, MemberMetadata, Partition, Subscription, by_topic, epoch_in, flatten,
 };
 use super::{membership, reconcile, regexes, target};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::check_member_epoch;
+use crate::group::modern::{STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
 
@@ -100,20 +98,10 @@ fn find_member(
         check_member_epoch(GroupType::Consumer, request.member_epoch, *epoch, *previous_epoch, owns_subset)?;
         return Ok(member.clone());
     }
-    // A static member may rejoin under its own member id, for example after the response to its join was lost.
-    if let Some(instance_id) = instance_id
-        && let Some(owner_id) =
-            group.static_members.get(instance_id).filter(|owner_id| *owner_id != member_id)
-        && let Some(owner) = group.membership.members.get(owner_id)
-        && !owner.is_classic()
-        && owner.current.epoch != STATIC_LEAVE_EPOCH
-    {
-        let message = format!(
-            "Static member {member_id} with instance id {instance_id} cannot join the group because the instance id \
-             is owned by {owner_id} member."
-        );
-        return Err(GroupError::new(ErrorCode::UnreleasedInstanceId, message));
-    }
+    group.static_members.check_join(member_id, instance_id, |owner_id| {
+        let owner = group.membership.members.get(owner_id);
+        owner.is_none_or(|owner| owner.is_classic() || owner.current.epoch == STATIC_LEAVE_EPOCH)
+    })?;
     tracing::info!(group = ?write.id(), member = ?member_id, "member is joining the group");
     Ok(membership::admit(write, member_id, instance_id))
 }

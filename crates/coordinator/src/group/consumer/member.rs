@@ -14,8 +14,6 @@ use crate::group::records;
 
 /// The member epoch with which a member leaves the group.
 pub(super) const LEAVE_EPOCH: i32 = -1;
-/// The member epoch of a static member that has left, and keeps its partitions until its session expires.
-pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A topic id and a partition index.
 pub(crate) type Partition = (Uuid, i32);

@@ -7,11 +7,11 @@ use ottla_protocol::Str;
 use ottla_protocol::records::group::{ConsumerGroupMetadataValue, GroupRecordValue};
 
 use super::group::{ConsumerGroup, ConsumerWrite};
-use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState, STATIC_LEAVE_EPOCH};
+use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState};
 use super::migration;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
-use crate::group::modern::ModernGroup;
+use crate::group::modern::{ModernGroup, STATIC_LEAVE_EPOCH};
 use crate::group::timers::TimerKind;
 
 /// The most topics that a group can subscribe to by name. They need not exist, so nothing else bounds their number.
@@ -26,7 +26,7 @@ pub(super) fn check_size(
     instance_id: Option<&Str>,
 ) -> Result<(), GroupError> {
     let is_known =
-        instance_id.is_some_and(|instance_id| write.group().static_members.contains_key(instance_id));
+        instance_id.is_some_and(|instance_id| write.group().static_members.get(instance_id).is_some());
     if is_known { Ok(()) } else { write.check_size(member_id) }
 }
 

@@ -24,11 +24,7 @@ impl GroupCoordinator {
         context: &ClientContext,
         request: &ConsumerGroupHeartbeatRequest,
     ) {
-        let lookup = match request.member_epoch {
-            0 => Lookup::Create,
-            1.. => Lookup::Member,
-            _ => Lookup::Existing,
-        };
+        let lookup = Lookup::of_heartbeat(request.member_epoch);
         match self.write(now, &request.group_id, lookup, |write| consumer::heartbeat(write, context, request))
         {
             Ok(outcome) => self.reply_when_committed(

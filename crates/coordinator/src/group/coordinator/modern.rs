@@ -36,6 +36,16 @@ pub(crate) enum Lookup {
     Existing,
 }
 
+impl Lookup {
+    pub fn of_heartbeat(member_epoch: i32) -> Self {
+        match member_epoch {
+            0 => Self::Create,
+            1.. => Self::Member,
+            _ => Self::Existing,
+        }
+    }
+}
+
 /// The records of a group that are not committed yet.
 #[derive(Debug)]
 pub(crate) struct Uncommitted {
