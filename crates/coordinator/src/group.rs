@@ -24,7 +24,6 @@ mod group_type;
 mod load;
 mod modern;
 mod offsets;
-mod other;
 mod outbox;
 mod records;
 mod request;
@@ -42,3 +41,4 @@ pub use request::{Actions, Event, Request, Response};
 pub use share::{
     ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind, validate_share_heartbeat,
 };
+pub use streams::{StreamsHeartbeatOutcome, validate_streams_heartbeat};

@@ -3,10 +3,13 @@
 /// Returns the partition that coordinates `key`: Java's `String.hashCode`, made non-negative, modulo the partition
 /// count.
 pub fn partition_for(key: &str, partitions: i32) -> i32 {
-    let hash =
-        key.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     // `checked_abs` fails for `i32::MIN` only, which Kafka maps to 0.
-    hash.checked_abs().unwrap_or(0) % partitions.max(1)
+    java_hash(key).checked_abs().unwrap_or(0) % partitions.max(1)
+}
+
+/// Returns Java's `String.hashCode`.
+pub(crate) fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod modern;
 #[cfg(test)]
 pub(super) mod random_walk;
 mod share;
+mod streams;
 mod validation;
 
 use foldhash::quality::FixedState;
@@ -207,6 +208,11 @@ impl GroupCoordinator {
             Request::DescribeGroups(groups) => {
                 let described = groups.iter().map(|group| self.describe(group, context.version)).collect();
                 self.outbox.reply(ticket, Response::DescribeGroups(described));
+            }
+            Request::StreamsGroupHeartbeat(request) => self.streams_heartbeat(now, ticket, context, &request),
+            Request::StreamsGroupDescribe(groups) => {
+                let described = groups.into_iter().map(|id| self.describe_streams_group(id)).collect();
+                self.outbox.reply(ticket, Response::StreamsGroupDescribe(described));
             }
             Request::ListGroups(request) => {
                 let listed = self.list(&request);

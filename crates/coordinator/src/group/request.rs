@@ -16,11 +16,14 @@ use ottla_protocol::api::list_groups::{ListGroupsRequest, ListedGroup};
 use ottla_protocol::api::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use ottla_protocol::api::offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchResponseGroup};
+use ottla_protocol::api::streams_group_describe::DescribedGroup as DescribedStreamsGroup;
+use ottla_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::group::consumer::{HeartbeatOutcome, ResolvedRegexes};
 use crate::group::error::GroupError;
 use crate::group::share::{ShareOperation, ShareReply};
+use crate::group::streams::StreamsHeartbeatOutcome;
 use crate::machine::{self, TransactionalProducer};
 
 /// An input of the group coordinator.
@@ -54,6 +57,9 @@ pub enum Request {
         image: Arc<MetadataImage>,
     },
     DescribeGroups(Vec<Str>),
+    /// The caller has passed it to [`validate_streams_heartbeat`](super::validate_streams_heartbeat).
+    StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
+    StreamsGroupDescribe(Vec<Str>),
     ListGroups(ListGroupsRequest),
     DeleteGroups(Vec<Str>),
     /// The caller passes only topics that exist, and fills in both the name and the topic id.
@@ -86,6 +92,8 @@ pub enum Response {
     ResolvedRegexes,
     ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
     DescribeGroups(Vec<DescribedGroup>),
+    StreamsGroupHeartbeat(StreamsHeartbeatOutcome),
+    StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
     ListGroups(Vec<ListedGroup>),
     DeleteGroups(Vec<DeletableGroupResult>),
     OffsetCommit(OffsetCommitResponse),
@@ -131,7 +139,8 @@ impl Response {
             Self::Heartbeat(response) => response.error_code = code,
             Self::OffsetFetch(response) => response.error_code = code,
             Self::Share(result) => *result = Err(error.into()),
-            Self::DescribeGroups(_) | Self::ListGroups(_) => {}
+            Self::StreamsGroupHeartbeat(outcome) => *outcome = GroupError::from(error).into(),
+            Self::DescribeGroups(_) | Self::StreamsGroupDescribe(_) | Self::ListGroups(_) => {}
         }
         self
     }

@@ -36,6 +36,7 @@ impl StateMachine for GroupCoordinator {
                 | Request::DescribeGroups(_)
                 | Request::ConsumerGroupDescribe { .. }
                 | Request::Share { operation: ShareOperation::Describe(_), .. }
+                | Request::StreamsGroupDescribe(_)
         )
     }
 

@@ -41,7 +41,9 @@ impl GroupCoordinator {
     /// Lists the groups that match the case-insensitive filters. An unknown name matches no group, and an empty filter
     /// matches all groups. As in Kafka, spaces are allowed around a state, but not around a type.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
-        let states: Vec<&str> = request.states_filter.iter().map(|state| state.trim()).collect();
+        // Kafka's filter spells one state of streams groups differently from its responses.
+        let unaliased = |state| if "not_ready".eq_ignore_ascii_case(state) { "NotReady" } else { state };
+        let states: Vec<&str> = request.states_filter.iter().map(|state| unaliased(state.trim())).collect();
         let types: Vec<&str> = request.types_filter.iter().map(Str::as_str).collect();
         let matches = |filter: &[&str], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))

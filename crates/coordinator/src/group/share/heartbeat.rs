@@ -18,7 +18,7 @@ use super::changes;
 use super::group::{Member, ShareWrite, metadata_hash, raise_epoch, remove_member};
 use super::partitions::{Partitions, lists};
 use super::request::ShareReply;
-use crate::group::error::GroupError;
+use crate::group::error::{GroupError, is_blank};
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::check_member_epoch;
 use crate::group::timers::TimerKind;
@@ -35,7 +35,6 @@ const TOPICS_MAX: usize = 100_000;
 ///
 /// Errors: `INVALID_REQUEST`.
 pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
-    let is_blank = |text: &Str| text.chars().all(|it| it <= ' ');
     let message = if is_blank(&request.member_id) {
         "MemberId can't be empty."
     } else if is_blank(&request.group_id) {

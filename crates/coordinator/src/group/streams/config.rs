@@ -1,0 +1,50 @@
+//! The configs that only streams groups have.
+
+use ottla_protocol::Str;
+use ottla_protocol::records::group::LastAssignmentConfig;
+
+use crate::group::error::truncated;
+use crate::group::modern::Cluster;
+
+/// The effective `streams.*` configs of one group.
+#[derive(Debug, PartialEq)]
+pub(super) struct StreamsConfig {
+    /// The cluster's config version at which the values were read.
+    pub version: u64,
+    pub standby_replicas: usize,
+    pub initial_rebalance_delay_ms: i32,
+    pub task_offset_interval_ms: i32,
+    pub acceptable_recovery_lag: i64,
+    /// The client tags that every member should have.
+    pub required_tags: Vec<String>,
+    /// The configs whose change raises the group epoch, sorted by key.
+    pub assignment_configs: Vec<LastAssignmentConfig>,
+}
+
+impl StreamsConfig {
+    pub fn new(cluster: &Cluster, group_id: &str) -> Self {
+        let value = |name: &str| cluster.group_config(group_id, name);
+        let long =
+            |name| value(name).and_then(|it| it.as_i64()).expect("invariant: these configs have defaults");
+        let (standby_replicas, tags) =
+            (long("streams.num.standby.replicas"), value("streams.rack.aware.assignment.tags"));
+        let required_tags = tags.as_ref().and_then(|tags| tags.as_list()).unwrap_or_default().to_vec();
+        let assignment_configs = [
+            ("num.standby.replicas", standby_replicas.to_string()),
+            ("rack.aware.assignment.tags", required_tags.join(",")),
+        ];
+        let assignment_configs =
+            (assignment_configs.into_iter().filter(|(_, value)| !value.is_empty())).map(|(key, value)| {
+                LastAssignmentConfig { key: Str::from_static(key), value: truncated(value.into()) }
+            });
+        Self {
+            version: cluster.config_version(),
+            standby_replicas: standby_replicas as usize,
+            initial_rebalance_delay_ms: long("streams.initial.rebalance.delay.ms") as i32,
+            task_offset_interval_ms: long("streams.task.offset.interval.ms") as i32,
+            acceptable_recovery_lag: long("streams.acceptable.recovery.lag"),
+            required_tags,
+            assignment_configs: assignment_configs.collect(),
+        }
+    }
+}
