@@ -16,6 +16,9 @@ pub(super) const PREALLOCATES_AHEAD: Support =
     Support::Partial("Allocates 4 MiB ahead of the end of the log, not the whole segment.");
 const SIMPLE_ASSIGNOR_ONLY: Support =
     Support::Partial("Any other value is replaced by `simple`, with a warning.");
+pub(super) const TAGS_ONLY_CHECKED: Support = Support::Partial(
+    "A member that lacks a tag is notified. As in Apache Kafka 4.4, the assignor does not use the tags.",
+);
 const NO_POLICY_CLASSES: Support = Support::Rejected(
     "Java policy classes cannot be loaded, and running without the policy would allow requests that it \
      rejects",
@@ -139,27 +142,27 @@ config_table! {
     String "group.share.persister.class.name" = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, ReadOnly internal, Ignored, "Java class that stores share-group state; Ottla cannot load it.";
     Int "group.share.record.lock.duration.ms" = "30000", Between(1000, 3_600_000), ReadOnly, Ignored, "Time a member has to acknowledge a record before it is delivered to another.";
     Int "group.share.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Honoured, "Time without a heartbeat after which a member leaves its share group.";
-    Long "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0), ReadOnly internal, Ignored, "Most records a task may lag and still count as caught up.";
-    Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), ClusterWide, Ignored, "Least time between two assignments computed for one streams group.";
-    Boolean "group.streams.assignor.offload.enable" = "true", Any, ClusterWide internal, Ignored, "Whether streams-group assignments are computed off the coordinator's thread.";
+    Long "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0), ReadOnly internal, Honoured, "Most records a task may lag and still count as caught up.";
+    Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0), ClusterWide, Honoured, "Least time between two assignments computed for one streams group.";
+    Boolean "group.streams.assignor.offload.enable" = "true", Any, ClusterWide internal, JvmTuning, "Whether streams-group assignments are computed off the coordinator's thread.";
     List "group.streams.assignors" = "sticky", NonEmptyList, ReadOnly, Ignored, "Server-side assignors of streams groups; the first is the default.";
-    Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Ignored, "Heartbeat interval sent to members of streams groups.";
-    Int "group.streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), ReadOnly, Ignored, "Time a streams group waits for more members before its first assignment.";
-    Int "group.streams.max.assignment.interval.ms" = "15000", AtLeast(0), ReadOnly, Ignored, "Largest `streams.assignment.interval.ms` a group may have.";
-    Int "group.streams.max.heartbeat.interval.ms" = "15000", AtLeast(1), ReadOnly, Ignored, "Largest `streams.heartbeat.interval.ms` a group may have.";
-    Int "group.streams.max.session.timeout.ms" = "60000", AtLeast(1), ReadOnly, Ignored, "Largest `streams.session.timeout.ms` a group may have.";
-    Int "group.streams.max.size" = "2147483647", AtLeast(1), ReadOnly, Ignored, "Most members of one streams group.";
-    Int "group.streams.max.standby.replicas" = "2", AtLeast(0), ReadOnly, Ignored, "Largest `streams.num.standby.replicas` a group may have.";
+    Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Honoured, "Heartbeat interval sent to members of streams groups.";
+    Int "group.streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), ReadOnly, Honoured, "Time a streams group waits for more members before its first assignment.";
+    Int "group.streams.max.assignment.interval.ms" = "15000", AtLeast(0), ReadOnly, Honoured, "Largest `streams.assignment.interval.ms` a group may have.";
+    Int "group.streams.max.heartbeat.interval.ms" = "15000", AtLeast(1), ReadOnly, Honoured, "Largest `streams.heartbeat.interval.ms` a group may have.";
+    Int "group.streams.max.session.timeout.ms" = "60000", AtLeast(1), ReadOnly, Honoured, "Largest `streams.session.timeout.ms` a group may have.";
+    Int "group.streams.max.size" = "2147483647", AtLeast(1), ReadOnly, Honoured, "Most members of one streams group.";
+    Int "group.streams.max.standby.replicas" = "2", AtLeast(0), ReadOnly, Honoured, "Largest `streams.num.standby.replicas` a group may have.";
     Int "group.streams.max.warmup.replicas" = "20", AtLeast(0), ReadOnly internal, Ignored, "Largest `streams.num.warmup.replicas` a group may have.";
-    Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0), ReadOnly, Ignored, "Smallest `streams.assignment.interval.ms` a group may have.";
-    Int "group.streams.min.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Ignored, "Smallest `streams.heartbeat.interval.ms` a group may have.";
-    Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Ignored, "Smallest `streams.session.timeout.ms` a group may have.";
-    Int "group.streams.min.task.offset.interval.ms" = "15000", AtLeast(1), ReadOnly internal, Ignored, "Smallest `streams.task.offset.interval.ms` a group may have.";
-    Int "group.streams.num.standby.replicas" = "0", AtLeast(0), ReadOnly, Ignored, "Standby copies of each stateful task.";
+    Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0), ReadOnly, Honoured, "Smallest `streams.assignment.interval.ms` a group may have.";
+    Int "group.streams.min.heartbeat.interval.ms" = "5000", AtLeast(1), ReadOnly, Honoured, "Smallest `streams.heartbeat.interval.ms` a group may have.";
+    Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Honoured, "Smallest `streams.session.timeout.ms` a group may have.";
+    Int "group.streams.min.task.offset.interval.ms" = "15000", AtLeast(1), ReadOnly internal, Honoured, "Smallest `streams.task.offset.interval.ms` a group may have.";
+    Int "group.streams.num.standby.replicas" = "0", AtLeast(0), ReadOnly, Honoured, "Standby copies of each stateful task.";
     Int "group.streams.num.warmup.replicas" = "2", AtLeast(0), ReadOnly internal, Ignored, "Extra copies of tasks that may warm up at one time.";
-    List "group.streams.rack.aware.assignment.tags" = "", List, ReadOnly, Ignored, "Client tags over which standby tasks are spread.";
-    Int "group.streams.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Ignored, "Time without a heartbeat after which a member leaves its streams group.";
-    Int "group.streams.task.offset.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Ignored, "Interval at which members report the offsets of their tasks.";
+    List "group.streams.rack.aware.assignment.tags" = "", List, ReadOnly, TAGS_ONLY_CHECKED, "Client tags over which standby tasks are spread.";
+    Int "group.streams.session.timeout.ms" = "45000", AtLeast(1), ReadOnly, Honoured, "Time without a heartbeat after which a member leaves its streams group.";
+    Int "group.streams.task.offset.interval.ms" = "60000", AtLeast(1), ReadOnly internal, Honoured, "Interval at which members report the offsets of their tasks.";
     Class "group.streams.topology.description.plugin.class" = none, Any, ReadOnly, Ignored, "Java class that stores topology descriptions; Ottla cannot load it.";
     Int "initial.broker.registration.timeout.ms" = "60000", Any, ReadOnly, Honoured, "Time a starting broker tries to register before it gives up.";
     String "inter.broker.listener.name" = none, Any, ReadOnly, Honoured, "Listener that brokers use among themselves.";

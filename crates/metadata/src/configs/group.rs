@@ -1,5 +1,6 @@
 //! Configs of a group (resource GROUP) as of Apache Kafka 4.4; rows as in `topic`.
 
+use super::broker::TAGS_ONLY_CHECKED;
 use super::def::{ConfigDef, config_table, same};
 
 config_table! {
@@ -22,15 +23,15 @@ config_table! {
     Int "share.record.lock.duration.ms" = "30000", AtLeast(1000), [same("group.share.record.lock.duration.ms")], Ignored, "Time a member has to acknowledge a record.";
     Boolean "share.renew.acknowledge.enable" = "true", Any, [], Ignored, "Whether members may renew their hold on a record.";
     Int "share.session.timeout.ms" = "45000", AtLeast(1), [same("group.share.session.timeout.ms")], Honoured, "Time without a heartbeat after which a member leaves the group.";
-    Long "streams.acceptable.recovery.lag" = "10000", AtLeast(0), [same("group.streams.acceptable.recovery.lag")] internal, Ignored, "Most records a task may lag and still count as caught up.";
-    Int "streams.assignment.interval.ms" = "1000", AtLeast(0), [same("group.streams.assignment.interval.ms")], Ignored, "Least time between two assignments.";
+    Long "streams.acceptable.recovery.lag" = "10000", AtLeast(0), [same("group.streams.acceptable.recovery.lag")] internal, Honoured, "Most records a task may lag and still count as caught up.";
+    Int "streams.assignment.interval.ms" = "1000", AtLeast(0), [same("group.streams.assignment.interval.ms")], Honoured, "Least time between two assignments.";
     String "streams.assignor.name" = none, Any, [same("group.streams.assignors")], Ignored, "Assignor of the group; the broker's default when unset.";
-    Boolean "streams.assignor.offload.enable" = "true", Any, [same("group.streams.assignor.offload.enable")] internal, Ignored, "Whether assignments are computed off the coordinator's thread.";
-    Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1), [same("group.streams.heartbeat.interval.ms")], Ignored, "Heartbeat interval sent to members.";
-    Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), [same("group.streams.initial.rebalance.delay.ms")], Ignored, "Time to wait for more members before the first assignment.";
-    Int "streams.num.standby.replicas" = "0", AtLeast(0), [same("group.streams.num.standby.replicas")], Ignored, "Standby copies of each stateful task.";
+    Boolean "streams.assignor.offload.enable" = "true", Any, [same("group.streams.assignor.offload.enable")] internal, JvmTuning, "Whether assignments are computed off the coordinator's thread.";
+    Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1), [same("group.streams.heartbeat.interval.ms")], Honoured, "Heartbeat interval sent to members.";
+    Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0), [same("group.streams.initial.rebalance.delay.ms")], Honoured, "Time to wait for more members before the first assignment.";
+    Int "streams.num.standby.replicas" = "0", AtLeast(0), [same("group.streams.num.standby.replicas")], Honoured, "Standby copies of each stateful task.";
     Int "streams.num.warmup.replicas" = "2", AtLeast(0), [same("group.streams.num.warmup.replicas")] internal, Ignored, "Extra copies of tasks that may warm up at one time.";
-    List "streams.rack.aware.assignment.tags" = "", List, [same("group.streams.rack.aware.assignment.tags")], Ignored, "Client tags over which standby tasks are spread.";
-    Int "streams.session.timeout.ms" = "45000", AtLeast(1), [same("group.streams.session.timeout.ms")], Ignored, "Time without a heartbeat after which a member leaves the group.";
-    Int "streams.task.offset.interval.ms" = "60000", AtLeast(1), [same("group.streams.task.offset.interval.ms")] internal, Ignored, "Interval at which members report the offsets of their tasks.";
+    List "streams.rack.aware.assignment.tags" = "", List, [same("group.streams.rack.aware.assignment.tags")], TAGS_ONLY_CHECKED, "Client tags over which standby tasks are spread.";
+    Int "streams.session.timeout.ms" = "45000", AtLeast(1), [same("group.streams.session.timeout.ms")], Honoured, "Time without a heartbeat after which a member leaves the group.";
+    Int "streams.task.offset.interval.ms" = "60000", AtLeast(1), [same("group.streams.task.offset.interval.ms")] internal, Honoured, "Interval at which members report the offsets of their tasks.";
 }

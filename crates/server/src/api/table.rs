@@ -291,12 +291,16 @@ api_table! {
         local(share_state::delete), none;
     ReadShareGroupStateSummary: [ClusterAction Cluster], offloaded(100_000, 16 * MIB),
         local(share_state::read_summary), none;
+    StreamsGroupHeartbeat: filtered, inline(250_000, 16 * MIB), local(streams_group_heartbeat::handle), none;
+    StreamsGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(streams_group_describe::handle), none;
     DescribeShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
         local(describe_share_group_offsets::handle), none;
     AlterShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
         local(alter_share_group_offsets::handle), none;
     DeleteShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
         local(delete_share_group_offsets::handle), none;
+    StreamsGroupTopologyDescriptionUpdate: filtered, offloaded(250_000, 16 * MIB),
+        local(streams_group_topology_description_update::handle), none;
     UnregisterController: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(decisions::unregister_controller::handle);
 }

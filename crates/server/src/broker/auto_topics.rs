@@ -1,13 +1,15 @@
-//! Creates topics on first use: internal topics, and any topic if `auto.create.topics.enable` is set.
+//! Creates topics on first use: internal topics, those of streams groups, and any topic if `auto.create.topics.enable`
+//! is set.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use ottla_model::ErrorCode;
+use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_runtime::clock;
 use parking_lot::Mutex;
 
 use super::context::BrokerContext;
@@ -17,17 +19,23 @@ use crate::controller::ControllerError;
 
 /// The most topics that one request creates. The client requests the others again.
 const TOPICS_PER_REQUEST_MAX: usize = 1_000;
+/// The most failed creations that are remembered. Those that expire first make room.
+const ERRORS_MAX: usize = 1_000;
+
+/// The result of a CreateTopics request.
+type Outcome = Result<CreateTopicsResponse, ControllerError>;
 
 /// Sends CreateTopics requests for missing topics, at most one at a time for each name.
 #[derive(Clone)]
 pub struct AutoTopics {
     broker: Arc<BrokerContext>,
     in_flight: Arc<Mutex<HashSet<Str>>>,
+    errors: Arc<Mutex<RecentErrors>>,
 }
 
 impl AutoTopics {
     pub fn new(broker: Arc<BrokerContext>) -> Self {
-        Self { broker, in_flight: Arc::default() }
+        Self { broker, in_flight: Arc::default(), errors: Arc::default() }
     }
 
     /// Starts to create internal topics, with the broker's own rights.
@@ -37,35 +45,111 @@ impl AutoTopics {
     }
 
     /// Starts to create the topics with `send`, and returns immediately. The client finds them when it retries.
-    pub fn create_through<F>(&self, mut names: Vec<Str>, send: impl FnOnce(CreateTopicsRequest) -> F)
+    pub fn create_through<F>(&self, names: Vec<Str>, send: impl FnOnce(CreateTopicsRequest) -> F)
     where
-        F: Future<Output = Result<CreateTopicsResponse, ControllerError>> + Send + 'static,
+        F: Future<Output = Outcome> + Send + 'static,
     {
-        names.truncate(TOPICS_PER_REQUEST_MAX);
+        self.start(names.into_iter().map(|name| automatic_topic(&self.broker.config, name)), None, send);
+    }
+
+    /// As [`Self::create_through`], for topics that a client has defined. A topic whose creation fails is skipped for
+    /// `backoff_ms`. Returns the names and errors of the skipped topics.
+    pub fn create_with_backoff<F>(
+        &self,
+        topics: &[CreatableTopic],
+        backoff_ms: i64,
+        send: impl FnOnce(CreateTopicsRequest) -> F,
+    ) -> Vec<(Str, Str)>
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        let (mut wanted, mut skipped) = (Vec::new(), Vec::new());
+        let (errors, now) = (self.errors.lock(), clock::steady());
+        for topic in topics {
+            match errors.get(&topic.name, now) {
+                Some(error) => skipped.push((topic.name.clone(), error.clone())),
+                None => wanted.push(topic),
+            }
+        }
+        drop(errors);
+        self.start(wanted.into_iter().cloned(), Some(backoff_ms), send);
+        skipped
+    }
+
+    fn start<F>(
+        &self,
+        topics: impl Iterator<Item = CreatableTopic>,
+        backoff_ms: Option<i64>,
+        send: impl FnOnce(CreateTopicsRequest) -> F,
+    ) where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        let mut topics: Vec<_> = topics.take(TOPICS_PER_REQUEST_MAX).collect();
         {
             let mut in_flight = self.in_flight.lock();
-            names.retain(|name| in_flight.insert(name.clone()));
+            topics.retain(|topic| in_flight.insert(topic.name.clone()));
         }
-        if names.is_empty() {
+        if topics.is_empty() {
             return;
         }
-        let topics = names.iter().map(|name| automatic_topic(&self.broker.config, name.clone())).collect();
+        let names: Vec<Str> = topics.iter().map(|topic| topic.name.clone()).collect();
         let creation = send(CreateTopicsRequest { topics, ..Default::default() });
-        let in_flight = Arc::clone(&self.in_flight);
+        let (in_flight, errors) = (Arc::clone(&self.in_flight), Arc::clone(&self.errors));
         tokio::spawn(async move {
-            log_outcome(creation.await);
+            let outcome = creation.await;
+            log_outcome(&outcome);
+            if let Some(backoff_ms) = backoff_ms {
+                errors.lock().insert_failures(&names, &outcome, clock::steady() + backoff_ms);
+            }
             let mut in_flight = in_flight.lock();
             names.iter().for_each(|name| drop(in_flight.take(name)));
         });
     }
 }
 
+/// The message of each topic's last failed creation, and the time at which it expires.
+#[derive(Default)]
+struct RecentErrors(BTreeMap<Str, (Str, Millis)>);
+
+impl RecentErrors {
+    fn get(&self, topic: &str, now: Millis) -> Option<&Str> {
+        self.0.get(topic).filter(|(_, expiry)| now < *expiry).map(|(message, _)| message)
+    }
+
+    fn insert_failures(&mut self, topics: &[Str], outcome: &Outcome, expiry: Millis) {
+        match outcome {
+            Err(error) => topics
+                .iter()
+                .for_each(|topic| self.insert(topic.detached(), error.to_string().into(), expiry)),
+            Ok(response) => {
+                for topic in response.topics.iter().filter(|topic| topic.error_code != 0) {
+                    let code =
+                        ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    let message =
+                        topic.error_message.as_deref().filter(|it| !it.is_empty()).unwrap_or(code.name());
+                    self.insert(topic.name.detached(), message.into(), expiry);
+                }
+            }
+        }
+    }
+
+    fn insert(&mut self, topic: Str, message: Str, expiry: Millis) {
+        self.0.insert(topic, (message, expiry));
+        if self.0.len() > ERRORS_MAX
+            && let Some(first) =
+                self.0.iter().min_by_key(|(_, (_, expiry))| *expiry).map(|(topic, _)| topic.clone())
+        {
+            self.0.remove(&first);
+        }
+    }
+}
+
 /// Logs the results of a creation. Failures are only logged, because the client that needs the topic retries.
-fn log_outcome(outcome: Result<CreateTopicsResponse, ControllerError>) {
+fn log_outcome(outcome: &Outcome) {
     match outcome {
         Err(error) => tracing::warn!(%error, "cannot create topics"),
         Ok(response) => {
-            for topic in response.topics {
+            for topic in &response.topics {
                 match ErrorCode::from_code(topic.error_code) {
                     Some(ErrorCode::None) => {
                         tracing::info!(topic = %topic.name, "created a topic on first use")
@@ -143,6 +227,16 @@ fn automatic_topic(config: &ServerConfig, name: Str) -> CreatableTopic {
 mod tests {
     use super::*;
     use crate::config;
+
+    #[test]
+    fn error_is_forgotten_when_it_expires_or_when_it_is_the_first_to_expire_in_a_full_cache() {
+        let mut errors = RecentErrors::default();
+        for at in 0..=ERRORS_MAX as i64 {
+            errors.insert(at.to_string().into(), "failed".into(), Millis(10 + at));
+        }
+        let is_known = |name, now| errors.get(name, Millis(now)).is_some();
+        assert_eq!([is_known("0", 0), is_known("1", 10), is_known("1", 11)], [false, true, false]);
+    }
 
     /// The controller's defaults must not apply, because it may be another process with different configs.
     #[test]

@@ -51,6 +51,9 @@ use ottla_protocol::api::offset_for_leader_epoch::{OffsetForLeaderEpochRequest, 
 use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
+use ottla_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
+use ottla_protocol::api::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
+use ottla_protocol::api::streams_group_topology_description_update::StreamsGroupTopologyDescriptionUpdateRequest;
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 use ottla_protocol::api::write_txn_markers::WriteTxnMarkersRequest;
 use ottla_protocol::{ApiKey, Listener, Request, Tree, decode_any_response};
@@ -209,6 +212,13 @@ fn group_samples() -> Vec<Sample> {
         sample(ConsumerGroupHeartbeatRequest { group_id: g(), ..Default::default() }, 1, denied),
         sample(ConsumerGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, 1, denied),
         sample(DeleteGroupsRequest { groups_names: vec![g()] }, 2, denied),
+        sample(StreamsGroupHeartbeatRequest { group_id: g(), ..Default::default() }, 1, denied),
+        sample(StreamsGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, 1, denied),
+        sample(
+            StreamsGroupTopologyDescriptionUpdateRequest { group_id: g(), ..Default::default() },
+            0,
+            denied,
+        ),
         sample(OffsetDeleteRequest { group_id: g(), topics: Vec::new() }, 0, denied),
     ];
     let offsets = DescribeShareGroupOffsetsRequestGroup { group_id: g(), topics: None };

@@ -34,6 +34,7 @@ mod rpc;
 mod security;
 mod share_groups;
 mod storage;
+mod streams_groups;
 mod tiered_topics;
 mod transaction_coordinator;
 mod transaction_requests;

@@ -1,17 +1,24 @@
 //! CreateTopics (19): versions 2 to 7.
 
+use std::sync::Arc;
+
 use ottla_auth::acl::Operation;
 use ottla_commit_log::METADATA_TOPIC;
 use ottla_model::ErrorCode;
-use ottla_protocol::Str;
 use ottla_protocol::api::create_topics::{CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse};
+use ottla_protocol::{ApiKey, Str};
 
 use super::decisions::within;
 use super::repeats;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::mutation_quota;
+use crate::api::{forwarding, mutation_quota};
+use crate::broker::Broker;
+use crate::controller::ControllerError;
 use crate::roles::Node;
+
+/// The version of the requests that a broker builds for a client.
+const FORWARDED_VERSION: i16 = 7;
 
 pub async fn handle(
     node: &Node,
@@ -39,6 +46,21 @@ pub async fn handle(
         };
         CreateTopicsResponse { topics: names.into_iter().map(failed).collect(), ..Default::default() }
     })
+}
+
+/// Creates topics that another request of a client needs. The caller has checked that the client may create them. They
+/// count against its controller mutation quota, and a remote controller checks its rights again.
+pub async fn create_for_client(
+    broker: Arc<Broker>,
+    context: RequestContext,
+    request: CreateTopicsRequest,
+) -> Result<CreateTopicsResponse, ControllerError> {
+    let context = RequestContext { api_key: ApiKey::CreateTopics, api_version: FORWARDED_VERSION, ..context };
+    if let Some(response) = forwarding::send(&broker, &context, &request, FORWARDED_VERSION).await? {
+        return Ok(response);
+    }
+    let decide = |budget| broker.context.controller.local().create_topics_within(request, budget);
+    Ok(mutation_quota::charge(&broker, &context, decide).await?.0)
 }
 
 /// Removes the topics that the sender may not create, and returns their results. The controller rejects duplicates and

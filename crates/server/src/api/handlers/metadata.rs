@@ -7,16 +7,16 @@ use ottla_auth::acl::{Operation, ResourceType};
 use ottla_controller::invalid_topic_name;
 use ottla_metadata::{MetadataImage, PartitionRegistration, TopicImage};
 use ottla_model::{ErrorCode, NodeId, Uuid};
+use ottla_protocol::Str;
 use ottla_protocol::api::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker,
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_protocol::{ApiKey, Str};
 
+use super::create_topics::create_for_client;
 use super::leaders;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::{forwarding, mutation_quota};
 use crate::broker::{Broker, internal_topics};
 
 /// The last version that omits replicas on unavailable brokers.
@@ -27,8 +27,6 @@ const LISTENER_NOT_FOUND_VERSION: i16 = 6;
 const ERROR_CODE_VERSION: i16 = 13;
 /// The versions whose request has a topic id field but must identify topics by name.
 const IDS_NOT_ALLOWED_VERSIONS: std::ops::RangeInclusive<i16> = 10..=11;
-/// The version of the CreateTopics requests that this broker forwards.
-const CREATE_TOPICS_VERSION: i16 = 7;
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
 pub async fn handle(
@@ -129,29 +127,10 @@ pub async fn handle(
     // Kafka lists the denied topics last.
     response.topics.sort_by_key(|topic| topic.error_code == DENIED.code());
     if auto_create && !missing.is_empty() {
-        create_for_client(broker, context, missing);
+        let send = |request| create_for_client(Arc::clone(broker), context.clone(), request);
+        broker.auto_topics.create_through(missing, send);
     }
     response
-}
-
-/// Starts to create topics that the client may create. They count against its controller mutation quota, and a
-/// remote controller checks its rights again.
-fn create_for_client(broker: &Arc<Broker>, context: &RequestContext, names: Vec<Str>) {
-    let owned = Arc::clone(broker);
-    let context = RequestContext {
-        api_key: ApiKey::CreateTopics,
-        api_version: CREATE_TOPICS_VERSION,
-        ..context.clone()
-    };
-    broker.auto_topics.create_through(names, |request| async move {
-        match forwarding::send(&owned, &context, &request, CREATE_TOPICS_VERSION).await? {
-            Some(response) => Ok(response),
-            None => {
-                let decide = |budget| owned.context.controller.local().create_topics_within(request, budget);
-                Ok(mutation_quota::charge(&owned, &context, decide).await?.0)
-            }
-        }
-    });
 }
 
 /// Returns the response to an invalid request, which says nothing about the cluster.
