@@ -1,0 +1,201 @@
+//! What a consumer reads: a manual assignment, or a subscription to topics or a pattern.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use ottla_model::{ErrorCode, TopicPartition};
+use regex::Regex;
+
+use super::Consumer;
+use super::group::Command;
+use crate::error::{Error, Result};
+use crate::state::metadata::Metadata;
+
+pub(super) enum Subscription {
+    None,
+    Assigned,
+    Topics(Vec<Arc<str>>),
+    Matching {
+        matches: Box<dyn Fn(&str) -> bool + Send + Sync>,
+        known: BTreeSet<Arc<str>>,
+        seen: Arc<Metadata>,
+    },
+}
+
+impl Consumer {
+    /// Assigns partitions manually, without joining a group. Replaces the previous assignment.
+    ///
+    /// Partitions that remain assigned keep their positions. With automatic commits, the positions of removed
+    /// partitions are committed in the background.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the consumer has a subscription.
+    pub fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) -> Result<()> {
+        if !matches!(self.subscription, Subscription::None | Subscription::Assigned) {
+            return Err(Error::invalid(
+                "cannot assign partitions to a subscribed consumer; unsubscribe first",
+            ));
+        }
+        self.subscription = Subscription::Assigned;
+        if self.shared.subscribed.swap(false, Ordering::AcqRel) {
+            // Drop any partitions that the group assigned just as the consumer left it.
+            self.shared.set_assignment(&BTreeSet::new());
+        }
+        let partitions: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        if self.shared.config.auto_commit_interval.is_some() {
+            // Commit only removed partitions: the application may still be processing records of the others.
+            let mut gone = self.shared.consumed();
+            gone.retain(|partition, _| !partitions.contains(partition));
+            drop(self.shared.send_commit(gone));
+        }
+        self.shared.interest.want_only(partitions.iter().map(|partition| partition.topic.clone()));
+        self.shared.set_assignment(&partitions);
+        Ok(())
+    }
+
+    /// Subscribes to topics, replacing the previous subscription. The consumer joins its group when it polls.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if `group.id` is not set, `topics` is empty, a name is empty or longer than 32767 bytes, or
+    /// partitions are assigned manually.
+    pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
+        self.check_subscribable()?;
+        let topics: Vec<Arc<str>> = topics.into_iter().map(|topic| Arc::from(topic.as_ref())).collect();
+        if let Some(wrong) = topics.iter().find(|topic| topic.is_empty() || topic.len() > i16::MAX as usize) {
+            return Err(Error::invalid(format!("invalid topic name {wrong:?}")));
+        }
+        if topics.is_empty() {
+            return Err(Error::invalid(
+                "cannot subscribe to an empty list of topics; use unsubscribe instead",
+            ));
+        }
+        self.shared.interest.want_only(topics.iter().cloned());
+        self.subscription = Subscription::Topics(topics.clone());
+        self.shared.subscribed.store(true, Ordering::Release);
+        self.send_command(Command::Subscribe(topics));
+        Ok(())
+    }
+
+    /// Subscribes to all topics whose entire name matches a [regular expression](https://docs.rs/regex), like a
+    /// `Pattern` subscription in the Java client: `orders-.*` does not match `old-orders-1`. See also
+    /// [`Self::subscribe_matching`].
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the pattern is invalid (look-around and backreferences are not supported), `group.id` is
+    /// not set, or partitions are assigned manually.
+    pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
+        let whole = Regex::new(&format!(r"\A(?:{pattern})\z")).map_err(|error| {
+            // The last line of the error is the reason; the earlier lines show the position.
+            let error = error.to_string();
+            let reason = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            Error::invalid(format!("invalid topic pattern {pattern:?}: {reason}"))
+        })?;
+        self.subscribe_matching(move |topic| whole.is_match(topic))
+    }
+
+    /// Subscribes to all topics whose name `matches` accepts, and follows topics as they are created and deleted.
+    /// Internal topics are included only with `exclude.internal.topics=false`.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if `group.id` is not set or partitions are assigned manually.
+    pub fn subscribe_matching(
+        &mut self,
+        matches: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Result<()> {
+        self.check_subscribable()?;
+        let before = self.shared.client.metadata();
+        self.shared.interest.want_all();
+        self.shared.subscribed.store(true, Ordering::Release);
+        let (known, seen) = match std::mem::replace(&mut self.subscription, Subscription::None) {
+            // The metadata contains all topics only after the next update.
+            Subscription::Topics(topics) => (topics.into_iter().collect(), before),
+            Subscription::Matching { known, .. } => (known, Arc::default()),
+            Subscription::None | Subscription::Assigned => (BTreeSet::new(), Arc::default()),
+        };
+        self.subscription = Subscription::Matching { matches: Box::new(matches), known, seen };
+        Ok(())
+    }
+
+    fn check_subscribable(&self) -> Result<()> {
+        match self.subscription {
+            _ if self.shared.group.is_none() => Err(Error::invalid("subscribing requires a group.id")),
+            Subscription::Assigned => Err(Error::invalid(
+                "cannot subscribe while partitions are assigned manually; unsubscribe first",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Clears the subscription or manual assignment and leaves the group. Like [`Self::close`], it first commits if
+    /// automatic commits are enabled, and notifies the listener that the partitions are revoked.
+    ///
+    /// # Errors
+    /// Returns the error of that commit. The consumer is unsubscribed even then.
+    pub async fn unsubscribe(&mut self) -> Result<()> {
+        let committed = self.give_up_all().await;
+        self.shared.interest.want_only([]);
+        self.shared.set_assignment(&BTreeSet::new());
+        if let Subscription::Topics(_) | Subscription::Matching { .. } =
+            std::mem::replace(&mut self.subscription, Subscription::None)
+        {
+            self.send_command(Command::Subscribe(Vec::new()));
+        }
+        committed
+    }
+
+    /// Re-evaluates a pattern subscription if the metadata has changed.
+    pub(super) fn match_topics(&mut self) {
+        let Subscription::Matching { matches, known, seen } = &mut self.subscription else { return };
+        let metadata = self.shared.client.metadata();
+        if Arc::ptr_eq(seen, &metadata) {
+            return;
+        }
+        let internal = !self.shared.config.exclude_internal;
+        let matching = metadata
+            .topics
+            .values()
+            .filter(|topic| topic.error.is_none() && (internal || !topic.is_internal));
+        let topics: BTreeSet<Arc<str>> =
+            matching.map(|topic| topic.name.clone()).filter(|topic| matches(topic)).collect();
+        *seen = metadata;
+        if topics != *known {
+            known.clone_from(&topics);
+            if topics.is_empty() {
+                // The consumer is about to leave the group, so this is the last opportunity to commit.
+                self.next_auto_commit = Instant::now();
+                self.auto_commit();
+            }
+            self.send_command(Command::Subscribe(topics.into_iter().collect()));
+        }
+    }
+
+    /// Returns a non-retriable metadata error of a subscribed or assigned topic. Each error is reported once, until the
+    /// topic's metadata changes.
+    pub(super) fn check_topics(&mut self) -> Result<()> {
+        let metadata = self.shared.client.metadata();
+        if Arc::ptr_eq(&self.checked, &metadata) {
+            return Ok(());
+        }
+        let topics: BTreeSet<Arc<str>> = match &self.subscription {
+            Subscription::Topics(topics) => topics.iter().cloned().collect(),
+            Subscription::Assigned => self.assignment().into_iter().map(|of| of.topic).collect(),
+            Subscription::None | Subscription::Matching { .. } => BTreeSet::new(),
+        };
+        let error = |topic: Arc<str>| Some((topic.clone(), metadata.topic(&topic)?.error?));
+        let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
+        if failed.values().any(|code| code.is_retriable() || *code == ErrorCode::TopicAuthorizationFailed) {
+            self.shared.client.poll_for_missing_metadata();
+        }
+        failed.retain(|_, code| !code.is_retriable());
+        self.failed.retain(|topic| failed.contains_key(topic));
+        for (topic, code) in failed {
+            if self.failed.insert(topic.clone()) {
+                return Err(Error::broker(code, Some(topic)));
+            }
+        }
+        self.checked = metadata;
+        Ok(())
+    }
+}
