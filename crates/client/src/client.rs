@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
-use ottla_model::{Address, ErrorCode, NodeId};
+use ottla_model::{Address, ErrorCode, NodeId, Uuid};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::{ApiKey, Request, Str};
 pub(crate) use ottla_rpc::api_versions_request as probe;
@@ -33,7 +33,7 @@ use tokio::sync::{oneshot, watch};
 
 use self::io_thread::IoThread;
 use self::node::{Node, Shared};
-pub(crate) use self::portable::{Feature, Portable};
+pub(crate) use self::portable::{Feature, OFFSETS_BY_NAME_MAX, Portable};
 pub use self::refresh::Interest;
 use self::refresh::Refresh;
 use self::request::{Call, Conversion};
@@ -352,8 +352,17 @@ impl Client {
     ///
     /// The first error that is not retriable, or [`Error::TimedOut`] after `timeout`. The latter contains the last
     /// retriable error and `what`, a description of the operation such as "describing topics".
-    pub async fn retry<T, F>(
+    pub async fn retry<T, F>(&self, timeout: Duration, what: &str, attempt: impl FnMut(u32) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.retry_if(Error::is_retriable, timeout, what, attempt).await
+    }
+
+    /// Runs `attempt` like [`Self::retry`], but retries the errors that `is_retriable` accepts.
+    pub(crate) async fn retry_if<T, F>(
         &self,
+        is_retriable: fn(&Error) -> bool,
         timeout: Duration,
         what: &str,
         mut attempt: impl FnMut(u32) -> F,
@@ -366,7 +375,7 @@ impl Client {
             let mut attempts = 0;
             loop {
                 match attempt(attempts).await {
-                    Err(error) if error.is_retriable() => last = Some(error),
+                    Err(error) if is_retriable(&error) => last = Some(error),
                     result => return result,
                 }
                 self.sleep(self.inner.retry.delay(attempts, random())).await;
@@ -616,8 +625,21 @@ impl Inner {
 
 /// Returns a random number in 0..1. The standard library's hash keys are random enough for retry jitter.
 pub(crate) fn random() -> f64 {
-    let bits = std::hash::RandomState::new().build_hasher().finish();
-    (bits >> 11) as f64 / (1u64 << 53) as f64
+    (random_bits() >> 11) as f64 / (1u64 << 53) as f64
+}
+
+/// Returns a new id for a member of a consumer group or a share group (KIP-1082). It is unique, but not a secret.
+pub(crate) fn random_member_id() -> Str {
+    loop {
+        let bits = (u128::from(random_bits()) << 64) | u128::from(random_bits());
+        if let Some(id) = Uuid::from_random(bits.to_be_bytes()) {
+            return id.to_string().into();
+        }
+    }
+}
+
+fn random_bits() -> u64 {
+    std::hash::RandomState::new().build_hasher().finish()
 }
 
 /// Parses the bootstrap addresses and returns them with their kind.

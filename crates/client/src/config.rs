@@ -18,6 +18,8 @@ use ottla_auth::Secret;
 pub use ottla_auth::{ScramMechanism, SecurityProtocol};
 pub use ottla_login::{OAuthToken, TokenProvider};
 use security::Tokens;
+pub(crate) use table::NOT_FOR_SHARE_GROUPS;
+use table::OF_ONE_PROTOCOL;
 pub use table::{COMMON, CONSUMER, Kind, PRODUCER, REFUSED, SETTINGS, Setting, is_secret, refusal, setting};
 
 /// An error in a client's configuration.
@@ -152,6 +154,13 @@ impl ClientConfig {
     /// Returns whether the config was set explicitly, even if to its default value.
     pub fn is_set(&self, name: &str) -> bool {
         self.values.contains_key(name)
+    }
+
+    /// Returns the configs that are set although they belong to the other group protocol, each with the reason.
+    pub(crate) fn of_other_protocol(&self) -> Vec<(&'static str, &'static str)> {
+        let other =
+            OF_ONE_PROTOCOL.iter().filter(|(_, protocol, _)| *protocol != self.text("group.protocol"));
+        other.filter(|(name, ..)| self.is_set(name)).map(|(name, _, reason)| (*name, *reason)).collect()
     }
 
     /// Returns the value of a config, or its default. Returns an empty string if it has neither.

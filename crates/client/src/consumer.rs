@@ -7,9 +7,11 @@
 mod config;
 mod fetcher;
 mod group;
+mod heartbeat;
 mod listener;
 mod offsets;
 mod records;
+mod share;
 mod shared;
 mod stream;
 mod subscription;
@@ -19,34 +21,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use ottla_model::{Millis, Offset, TopicPartition};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use self::config::ConsumerConfig;
-use self::group::Command;
+use self::config::{ConsumerConfig, Protocol};
 use self::listener::{Change, Listener};
 pub use self::listener::{Rebalance, RebalanceListener};
 pub use self::offsets::{Committed, OffsetAndTimestamp};
 pub use self::records::{Records, RecordsIter};
+pub use self::share::ShareConsumer;
 pub(crate) use self::shared::check_offset;
 use self::shared::{Notice, Polling, Shared, check_assigned};
 pub use self::stream::RecordStream;
-use self::subscription::Subscription;
+use self::subscription::{Subscription, TopicErrors};
 pub use self::transactional::GroupMetadata;
-use crate::client::Client;
+use crate::client::{Client, random_member_id};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::state::fetched::Fetched;
 pub use crate::state::fetched::{ConsumerRecord, RecordBatch, RecordRef, RecordRefs};
 use crate::state::membership::Membership;
-use crate::state::metadata::Metadata;
+use crate::state::modern_membership::ModernMembership;
 pub use crate::state::positions::Position;
 pub use crate::state::reset_policy::{OffsetSpec, ResetPolicy};
+pub use crate::state::share::acknowledgements::{Acknowledgement, AcknowledgementResult};
 
 /// The timeout of each poll in an open-ended wait, for a consumer without a group.
 const LONG: Duration = Duration::from_secs(3600);
@@ -90,9 +92,7 @@ pub struct Consumer {
     current: Option<Fetched>,
     /// How many more records may be taken one at a time before the next poll.
     unpolled: usize,
-    /// The metadata last checked for topic errors. The next field holds the topics whose errors were already reported.
-    checked: Arc<Metadata>,
-    failed: BTreeSet<Arc<str>>,
+    topic_errors: TopicErrors,
     next_auto_commit: Instant,
 }
 
@@ -117,11 +117,18 @@ impl Consumer {
         client.check_brokers()?;
         let config = ConsumerConfig::new(config)?;
         let (group, commands) = mpsc::unbounded_channel();
-        let membership = config.group.clone().map(Membership::new);
+        let membership = config.group.clone();
         let shared = Shared::new(client, config, membership.is_some().then_some(group));
         shared.client.spawn(offsets::run(Arc::clone(&shared)));
-        if let Some(membership) = membership {
-            shared.client.spawn(group::run(Arc::clone(&shared), membership, commands));
+        match (membership, &shared.config.protocol) {
+            (None, _) => {}
+            (Some(config), Protocol::Consumer { assignor }) => {
+                let membership = ModernMembership::new(config, assignor.clone(), random_member_id());
+                shared.client.spawn(heartbeat::run(Arc::clone(&shared), membership, commands));
+            }
+            (Some(config), _) => {
+                shared.client.spawn(group::run(Arc::clone(&shared), Membership::new(config), commands));
+            }
         }
         Ok(Self {
             shared,
@@ -130,8 +137,7 @@ impl Consumer {
             rebalance: Mutex::new(None),
             current: None,
             unpolled: 0,
-            checked: Arc::default(),
-            failed: BTreeSet::new(),
+            topic_errors: TopicErrors::default(),
             next_auto_commit: Instant::now(),
         })
     }
@@ -295,11 +301,9 @@ impl Consumer {
 
     /// Returns how partitions are released now: revoked while the consumer is a group member, otherwise lost.
     fn parting(&self) -> Change {
-        match self.subscription {
-            Subscription::Topics(_) | Subscription::Matching { .. } if self.shared.committer().is_ok() => {
-                Change::Revoked
-            }
-            _ => Change::Lost,
+        match self.subscription.uses_group() && self.shared.committer().is_ok() {
+            true => Change::Revoked,
+            false => Change::Lost,
         }
     }
 
@@ -491,15 +495,19 @@ impl Consumer {
     /// Returns the group's committed offsets. Partitions without one are absent. Requires `group.id`, and retries for
     /// up to `default.api.timeout.ms`.
     pub async fn committed(&self, of: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, Committed>> {
-        let client = &self.shared.client;
+        let (client, attempt) = (&self.shared.client, |_| self.shared.committed_once(of));
         client
-            .retry(client.api_timeout(), "fetching committed offsets", async |_| {
-                self.shared.committed_once(of).await
-            })
+            .retry_if(
+                offsets::is_fetch_retriable,
+                client.api_timeout(),
+                "fetching committed offsets",
+                attempt,
+            )
             .await
     }
 
-    /// Commits the positions after all records returned so far, retrying for up to `default.api.timeout.ms`.
+    /// Commits the positions after all records returned so far, retrying for up to `default.api.timeout.ms`. With
+    /// `group.protocol=consumer`, STALE_MEMBER_EPOCH is retried with the member's new epoch.
     ///
     /// # Errors
     /// UNKNOWN_MEMBER_ID, ILLEGAL_GENERATION and REBALANCE_IN_PROGRESS are [abortable](Error::is_abortable): the group
@@ -552,13 +560,13 @@ impl Consumer {
     }
 
     /// Commits if automatic commits are enabled, notifies the listener that the partitions are revoked, and leaves the
-    /// group. A static member does not leave; it stays in the group until its session times out.
+    /// group. A static member keeps its partitions until its session times out, so that it can restart.
     ///
     /// # Errors
     /// Returns the error of the commit, which is retried for up to 10 seconds. The consumer is closed even then.
     pub async fn close(mut self) -> Result<()> {
         let committed = self.give_up_all().await;
-        if let Some(left) = self.leave() {
+        if let Some(left) = self.shared.close() {
             let _ = left.await;
         }
         committed
@@ -583,30 +591,11 @@ impl Consumer {
         }
         committed
     }
-
-    /// Stops the background tasks. The receiver completes when the consumer has left the group.
-    fn leave(&mut self) -> Option<oneshot::Receiver<()>> {
-        if self.shared.closed.swap(true, Ordering::AcqRel) {
-            return None;
-        }
-        self.shared.resolve.notify_one();
-        self.shared.fetch.notify_waiters();
-        let (closed, left) = oneshot::channel();
-        self.shared.group.as_ref()?.send(Command::Close(closed)).ok()?;
-        Some(left)
-    }
-
-    fn send_command(&self, command: Command) {
-        if let Some(group) = &self.shared.group {
-            // The task outlives this handle.
-            let _ = group.send(command);
-        }
-    }
 }
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // The group task continues until it has sent LeaveGroup.
-        drop(self.leave());
+        // The group task continues until it has left the group.
+        drop(self.shared.close());
     }
 }

@@ -202,6 +202,7 @@ impl Error {
             UnknownMemberId
                 | IllegalGeneration
                 | RebalanceInProgress
+                | StaleMemberEpoch
                 | OutOfOrderSequenceNumber
                 | UnknownProducerId
                 | InvalidProducerEpoch

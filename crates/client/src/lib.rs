@@ -2,8 +2,9 @@
 //!
 //! - [`Producer`] sends [`Record`]s, optionally in transactions.
 //! - [`Consumer`] reads records, alone or as a member of a consumer group.
+//! - [`ShareConsumer`] takes records from a work queue, as a member of a share group.
 //! - [`Admin`] manages topics, configs, groups and the cluster.
-//! - [`ClientConfig`] configures all three, using Kafka's config names.
+//! - [`ClientConfig`] configures all of them, using Kafka's config names.
 //! - [`Client`] holds the connections and metadata, and can be shared between them.
 //!
 //! Each [`Client`] runs its sockets and timers on its own I/O thread, so the async methods work on any executor. The
@@ -28,7 +29,9 @@ mod state;
 pub use admin::Admin;
 pub use client::{CallOptions, Client, CoordinatorKey, Lane, Peers, Target};
 pub use config::{ClientConfig, ConfigError};
-pub use consumer::{Consumer, ConsumerRecord, GroupMetadata, RecordRef, RecordStream, Records};
+pub use consumer::{
+    Acknowledgement, Consumer, ConsumerRecord, GroupMetadata, RecordRef, RecordStream, Records, ShareConsumer,
+};
 pub use error::{Error, Result};
 pub use ottla_model as model;
 pub use ottla_protocol as protocol;

@@ -83,7 +83,7 @@ fn reject_static_member_if(is_missing: bool) -> Result<(), Feature> {
 }
 
 /// The last version of OffsetCommit and OffsetFetch that identifies topics by name. Later ones only use ids instead.
-const OFFSETS_BY_NAME_MAX: i16 = 9;
+pub(crate) const OFFSETS_BY_NAME_MAX: i16 = 9;
 
 // These requests are the same in all versions, as far as the client fills them in.
 impl Portable for api::add_offsets_to_txn::AddOffsetsToTxnRequest {}
@@ -114,6 +114,7 @@ impl Portable for api::list_partition_reassignments::ListPartitionReassignmentsR
 impl Portable for api::offset_delete::OffsetDeleteRequest {}
 impl Portable for api::remove_raft_voter::RemoveRaftVoterRequest {}
 impl Portable for api::renew_delegation_token::RenewDelegationTokenRequest {}
+impl Portable for api::share_group_heartbeat::ShareGroupHeartbeatRequest {}
 impl Portable for api::unregister_broker::UnregisterBrokerRequest {}
 impl Portable for api::write_txn_markers::WriteTxnMarkersRequest {}
 
@@ -196,6 +197,29 @@ impl Portable for LeaveGroupRequest {
             self.member_id = self.members.pop().unwrap_or_default().member_id;
         }
         Ok(())
+    }
+}
+
+impl Portable for api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        let regex = self.subscribed_topic_regex.take_if(|_| version < 1);
+        reject_if(
+            regex.is_some_and(|regex| !regex.is_empty()),
+            "regular expressions evaluated by the broker",
+            "4.0",
+        )
+    }
+}
+
+impl Portable for api::share_fetch::ShareFetchRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        reject_if(version < 2 && self.share_acquire_mode != 0, "share.acquire.mode=record_limit", "4.2")
+    }
+}
+
+impl Portable for api::share_acknowledge::ShareAcknowledgeRequest {
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        reject_if(version < 2 && self.is_renew_ack, "renewing an acquisition lock", "4.2")
     }
 }
 
@@ -444,6 +468,19 @@ mod tests {
         assert_eq!(first_version(&SyncGroupRequest { group_instance_id: id(), ..Default::default() }), 3);
         assert_eq!(first_version(&HeartbeatRequest { group_instance_id: id(), ..Default::default() }), 3);
         assert_eq!(first_version(&OffsetCommitRequest { group_instance_id: id(), ..Default::default() }), 7);
+    }
+
+    #[test]
+    fn regex_record_limit_and_renewal_need_the_versions_that_have_them() {
+        let heartbeat = |regex: &str| api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest {
+            subscribed_topic_regex: Some(regex.into()),
+            ..Default::default()
+        };
+        assert_eq!([heartbeat(""), heartbeat("a.*")].each_ref().map(first_version), [0, 1]);
+        let fetch = api::share_fetch::ShareFetchRequest { share_acquire_mode: 1, ..Default::default() };
+        let renew =
+            api::share_acknowledge::ShareAcknowledgeRequest { is_renew_ack: true, ..Default::default() };
+        assert_eq!((first_version(&fetch), first_version(&renew)), (2, 2));
     }
 
     #[test]

@@ -14,7 +14,6 @@ const DIFFERENT: &[(&str, &str, &str)] = &[
     ("*", "receive.buffer.bytes", "the system's buffers grow with need, Kafka's 32 and 64 KiB do not"),
     ("*", "send.buffer.bytes", "the same"),
     ("*", "enable.metrics.push", "no metrics are pushed, and so none are promised"),
-    ("*", "group.protocol", "one of Kafka's two ways"),
     ("*", "partition.assignment.strategy", "names instead of Java's classes"),
     ("*", "bootstrap.servers", "may be set later than the other settings"),
     ("*", "auto.offset.reset", "parsed by the consumer, with the same words"),
@@ -110,10 +109,9 @@ fn defaults_and_bounds_are_apaches() {
                 assert_eq!(row.allowed, format!("[{min},...,{max}] or {other}"), "{place}");
             }
             (Kind::OneOf(ours) | Kind::AnyCase(ours), "STRING") => {
-                assert_eq!(
-                    matches!(setting(row.name).unwrap().kind, Kind::AnyCase(_)),
-                    row.allowed.starts_with("(case")
-                );
+                // The validators of the share configs ignore case without saying so.
+                let ignores_case = row.allowed.starts_with("(case") || row.name.starts_with("share.");
+                assert_eq!(matches!(setting(row.name).unwrap().kind, Kind::AnyCase(_)), ignores_case);
                 let mut ours: Vec<String> = ours.iter().map(|word| word.to_lowercase()).collect();
                 ours.sort();
                 assert_eq!(ours, words, "{place}");

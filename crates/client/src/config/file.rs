@@ -45,7 +45,7 @@ impl ClientConfig {
     /// `clients` holds [`PRODUCER`], [`CONSUMER`], both, or neither for an admin client. The configs of other clients
     /// are skipped. Unknown and unsupported configs are skipped with a warning. References to `config.providers` are
     /// resolved in the rest. A later pair overrides an earlier one with the same name. With `PLAINTEXT`, an `ssl.*` or
-    /// `sasl.*` config that has an error is skipped with a warning too.
+    /// `sasl.*` config that has an error is skipped with a warning too, as is a config of the other `group.protocol`.
     ///
     /// # Errors
     /// - [`ConfigError::Invalid`] for an invalid value.
@@ -92,6 +92,10 @@ impl ClientConfig {
                 result => result?,
             }
         }
+        for (name, reason) in config.of_other_protocol() {
+            config.values.remove(name);
+            warnings.push(format!("ignoring {name}: {reason}"));
+        }
         ignored.dedup();
         if !ignored.is_empty() {
             warnings.push(format!("ignoring unknown or unsupported configs: {}", ignored.join(", ")));
@@ -110,10 +114,6 @@ impl ClientConfig {
         let unresolved = |reason| ConfigError::Provider { name: name.into(), reason };
         let resolved = providers.resolve(written).map_err(unresolved)?;
         warnings.extend(resolved.warnings.iter().map(|warning| format!("{name}: {warning}")));
-        if name == "group.protocol" && resolved.value.trim().eq_ignore_ascii_case("consumer") {
-            warnings.push("group.protocol=consumer is not supported; using the classic protocol".to_owned());
-            return Ok(());
-        }
         self.set(name, resolved.value).map(drop).map_err(|mut error| {
             // A provided value may be a secret, so report the reference instead.
             if let ConfigError::Invalid { value, .. } = &mut error {
@@ -155,8 +155,21 @@ mod tests {
         assert_eq!(Ok(config), ClientConfig::from_pairs([("retries", "1")]));
         let names = "sasl.jaas.config, schema.registry.url";
         assert_eq!(warnings, [format!("ignoring unknown or unsupported configs: {names}")]);
-        let (config, warnings) = load("group.protocol=CONSUMER", &[CONSUMER]).unwrap();
-        assert_eq!((config.text("group.protocol"), warnings.len()), ("classic", 1));
+    }
+
+    #[test]
+    fn configs_of_the_other_group_protocol_are_skipped_with_a_warning() {
+        let both = "session.timeout.ms=9000\ngroup.remote.assignor=range";
+        for (protocol, kept, skipped) in [
+            ("CONSUMER", "group.remote.assignor", "session.timeout.ms"),
+            ("classic", "session.timeout.ms", "group.remote.assignor"),
+        ] {
+            let (config, warnings) =
+                load(&format!("group.protocol={protocol}\n{both}"), &[CONSUMER]).unwrap();
+            assert_eq!(config.text("group.protocol"), protocol.to_lowercase());
+            assert_eq!((config.is_set(kept), config.is_set(skipped), warnings.len()), (true, false, 1));
+            assert!(warnings[0].starts_with(&format!("ignoring {skipped}: ")), "{warnings:?}");
+        }
     }
 
     #[test]

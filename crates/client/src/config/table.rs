@@ -207,7 +207,8 @@ pub const CONSUMER: &[Setting] = &[
     row("fetch.min.bytes", Int(0, INT), "1", "minimum number of bytes that a broker waits for before it responds to a fetch"),
     row("group.id", Text, "", "the consumer group"),
     row("group.instance.id", Name, "", "the instance id of a static group member"),
-    row("group.protocol", AnyCase(&["classic"]), "classic", "the group protocol; the consumer protocol of KIP-848 is not implemented"),
+    row("group.protocol", AnyCase(&["classic", "consumer"]), "classic", "the group protocol; with consumer (KIP-848), the coordinator assigns the partitions"),
+    row("group.remote.assignor", Text, "", "the coordinator's assignor with group.protocol=consumer, such as uniform or range; unset: the broker's default"),
     row("heartbeat.interval.ms", Int(0, INT), "3000", "the interval between heartbeats to the group coordinator"),
     row("isolation.level", OneOf(&["read_uncommitted", "read_committed"]), "read_uncommitted", "whether records of open and aborted transactions are returned"),
     row("max.partition.fetch.bytes", Int(0, INT), "1048576", "maximum number of bytes per partition in a fetch response"),
@@ -215,6 +216,31 @@ pub const CONSUMER: &[Setting] = &[
     row("max.poll.records", Int(1, INT), "500", "maximum number of records that one poll returns"),
     row("partition.assignment.strategy", List, "range,cooperative-sticky", "assignors in order of preference: range, roundrobin, sticky, cooperative-sticky"),
     row("session.timeout.ms", Int(0, INT), "45000", "time without a heartbeat after which the coordinator removes the member"),
+    row("share.acknowledgement.mode", AnyCase(&["implicit", "explicit"]), "implicit", "implicit: a share consumer's next poll or commit accepts its records; explicit: the application acknowledges each"),
+    row("share.acquire.mode", AnyCase(&["BATCH_OPTIMIZED", "RECORD_LIMIT"]), "BATCH_OPTIMIZED", "whether a share consumer acquires complete batches, or at most max.poll.records records"),
+];
+
+/// The consumer configs that only one group protocol has: the name, that protocol, and why the other one rejects it.
+#[rustfmt::skip]
+pub(crate) const OF_ONE_PROTOCOL: &[(&str, &str, &str)] = &[
+    ("group.remote.assignor", "consumer", "it needs group.protocol=consumer; the classic protocol uses partition.assignment.strategy"),
+    ("heartbeat.interval.ms", "classic", "with group.protocol=consumer, the group config consumer.heartbeat.interval.ms applies"),
+    ("partition.assignment.strategy", "classic", "with group.protocol=consumer, use group.remote.assignor"),
+    ("session.timeout.ms", "classic", "with group.protocol=consumer, the group config consumer.session.timeout.ms applies"),
+];
+
+/// The consumer configs that a share consumer rejects, each with the reason.
+#[rustfmt::skip]
+pub(crate) const NOT_FOR_SHARE_GROUPS: &[(&str, &str)] = &[
+    ("auto.offset.reset", "in a share group, the group config share.auto.offset.reset applies"),
+    ("enable.auto.commit", "a share consumer has no offsets to commit; use share.acknowledgement.mode"),
+    ("group.instance.id", "share groups have no static members"),
+    ("group.protocol", "share groups have only one protocol"),
+    ("group.remote.assignor", "the members of a share group cannot choose an assignor"),
+    ("heartbeat.interval.ms", "in a share group, the group config share.heartbeat.interval.ms applies"),
+    ("isolation.level", "in a share group, the group config share.isolation.level applies"),
+    ("partition.assignment.strategy", "the members of a share group cannot choose an assignor"),
+    ("session.timeout.ms", "in a share group, the group config share.session.timeout.ms applies"),
 ];
 
 /// Returns the definition of a config, or `None` if the name is unknown or unsupported.
@@ -244,7 +270,6 @@ pub const REFUSED: &[(&str, &str)] = &[
     ("bootstrap.resolve.timeout.ms", "host names are resolved when connecting; use socket.connection.setup.timeout.ms"),
     ("buffer.memory.allocation.strategy", "buffers are allocated as batches need them"),
     ("config.providers", "providers apply only to properties files"),
-    ("group.remote.assignor", "the consumer group protocol (KIP-848) is not implemented"),
     ("interceptor.classes", "Java classes cannot be loaded; use RebalanceListener or Producer::send_with"),
     ("internal.throw.on.fetch.stable.offset.unsupported", "it is internal to Kafka Streams"),
     ("key.deserializer", "keys and values are bytes; deserialize them in the application"),
@@ -254,7 +279,6 @@ pub const REFUSED: &[(&str, &str)] = &[
     ("metrics.", "this client does not collect metrics"),
     ("partitioner.class", "Java classes cannot be loaded; use the partitioner config or Producer::with_partitioner"),
     ("partitioner.rack.aware", "rack-aware partitioning is not implemented"),
-    ("share.", "share groups are not implemented"),
     ("transaction.two.phase.commit.enable", "two-phase commit (KIP-939) is not implemented"),
     ("value.deserializer", "keys and values are bytes; deserialize them in the application"),
     ("value.serializer", "keys and values are bytes; serialize them in the application"),

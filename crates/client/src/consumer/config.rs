@@ -4,16 +4,28 @@ use std::time::Duration;
 
 use ottla_protocol::Str;
 
-use crate::config::{ClientConfig, ConfigError};
+use crate::config::{ClientConfig, ConfigError, NOT_FOR_SHARE_GROUPS};
 use crate::error::Result;
 use crate::state::assignors::Assignor;
 use crate::state::membership::MembershipConfig;
 use crate::state::reset_policy::ResetPolicy;
 
+/// The protocol by which a consumer is a member of its group.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Protocol {
+    Classic,
+    /// KIP-848, with the value of `group.remote.assignor`.
+    Consumer {
+        assignor: Option<Str>,
+    },
+    Share,
+}
+
 /// The parsed configuration of one consumer.
 #[derive(Clone, Debug)]
 pub(super) struct ConsumerConfig {
     pub group: Option<MembershipConfig>,
+    pub protocol: Protocol,
     pub reset: ResetPolicy,
     /// `None` if automatic commits are disabled.
     pub auto_commit_interval: Option<Duration>,
@@ -33,7 +45,24 @@ pub(super) struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
+    /// Returns the configuration of a share consumer, and that of its group.
+    pub fn for_share_group(config: &ClientConfig) -> Result<(Self, MembershipConfig)> {
+        if let Some(&(name, reason)) = NOT_FOR_SHARE_GROUPS.iter().find(|(name, _)| config.is_set(name)) {
+            return Err(ConfigError::Refused { name: name.into(), reason }.into());
+        }
+        let consumer = Self { protocol: Protocol::Share, auto_commit_interval: None, ..Self::new(config)? };
+        let group = consumer.group.clone().ok_or_else(|| ConfigError::Invalid {
+            name: "group.id".into(),
+            value: String::new(),
+            allowed: "set for a share consumer".into(),
+        })?;
+        Ok((consumer, group))
+    }
+
     pub fn new(config: &ClientConfig) -> Result<Self> {
+        if let Some(&(name, reason)) = config.of_other_protocol().first() {
+            return Err(ConfigError::Refused { name: name.into(), reason }.into());
+        }
         let group_id = config.text("group.id");
         let text = |name| Some(config.text(name)).filter(|text| !text.is_empty()).map(Str::from);
         let rack = config.text("client.rack");
@@ -78,6 +107,10 @@ impl ConsumerConfig {
         let commits = group.is_some() && config.bool("enable.auto.commit");
         Ok(Self {
             group,
+            protocol: match config.text("group.protocol") {
+                "consumer" => Protocol::Consumer { assignor: text("group.remote.assignor") },
+                _ => Protocol::Classic,
+            },
             reset,
             auto_commit_interval: commits.then(|| config.millis("auto.commit.interval.ms")),
             read_committed: config.text("isolation.level") == "read_committed",

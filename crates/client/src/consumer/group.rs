@@ -1,10 +1,11 @@
-//! The task that drives group membership: it performs the state machine's actions and feeds it responses, time and
-//! metadata.
+//! The task that drives the membership in a classic group: it performs the state machine's actions and feeds it
+//! responses, time and metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Millis, NodeId};
+use ottla_protocol::Str;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,11 +20,13 @@ use crate::state::metadata::Metadata;
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 /// How long closing waits for the LeaveGroup response. The request itself keeps the normal timeout, because a timeout
 /// closes the connection, which may be shared and busy.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A command to the group task.
 pub(super) enum Command {
     Subscribe(Vec<Arc<str>>),
+    /// Not sent to the task of the classic protocol.
+    SubscribeRegex(Str),
     Released,
     Polled,
     /// The error that a request of this generation failed with.
@@ -52,8 +55,7 @@ pub(super) async fn run(
     };
     let mut metadata = shared.client.subscribe_metadata();
     loop {
-        let deadline = group.membership.next_deadline();
-        let wait = Duration::from_millis((deadline - shared.now()).clamp(0, 3_600_000) as u64);
+        let wait = shared.time_until(group.membership.next_deadline());
         let mut cause = None;
         let event = tokio::select! {
             command = commands.recv() => match command {
@@ -63,6 +65,7 @@ pub(super) async fn run(
                     return;
                 }
                 Some(Command::Subscribe(topics)) => Event::Subscribe(topics),
+                Some(Command::SubscribeRegex(_)) => continue,
                 Some(Command::Released) => Event::Released,
                 Some(Command::Polled) => {
                     group.membership.polled(shared.now());
@@ -110,7 +113,7 @@ impl GroupTask {
         let actions = self.membership.step(now, event);
         self.shared.core.lock().identity = {
             let (generation, member_id) = self.membership.identity();
-            Identity { generation, member_id: member_id.clone() }
+            Identity { generation, member_id: member_id.clone(), topic_ids: None }
         };
         for action in actions {
             self.perform(action, cause);
@@ -241,15 +244,12 @@ impl Shared {
     }
 
     fn send_event(&self, event: Event, cause: Option<Error>) {
-        if let Some(group) = &self.group {
-            // The task ends with the consumer.
-            let _ = group.send(Command::Response(Box::new(event), cause));
-        }
+        self.send_command(Command::Response(Box::new(event), cause));
     }
 }
 
 /// Maps a failed call to the error code that the membership sees. The code is retriable if the error is.
-fn code_of(error: &Error) -> ErrorCode {
+pub(super) fn code_of(error: &Error) -> ErrorCode {
     match error {
         Error::Broker { code, .. } => *code,
         // The task is about to end with the client.

@@ -208,7 +208,7 @@ pub(super) async fn give_up(
         notify(&shared, &listener, change, &gone).await;
     }
     if change == Change::Revoked {
-        // JoinGroup uses another connection. If it overtook a commit, the coordinator would reject the commit.
+        // If the JoinGroup or the acknowledging heartbeat overtook a commit, the coordinator would reject the commit.
         shared.wait_for_commits(CLOSE_COMMIT_TIMEOUT).await;
     }
     if shared.subscribed.load(Ordering::Acquire) {
@@ -216,10 +216,7 @@ pub(super) async fn give_up(
         left.retain(|partition| !gone.contains(partition));
         shared.set_assignment(&left);
     }
-    if let Some(group) = &shared.group {
-        // The task outlives the consumer handle.
-        let _ = group.send(Command::Released);
-    }
+    shared.send_command(Command::Released);
 }
 
 /// Calls the listener, then commits the offsets that it scheduled.

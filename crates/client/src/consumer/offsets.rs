@@ -23,8 +23,9 @@ use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 
 use super::fetcher::start_fetchers;
-use super::shared::{Shared, denial};
-use crate::client::{CoordinatorKey, Target};
+use super::group::Command;
+use super::shared::{Identity, Shared, denial};
+use crate::client::{CallOptions, CoordinatorKey, OFFSETS_BY_NAME_MAX, Portable, Target};
 use crate::error::{Error, Result};
 use crate::state::positions::{Due, Position, PositionError};
 use crate::state::reset_policy::OffsetSpec;
@@ -172,7 +173,7 @@ impl Shared {
                     core.positions.committed(&partition, run, position, Self::wall_clock());
                 }
             }
-            Err(error) if error.is_retriable() => {
+            Err(error) if is_fetch_retriable(&error) => {
                 requested.iter().for_each(|(partition, run)| self.retry_later(partition, *run));
             }
             Err(error) => {
@@ -276,31 +277,41 @@ impl Shared {
         partitions: &[TopicPartition],
     ) -> Result<BTreeMap<TopicPartition, Committed>> {
         let group_id = self.group_id()?;
+        let identity = self.core.lock().identity.clone();
         let mut topics: Vec<OffsetFetchRequestTopics> = Vec::new();
         for partition in partitions {
             match topics.last_mut().filter(|topic| *topic.name == *partition.topic) {
                 Some(topic) => topic.partition_indexes.push(partition.partition),
                 None => topics.push(OffsetFetchRequestTopics {
                     name: (&*partition.topic).into(),
+                    topic_id: identity.topic_id(&partition.topic),
                     partition_indexes: vec![partition.partition],
-                    ..Default::default()
                 }),
             }
         }
-        let group = OffsetFetchRequestGroup {
+        let names: BTreeMap<_, _> = topics.iter().map(|topic| (topic.topic_id, topic.name.clone())).collect();
+        let mut group = OffsetFetchRequestGroup {
             group_id: group_id.clone(),
             topics: Some(topics),
             ..Default::default()
         };
+        if identity.topic_ids.is_some() {
+            (group.member_id, group.member_epoch) = (Some(identity.member_id.clone()), identity.generation);
+        }
         let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() };
         let key = CoordinatorKey::Group(group_id);
         let node = self.client.coordinator(&key).await?;
-        let response = self.client.request(Target::Node(node), request).await;
+        let response = self.request_offsets(node, request, &identity, partitions.iter()).await;
         let response = response.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
         let Some(group) = response.groups.first() else { return Ok(BTreeMap::new()) };
-        self.check_coordinator(&key, node, group.error_code)?;
+        self.check_coordinator(&key, node, group.error_code).inspect_err(|error| {
+            if identity.topic_ids.is_some() {
+                self.notify_membership(&identity, error);
+            }
+        })?;
         let mut found = BTreeMap::new();
         for topic in &group.topics {
+            let name = names.get(&topic.topic_id).filter(|_| topic.name.is_empty()).unwrap_or(&topic.name);
             for partition in &topic.partitions {
                 Error::check(partition.error_code, None::<&str>)?;
                 if partition.committed_offset >= 0 {
@@ -309,14 +320,38 @@ impl Shared {
                         leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
                         metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
                     };
-                    found.insert(
-                        TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                        committed,
-                    );
+                    found.insert(TopicPartition::new(name.as_str(), partition.partition_index), committed);
                 }
             }
         }
         Ok(found)
+    }
+
+    /// Sends an OffsetCommit or OffsetFetch request for `partitions`. A member with the consumer protocol identifies
+    /// its topics by id if the broker can, so that offsets never apply to another topic of the same name.
+    async fn request_offsets<R: Portable>(
+        &self,
+        node: NodeId,
+        request: R,
+        identity: &Identity,
+        mut partitions: impl Iterator<Item = &TopicPartition>,
+    ) -> Result<R::Response> {
+        let Some(ids) = &identity.topic_ids else {
+            return self.client.request(Target::Node(node), request).await;
+        };
+        // Every broker with the consumer protocol supports a version that needs no conversion.
+        let version_max = partitions.any(|of| !ids.contains_key(&of.topic)).then_some(OFFSETS_BY_NAME_MAX);
+        self.client
+            .call_with(Target::Node(node), request, CallOptions { version_max, ..Default::default() })
+            .await
+    }
+
+    /// Passes the coordinator's error to the membership, if it concerns the member.
+    fn notify_membership(&self, identity: &Identity, error: &Error) {
+        if let Some(code) = error.code().filter(|code| identity.generation >= 0 && concerns_membership(*code))
+        {
+            self.send_command(Command::CoordinatorError(identity.generation, code));
+        }
     }
 
     fn check_coordinator(&self, key: &CoordinatorKey, node: NodeId, code: i16) -> Result<()> {
@@ -338,7 +373,12 @@ impl Shared {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.client.retry(timeout, "committing offsets", |_| self.send_commit(offsets.clone())).await
+        // The partitions cannot be revoked during the retries, because that needs a poll.
+        let is_retriable =
+            |error: &Error| error.is_retriable() || error.code() == Some(ErrorCode::StaleMemberEpoch);
+        self.client
+            .retry_if(is_retriable, timeout, "committing offsets", |_| self.send_commit(offsets.clone()))
+            .await
     }
 
     /// Starts one commit attempt. It runs whether or not the result is awaited, because later commits wait for it to be
@@ -379,15 +419,15 @@ impl Shared {
                 Some(topic) => topic.partitions.push(row),
                 None => topics.push(OffsetCommitRequestTopic {
                     name: (&*partition.topic).into(),
+                    topic_id: identity.topic_id(&partition.topic),
                     partitions: vec![row],
-                    ..Default::default()
                 }),
             }
         }
         let request = OffsetCommitRequest {
             group_id: group_id.clone(),
             generation_id_or_member_epoch: identity.generation,
-            member_id: identity.member_id,
+            member_id: identity.member_id.clone(),
             // Only a member of the group has an instance id.
             group_instance_id: (identity.generation >= 0)
                 .then(|| self.config.group.as_ref().and_then(|group| group.group_instance_id.clone()))
@@ -399,7 +439,7 @@ impl Shared {
         // Unconstrained, so that the first poll joins the queue even if the caller's task has used up its budget.
         let mut turn = Some(unconstrained(self.commit_turn.lock()).await);
         let node = self.client.coordinator(&key).await?;
-        let mut call = pin!(self.client.request(Target::Node(node), request));
+        let mut call = pin!(self.request_offsets(node, request, &identity, offsets.keys()));
         let response = poll_fn(|context| {
             let response = call.as_mut().poll(context);
             turn = None;
@@ -409,13 +449,7 @@ impl Shared {
         let response = response.inspect_err(|_| self.client.forget_coordinator(&key, node))?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             let result = self.check_coordinator(&key, node, partition.error_code);
-            if let Some(code) = result.as_ref().err().and_then(Error::code)
-                && identity.generation >= 0
-                && concerns_membership(code)
-            {
-                self.on_coordinator_error(identity.generation, code);
-            }
-            result?;
+            result.inspect_err(|error| self.notify_membership(&identity, error))?;
         }
         Ok(())
     }
@@ -502,6 +536,12 @@ impl Shared {
     }
 }
 
+/// Returns whether to retry fetching committed offsets. The next attempt has the member's new epoch, or no member.
+pub(super) fn is_fetch_retriable(error: &Error) -> bool {
+    error.is_retriable()
+        || matches!(error.code(), Some(ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId))
+}
+
 /// Returns whether a commit error affects the membership. REBALANCE_IN_PROGRESS does not: the commit arrived while its
 /// generation was being assigned, which is no reason for another rebalance.
 fn concerns_membership(code: ErrorCode) -> bool {
@@ -509,6 +549,7 @@ fn concerns_membership(code: ErrorCode) -> bool {
         code,
         ErrorCode::UnknownMemberId
             | ErrorCode::IllegalGeneration
+            | ErrorCode::StaleMemberEpoch
             | ErrorCode::FencedInstanceId
             | ErrorCode::NotCoordinator
             | ErrorCode::CoordinatorNotAvailable

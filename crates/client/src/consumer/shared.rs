@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ottla_model::{ErrorCode, Millis, NodeId, Offset, TopicPartition};
+use ottla_model::{ErrorCode, Millis, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 use super::config::ConsumerConfig;
 use super::group::Command;
@@ -78,11 +78,23 @@ pub(super) enum Notice {
     Failed(Error),
 }
 
-/// The generation and member id that commits carry.
+/// The generation or member epoch, and the member id, that commits carry.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub generation: i32,
     pub member_id: Str,
+    /// The ids of the assigned topics. `None` unless the consumer is a member with the consumer protocol.
+    pub topic_ids: Option<Arc<BTreeMap<Arc<str>, Uuid>>>,
+}
+
+impl Identity {
+    /// The identity of a consumer that is not a member.
+    pub const NONE: Self = Self { generation: -1, member_id: Str::EMPTY, topic_ids: None };
+
+    /// Returns the id with which a topic was assigned, or [`Uuid::ZERO`].
+    pub fn topic_id(&self, topic: &str) -> Uuid {
+        self.topic_ids.as_ref().and_then(|ids| ids.get(topic).copied()).unwrap_or_default()
+    }
 }
 
 /// When the application last polled, and whether it is in a poll now.
@@ -199,7 +211,7 @@ impl Shared {
             buffer: FetchBuffer::default(),
             notices: VecDeque::new(),
             fetchers: BTreeSet::new(),
-            identity: Identity { generation: -1, member_id: Str::EMPTY },
+            identity: Identity::NONE,
         };
         Arc::new(Self {
             interest: client.interest(config.auto_create),
@@ -224,6 +236,11 @@ impl Shared {
     /// Returns the milliseconds since the consumer was created, starting at 1.
     pub fn now(&self) -> Millis {
         Millis(self.started.elapsed().as_millis() as i64 + 1)
+    }
+
+    /// Returns the time from now until `deadline`, but at most an hour.
+    pub fn time_until(&self, deadline: Millis) -> Duration {
+        Duration::from_millis((deadline - self.now()).clamp(0, 3_600_000) as u64)
     }
 
     pub fn wall_clock() -> Millis {
@@ -326,10 +343,8 @@ impl Shared {
     }
 
     fn notify_poll(&self) {
-        if self.poll.wanted.swap(false, Ordering::SeqCst)
-            && let Some(group) = &self.group
-        {
-            let _ = group.send(Command::Polled);
+        if self.poll.wanted.swap(false, Ordering::SeqCst) {
+            self.send_command(Command::Polled);
         }
     }
 
@@ -403,10 +418,23 @@ impl Shared {
         buffer.retain(|fetched| positions.is_current(&fetched.partition, fetched.run));
     }
 
-    /// Passes to the membership an error that the coordinator returned for another request of this generation.
-    pub fn on_coordinator_error(&self, generation: i32, code: ErrorCode) {
+    /// Sends a command to the group task, if there is one.
+    pub fn send_command(&self, command: Command) {
         if let Some(group) = &self.group {
-            let _ = group.send(Command::CoordinatorError(generation, code));
+            // The task ends when the consumer is closed.
+            let _ = group.send(command);
         }
+    }
+
+    /// Stops the background tasks. The receiver completes when the consumer has left the group.
+    pub fn close(&self) -> Option<oneshot::Receiver<()>> {
+        if self.closed.swap(true, Ordering::AcqRel) {
+            return None;
+        }
+        self.resolve.notify_one();
+        self.fetch.notify_waiters();
+        let (closed, left) = oneshot::channel();
+        self.group.as_ref()?.send(Command::Close(closed)).ok()?;
+        Some(left)
     }
 }

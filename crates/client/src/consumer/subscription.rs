@@ -9,7 +9,9 @@ use ottla_model::{ErrorCode, TopicPartition};
 use regex::Regex;
 
 use super::Consumer;
+use super::config::Protocol;
 use super::group::Command;
+use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::state::metadata::Metadata;
 
@@ -17,11 +19,20 @@ pub(super) enum Subscription {
     None,
     Assigned,
     Topics(Vec<Arc<str>>),
+    /// A regular expression that the coordinator evaluates.
+    Regex,
     Matching {
         matches: Box<dyn Fn(&str) -> bool + Send + Sync>,
         known: BTreeSet<Arc<str>>,
         seen: Arc<Metadata>,
     },
+}
+
+impl Subscription {
+    /// Returns whether the group assigns the partitions.
+    pub fn uses_group(&self) -> bool {
+        !matches!(self, Self::None | Self::Assigned)
+    }
 }
 
 impl Consumer {
@@ -33,7 +44,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Invalid`] if the consumer has a subscription.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) -> Result<()> {
-        if !matches!(self.subscription, Subscription::None | Subscription::Assigned) {
+        if self.subscription.uses_group() {
             return Err(Error::invalid(
                 "cannot assign partitions to a subscribed consumer; unsubscribe first",
             ));
@@ -62,25 +73,17 @@ impl Consumer {
     /// partitions are assigned manually.
     pub fn subscribe<T: AsRef<str>>(&mut self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         self.check_subscribable()?;
-        let topics: Vec<Arc<str>> = topics.into_iter().map(|topic| Arc::from(topic.as_ref())).collect();
-        if let Some(wrong) = topics.iter().find(|topic| topic.is_empty() || topic.len() > i16::MAX as usize) {
-            return Err(Error::invalid(format!("invalid topic name {wrong:?}")));
-        }
-        if topics.is_empty() {
-            return Err(Error::invalid(
-                "cannot subscribe to an empty list of topics; use unsubscribe instead",
-            ));
-        }
+        let topics = checked_topics(topics)?;
         self.shared.interest.want_only(topics.iter().cloned());
         self.subscription = Subscription::Topics(topics.clone());
         self.shared.subscribed.store(true, Ordering::Release);
-        self.send_command(Command::Subscribe(topics));
+        self.shared.send_command(Command::Subscribe(topics));
         Ok(())
     }
 
     /// Subscribes to all topics whose entire name matches a [regular expression](https://docs.rs/regex), like a
     /// `Pattern` subscription in the Java client: `orders-.*` does not match `old-orders-1`. See also
-    /// [`Self::subscribe_matching`].
+    /// [`Self::subscribe_matching`] and [`Self::subscribe_regex`].
     ///
     /// # Errors
     /// [`Error::Invalid`] if the pattern is invalid (look-around and backreferences are not supported), `group.id` is
@@ -93,6 +96,32 @@ impl Consumer {
             Error::invalid(format!("invalid topic pattern {pattern:?}: {reason}"))
         })?;
         self.subscribe_matching(move |topic| whole.is_match(topic))
+    }
+
+    /// Subscribes to all topics whose entire name matches a regular expression in
+    /// [RE2 syntax](https://github.com/google/re2/wiki/Syntax). The coordinator evaluates it, so the consumer does not
+    /// need the metadata of all topics. If it is invalid, a poll fails with INVALID_REGULAR_EXPRESSION.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if `group.protocol` is not `consumer`, `regex` is empty, `group.id` is not set, or partitions
+    /// are assigned manually.
+    pub fn subscribe_regex(&mut self, regex: &str) -> Result<()> {
+        self.check_subscribable()?;
+        if self.shared.config.protocol == Protocol::Classic {
+            return Err(Error::invalid(
+                "subscribe_regex requires group.protocol=consumer; use subscribe_pattern with the classic protocol",
+            ));
+        }
+        if regex.is_empty() {
+            return Err(Error::invalid(
+                "cannot subscribe to an empty regular expression; use unsubscribe instead",
+            ));
+        }
+        self.shared.interest.want_only([]);
+        self.subscription = Subscription::Regex;
+        self.shared.subscribed.store(true, Ordering::Release);
+        self.shared.send_command(Command::SubscribeRegex(regex.into()));
+        Ok(())
     }
 
     /// Subscribes to all topics whose name `matches` accepts, and follows topics as they are created and deleted.
@@ -111,6 +140,8 @@ impl Consumer {
         let (known, seen) = match std::mem::replace(&mut self.subscription, Subscription::None) {
             // The metadata contains all topics only after the next update.
             Subscription::Topics(topics) => (topics.into_iter().collect(), before),
+            // No topic has the empty name, so the first match replaces the regular expression even if it finds nothing.
+            Subscription::Regex => (BTreeSet::from([Arc::from("")]), before),
             Subscription::Matching { known, .. } => (known, Arc::default()),
             Subscription::None | Subscription::Assigned => (BTreeSet::new(), Arc::default()),
         };
@@ -137,10 +168,8 @@ impl Consumer {
         let committed = self.give_up_all().await;
         self.shared.interest.want_only([]);
         self.shared.set_assignment(&BTreeSet::new());
-        if let Subscription::Topics(_) | Subscription::Matching { .. } =
-            std::mem::replace(&mut self.subscription, Subscription::None)
-        {
-            self.send_command(Command::Subscribe(Vec::new()));
+        if std::mem::replace(&mut self.subscription, Subscription::None).uses_group() {
+            self.shared.send_command(Command::Subscribe(Vec::new()));
         }
         committed
     }
@@ -167,26 +196,51 @@ impl Consumer {
                 self.next_auto_commit = Instant::now();
                 self.auto_commit();
             }
-            self.send_command(Command::Subscribe(topics.into_iter().collect()));
+            self.shared.send_command(Command::Subscribe(topics.into_iter().collect()));
         }
     }
 
-    /// Returns a non-retriable metadata error of a subscribed or assigned topic. Each error is reported once, until the
-    /// topic's metadata changes.
+    /// Returns a non-retriable metadata error of a subscribed or assigned topic.
     pub(super) fn check_topics(&mut self) -> Result<()> {
-        let metadata = self.shared.client.metadata();
+        self.topic_errors.check(&self.shared.client, || match &self.subscription {
+            Subscription::Topics(topics) => topics.iter().cloned().collect(),
+            Subscription::Assigned => self.shared.assignment().into_iter().map(|of| of.topic).collect(),
+            Subscription::None | Subscription::Regex | Subscription::Matching { .. } => BTreeSet::new(),
+        })
+    }
+}
+
+/// Returns the topics of a subscription, or [`Error::Invalid`] if there are none or a name cannot be sent.
+pub(super) fn checked_topics<T: AsRef<str>>(topics: impl IntoIterator<Item = T>) -> Result<Vec<Arc<str>>> {
+    let topics: Vec<Arc<str>> = topics.into_iter().map(|topic| Arc::from(topic.as_ref())).collect();
+    if let Some(wrong) = topics.iter().find(|topic| topic.is_empty() || topic.len() > i16::MAX as usize) {
+        return Err(Error::invalid(format!("invalid topic name {wrong:?}")));
+    }
+    if topics.is_empty() {
+        return Err(Error::invalid("cannot subscribe to an empty list of topics; use unsubscribe instead"));
+    }
+    Ok(topics)
+}
+
+/// The topic errors in the metadata that the application has already received.
+#[derive(Default)]
+pub(super) struct TopicErrors {
+    /// The metadata that was checked last.
+    checked: Arc<Metadata>,
+    failed: BTreeSet<Arc<str>>,
+}
+
+impl TopicErrors {
+    /// Returns a non-retriable error of one of the topics. Each is reported once, until the topic's metadata changes.
+    pub fn check(&mut self, client: &Client, topics: impl FnOnce() -> BTreeSet<Arc<str>>) -> Result<()> {
+        let metadata = client.metadata();
         if Arc::ptr_eq(&self.checked, &metadata) {
             return Ok(());
         }
-        let topics: BTreeSet<Arc<str>> = match &self.subscription {
-            Subscription::Topics(topics) => topics.iter().cloned().collect(),
-            Subscription::Assigned => self.assignment().into_iter().map(|of| of.topic).collect(),
-            Subscription::None | Subscription::Matching { .. } => BTreeSet::new(),
-        };
         let error = |topic: Arc<str>| Some((topic.clone(), metadata.topic(&topic)?.error?));
-        let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics.into_iter().filter_map(error).collect();
+        let mut failed: BTreeMap<Arc<str>, ErrorCode> = topics().into_iter().filter_map(error).collect();
         if failed.values().any(|code| code.is_retriable() || *code == ErrorCode::TopicAuthorizationFailed) {
-            self.shared.client.poll_for_missing_metadata();
+            client.poll_for_missing_metadata();
         }
         failed.retain(|_, code| !code.is_retriable());
         self.failed.retain(|topic| failed.contains_key(topic));

@@ -17,7 +17,8 @@ use crate::error::{Error, Result};
 pub struct GroupMetadata {
     /// The `group.id`.
     pub group_id: String,
-    /// The generation of the group, or -1 for a consumer that is not a member.
+    /// The generation of the group, or the member epoch with `group.protocol=consumer`. It is -1 for a consumer that is
+    /// not a member.
     pub generation: i32,
     /// The member id, which is empty for a consumer that is not a member.
     pub member_id: String,

@@ -31,6 +31,7 @@ pub struct RecordBatch {
     /// How many records from there on.
     count: usize,
     next: Position,
+    delivery_count: Option<i16>,
 }
 
 /// A consumed record that borrows its data from a [`RecordBatch`].
@@ -64,6 +65,34 @@ impl RecordBatch {
     /// Returns the position after the last record, which is the offset to commit for this batch.
     pub fn next_position(&self) -> Position {
         self.next
+    }
+
+    /// Returns the offset of the first record, or `None` if the batch is empty.
+    pub(crate) fn first_offset(&self) -> Option<Offset> {
+        self.iter().next().map(|record| record.offset())
+    }
+
+    /// Removes and returns the first records, up to `max` and for as long as their offsets are consecutive.
+    pub(crate) fn split_consecutive(&mut self, max: usize) -> Self {
+        let (mut part, mut records) = (self.clone(), self.iter());
+        let first = self.first_offset().unwrap_or(self.next.offset);
+        // A batch without gaps that is taken as a whole needs no scan.
+        let is_whole = self.count <= max && first + self.count as i64 == self.next.offset;
+        let (mut count, mut start) = if is_whole { (self.count, self.data.len()) } else { (0, self.start) };
+        while !is_whole
+            && count < max
+            && records.next().is_some_and(|record| record.offset() == first + count as i64)
+        {
+            (count, start) = (count + 1, records.at);
+        }
+        (part.count, part.next.offset) = (count, first + count as i64);
+        (self.count, self.start) = (self.count - count, start);
+        part
+    }
+
+    /// Sets the delivery count of records that were acquired in a share group.
+    pub(crate) fn delivered(self, delivery_count: i16) -> Self {
+        Self { delivery_count: Some(delivery_count), ..self }
     }
 }
 
@@ -139,6 +168,12 @@ impl<'a> RecordRef<'a> {
     /// Returns the epoch of the leader that appended the record.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.batch.header.leader_epoch
+    }
+
+    /// Returns how often a share group has delivered the record, starting at 1 for the first delivery. Returns `None`
+    /// for a record that does not come from a [`ShareConsumer`](crate::ShareConsumer).
+    pub fn delivery_count(&self) -> Option<i16> {
+        self.batch.delivery_count
     }
 
     /// Returns the key. `None` (null) is distinct from an empty key.
@@ -338,6 +373,18 @@ impl Fetched {
         }
     }
 
+    /// Skips the batch for which [`Self::take`] failed. Returns the offset after it, or `None` if that is unreadable.
+    pub fn skip_batch(&mut self) -> Option<Offset> {
+        let (batch, rest) = split_first(&std::mem::take(&mut self.rest)).ok()??;
+        self.rest = rest;
+        Some(batch.header.next_offset())
+    }
+
+    /// Decompresses into the buffers of this pool.
+    pub fn use_buffers(&mut self, buffers: &Arc<Buffers>) {
+        self.buffers = Arc::clone(buffers);
+    }
+
     /// Where the application is after everything that was taken.
     pub fn position(&self) -> Position {
         Position { offset: self.from, epoch: self.epoch }
@@ -381,7 +428,15 @@ impl Fetched {
         let count = (header.record_count - skipped).max(0) as usize;
         let next = Position { offset: header.next_offset(), epoch: header.leader_epoch };
         let partition = self.partition.clone();
-        Ok((count > 0).then_some(RecordBatch { partition, header, data, start, count, next }))
+        Ok((count > 0).then_some(RecordBatch {
+            partition,
+            header,
+            data,
+            start,
+            count,
+            next,
+            delivery_count: None,
+        }))
     }
 
     /// The records' bytes: a slice of the frame, or decompressed.
@@ -431,7 +486,7 @@ impl FetchBuffer {
         if std::mem::take(&mut self.is_awaited) {
             fetched.bytes = 0;
         }
-        fetched.buffers = Arc::clone(&self.buffers);
+        fetched.use_buffers(&self.buffers);
         self.queue.push_back(fetched);
     }
 

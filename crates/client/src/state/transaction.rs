@@ -441,6 +441,7 @@ impl Transactions {
                 UnknownMemberId
                     | IllegalGeneration
                     | RebalanceInProgress
+                    | StaleMemberEpoch
                     | FencedInstanceId
                     | GroupIdNotFound
                     | GroupAuthorizationFailed
