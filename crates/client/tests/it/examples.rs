@@ -1,10 +1,11 @@
 //! The examples do what they say, against a node in this process.
 
 use ottla_client::admin::{NewTopic, OffsetSpec};
-use ottla_client::blocking::Admin;
+use ottla_client::blocking::{Admin, Producer};
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_testing::{ApiKey, Fault, TestBroker};
 
+use crate::modern_groups::scenario::{BROKER_CONFIGS, Fixture, acquire, deliveries};
 use crate::transactions::committed_values;
 use crate::{Bootstrap, start};
 
@@ -26,6 +27,9 @@ mod produce;
 #[path = "../../examples/transform.rs"]
 #[allow(dead_code)]
 mod transform;
+#[path = "../../examples/work_queue.rs"]
+#[allow(dead_code)]
+mod work_queue;
 
 const GROUPS: &str = "group.initial.rebalance.delay.ms=0";
 
@@ -78,6 +82,15 @@ fn transform_writes_each_record_once_despite_aborts_and_stops_when_fenced() {
     let arguments = [node.bootstrap_servers().as_str(), "orders", "shouted", "worker-1"].map(String::from);
     let error = transform::run(&arguments).unwrap_err().to_string();
     assert!(error.contains("a newer producer has transactional.id worker-1"), "{error}");
+}
+
+#[test]
+fn work_queue_finishes_every_job() {
+    let node = start(BROKER_CONFIGS);
+    let queue = Fixture::new(&node.config(), "jobs", 1, 12).share_from_earliest();
+    run(&node, work_queue::run, &["jobs", "jobs", "12"]);
+    queue.produce(&Producer::new(&node.config()).unwrap(), 1);
+    assert_eq!(deliveries(&acquire(&mut queue.share_consumer(&[]))), [(12, 1)]);
 }
 
 #[test]
