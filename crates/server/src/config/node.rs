@@ -177,6 +177,7 @@ pub struct GroupCoordinatorConfig {
     pub initial_rebalance_delay_ms: i32,
     pub size_max: i32,
     pub consumer_assignors: Vec<String>,
+    pub share_assignors: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -418,6 +419,7 @@ impl ServerConfig {
                 initial_rebalance_delay_ms: values.int("group.initial.rebalance.delay.ms"),
                 size_max: values.int("group.max.size"),
                 consumer_assignors: values.list("group.consumer.assignors"),
+                share_assignors: values.list("group.share.assignors"),
             },
             offsets: OffsetsConfig {
                 topic_num_partitions: values.int("offsets.topic.num.partitions"),

@@ -103,10 +103,12 @@ pub(super) fn warnings(config: &ServerConfig, properties: &Properties) -> Vec<St
     if !tuning.is_empty() {
         warnings.push(format!("ignoring configs that only tune Apache Kafka's JVM: {}", tuning.join(", ")));
     }
-    if let Some(Property { name, value, place, .. }) = properties.get("group.share.assignors")
-        && !matches!(value.trim(), "simple" | "org.apache.kafka.coordinator.group.assignor.SimpleAssignor")
-    {
-        warnings.push(format!("{place}: {name} names an assignor that cannot be loaded; using simple"));
+    for assignor in &config.groups.share_assignors {
+        if !matches!(&**assignor, "simple" | "org.apache.kafka.coordinator.group.assignor.SimpleAssignor") {
+            warnings.push(format!(
+                "group.share.assignors: {assignor} cannot be loaded and is ignored; using simple"
+            ));
+        }
     }
     if let Some(class) = config.replication.selector_class.as_deref().filter(|class| *class != RACK_SELECTOR)
     {

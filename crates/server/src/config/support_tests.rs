@@ -126,3 +126,13 @@ fn resources_share_a_warning_and_other_brokers_cause_none() {
         ["broker default: the dynamic config plugin.token is not supported and is ignored"]
     );
 }
+
+#[test]
+fn share_assignor_other_than_simple_causes_a_warning() {
+    let warnings_of = |assignor: &str| load(None, &[format!("group.share.assignors={assignor}")]).unwrap().1;
+    assert!(warnings_of("simple").is_empty());
+    assert_eq!(
+        warnings_of("x.Own"),
+        ["group.share.assignors: x.Own cannot be loaded and is ignored; using simple"]
+    );
+}
