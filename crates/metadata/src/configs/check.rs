@@ -46,6 +46,9 @@ pub fn check_group(settings: &ConfigMap, layers: &Layers) -> Result<(), Rejectio
                 _ => (),
             }
         }
+        if &**name == "errors.deadletterqueue.topic.name" && value.to_string().starts_with("__") {
+            return invalid(format!("{name}: DLQ topic name must not start with '__'"));
+        }
         if &**name == "streams.assignor.name" {
             let known = layers.broker("group.streams.assignors");
             let known = known.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
@@ -195,6 +198,11 @@ mod tests {
                 "share.delivery.count.limit",
                 "99",
                 "share.delivery.count.limit must be in the range 2 to 10 inclusive.",
+            ),
+            (
+                "errors.deadletterqueue.topic.name",
+                "__x",
+                "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
             ),
             (
                 "streams.num.standby.replicas",
