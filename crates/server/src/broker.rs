@@ -19,6 +19,7 @@ pub mod reconcile;
 pub mod replication;
 pub mod session;
 pub mod share_groups;
+pub mod share_leader;
 pub mod share_state;
 pub mod transactions;
 pub mod verification;

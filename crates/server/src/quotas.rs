@@ -115,11 +115,21 @@ impl ClientQuotas {
 
     /// Records the bytes of a produce request.
     pub fn record_produce(&self, client: Client<'_>, bytes: usize) -> i32 {
+        self.record_bytes(Kind::Produce, client, bytes)
+    }
+
+    /// Records the bytes of a fetch response that is sent even if it exceeds the quota.
+    pub fn charge_fetch(&self, client: Client<'_>, bytes: usize) -> i32 {
+        self.record_bytes(Kind::Fetch, client, bytes)
+    }
+
+    #[inline]
+    fn record_bytes(&self, kind: Kind, client: Client<'_>, bytes: usize) -> i32 {
         let record = |rate: &mut Rate, limit, now| {
             rate.record(bytes as u64, self.window, now);
             rate.delay_ms(0, limit, self.window, now)
         };
-        self.with_rate(Kind::Produce, client, record).unwrap_or(0)
+        self.with_rate(kind, client, record).unwrap_or(0)
     }
 
     /// Returns the most bytes that the client can fetch at once without being throttled.

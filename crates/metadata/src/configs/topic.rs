@@ -23,7 +23,7 @@ config_table! {
     String "compression.type" = "producer", OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), [same("compression.type")], Honoured, "Codec in which batches are stored; `producer` keeps what the producer chose.";
     Int "compression.zstd.level" = "3", Between(-131_072, 22), [same("compression.zstd.level")], Honoured, "Level when the broker compresses with zstd.";
     Long "delete.retention.ms" = "86400000", AtLeast(0), [same("log.cleaner.delete.retention.ms")], Honoured, "Time tombstones and transaction markers stay in a compacted topic.";
-    Boolean "errors.deadletterqueue.group.enable" = "false", Any, [], Ignored, "Whether share groups may use this topic for dead letters.";
+    Boolean "errors.deadletterqueue.group.enable" = "false", Any, [], Honoured, "Whether share groups may use this topic for dead letters.";
     Long "file.delete.delay.ms" = "60000", AtLeast(0), [same("log.segment.delete.delay.ms")], Honoured, "Time between the removal of a segment from the log and from the disk.";
     Long "flush.messages" = "9223372036854775807", AtLeast(1), [same("log.flush.interval.messages")], Honoured, "Messages after which the log is synced to disk.";
     Long "flush.ms" = "9223372036854775807", AtLeast(0), [same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")], Honoured, "Time after which the log is synced to disk.";

@@ -19,6 +19,8 @@ pub struct RequestContext {
     pub client_id: Option<Str>,
     /// The client's address. The port is 0 in a forwarded request.
     pub peer: SocketAddr,
+    /// Identifies the connection within this process.
+    pub connection_id: u64,
     /// The principal of the client's connection.
     pub principal: Arc<DefaultPrincipalData>,
     /// The name of the listener that received the request.

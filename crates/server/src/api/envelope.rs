@@ -69,6 +69,7 @@ pub fn open(
         listener: Arc::clone(&outer.listener),
         security_protocol: outer.security_protocol,
         is_forwarded: true,
+        connection_id: outer.connection_id,
         more_received: None,
     };
     Ok((context, inner))
@@ -122,6 +123,7 @@ mod tests {
             listener: "PLAINTEXT".into(),
             security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
+            connection_id: 0,
             more_received: None,
         };
         let sealed = seal(&context, &Bytes::from_static(b"body")).unwrap();

@@ -9,8 +9,11 @@ use ottla_protocol::api::alter_configs::AlterConfigsRequest;
 use ottla_protocol::api::assign_replicas_to_dirs::AssignReplicasToDirsRequest;
 use ottla_protocol::api::fetch::FetchRequest;
 use ottla_protocol::api::incremental_alter_configs::IncrementalAlterConfigsRequest;
+use ottla_protocol::api::share_fetch::ShareFetchRequest;
 
+use super::limits::INLINE_ENTRIES_MAX;
 use super::listener::ListenerContext;
+use crate::broker::share_leader::Member;
 
 /// The weight of an entry that validates all configs of a broker, or writes a replica's directory a second time.
 const EXPENSIVE_ENTRIES: usize = 100;
@@ -38,14 +41,20 @@ pub fn extra_entries(request: &AnyMessage) -> usize {
     }
 }
 
-/// Returns the partitions of a consumer's large fetch session, all of which even an empty incremental fetch reads.
-/// Returns 0 for any other request. A follower's fetch reads only the partitions that changed.
+/// Returns the partitions of a consumer's large fetch session or share session, all of which even an empty
+/// incremental fetch reads. Returns 0 for any other request. A follower's fetch reads only the partitions that changed.
 #[inline]
 pub fn session_entries(listener: &ListenerContext, request: &dyn Any) -> usize {
     match request.downcast_ref::<FetchRequest>() {
         Some(fetch) if fetch.replica_id < 0 && fetch.replica_state.replica_id < 0 => {
             listener.node.broker().fetch_sessions.partitions_if_large(fetch.session_id)
         }
-        _ => 0,
+        _ => request.downcast_ref().and_then(|fetch| large_share_session(listener, fetch)).unwrap_or(0),
     }
+}
+
+fn large_share_session(listener: &ListenerContext, fetch: &ShareFetchRequest) -> Option<usize> {
+    let member = Member { group_id: fetch.group_id.as_deref()?, member_id: fetch.member_id.as_deref()? };
+    let session = listener.node.broker().share_leader.session(member).ok()?;
+    Some(session.partition_count()).filter(|count| *count > INLINE_ENTRIES_MAX)
 }

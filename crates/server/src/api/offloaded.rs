@@ -3,9 +3,11 @@
 //! A large request waits until it can be charged for its decoded form, and until the unsent responses leave room. A
 //! small one waits only briefly, so that clients that do not read cannot keep metadata from the others.
 
+use std::any::Any;
 use std::time::Duration;
 
 use ottla_protocol::api::fetch::FetchRequest;
+use ottla_protocol::api::share_fetch::ShareFetchRequest;
 use ottla_protocol::{DecodeErrorKind, Decoder};
 use ottla_transport::Budget;
 use tokio::time::{sleep, timeout};
@@ -51,7 +53,8 @@ pub fn measure(
         return Err(OverLimit::Entries { count, limit }.into());
     }
     body.rewind(start);
-    let fetch = request.downcast_ref::<FetchRequest>();
+    let fetch = request.downcast_ref::<FetchRequest>().map(|fetch| fetch as &dyn Any);
+    let fetch = fetch.or(request.downcast_ref::<ShareFetchRequest>().map(|fetch| fetch as &dyn Any));
     Ok(count + fetch.map_or(0, |fetch| implied::session_entries(listener, fetch)))
 }
 

@@ -277,6 +277,8 @@ api_table! {
         local(describe_topic_partitions::handle), none;
     ShareGroupHeartbeat: filtered, inline(100_000, 16 * MIB), local(share_group_heartbeat::handle), none;
     ShareGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(share_group_describe::handle), none;
+    ShareFetch: filtered, inline(500_000, 32 * MIB), local(share_fetch::handle), none;
+    ShareAcknowledge: filtered, inline(500_000, 32 * MIB), local(share_acknowledge::handle), none;
     AddRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
         forward, local(quorum::handle::<AddRaftVoterRequest>);
     RemoveRaftVoter: [Alter Cluster], offloaded(1_000, MIB),

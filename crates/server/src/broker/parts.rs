@@ -23,6 +23,7 @@ use super::reconcile::Reconciler;
 use super::replication::Replication;
 use super::session::Session;
 use super::share_groups::{ShareGroups, StateClient};
+use super::share_leader::ShareLeader;
 use super::share_state::ShareState;
 use super::transactions::Transactions;
 use super::verification::Verifier;
@@ -43,6 +44,8 @@ pub struct Broker {
     /// The coordinators of the partitions of `__share_group_state` that this broker leads.
     pub share_state: Arc<ShareState>,
     pub share_groups: Arc<ShareGroups>,
+    /// The share sessions, and the delivery state of the share-partitions that this broker leads.
+    pub share_leader: ShareLeader,
     /// Verifies transactional writes with their coordinators.
     pub verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
@@ -88,6 +91,8 @@ impl Broker {
         let state_client =
             StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
         let share_groups = ShareGroups::new(groups.clone(), state_client);
+        let share_leader =
+            ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone());
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
         let reconciler = Reconciler::new(
             context.clone(),
@@ -108,6 +113,7 @@ impl Broker {
             groups,
             share_state,
             share_groups,
+            share_leader,
             verifier,
             reconciler: Arc::new(Mutex::new(reconciler)),
             fetch_sessions: if context.authorizer.is_some() { sessions.with_random_ids() } else { sessions },

@@ -12,6 +12,7 @@ use std::mem;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -48,6 +49,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The time allowed for sending earlier responses before a connection is closed because of a protocol error.
 const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(5);
 
+static NEXT_CONNECTION_ID: AtomicU64 = AtomicU64::new(1);
+
 /// Serves one connection until the peer closes it or violates the protocol, the idle timeout expires, or the node
 /// stops.
 pub async fn serve(
@@ -62,6 +65,7 @@ pub async fn serve(
     let quotas = &node.broker().context.quotas;
     let mut session = Session {
         connection,
+        id: NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed),
         unsent: Unsent::new(&listener.capacity().responses),
         peer,
         listener,
@@ -69,6 +73,7 @@ pub async fn serve(
         throttle: Throttle::new(quotas, &stopwatch),
         client_id: None,
         heartbeat_broker: None,
+        has_share_fetched: false,
         pending: VecDeque::new(),
         pending_entries: 0,
         completed: Arc::new(Notify::new()),
@@ -94,6 +99,9 @@ pub async fn serve(
     if let Some((broker, epoch)) = session.heartbeat_broker {
         session.listener.node.controller().lost(broker, epoch);
     }
+    if session.has_share_fetched {
+        node.broker().share_leader.disconnected(session.id);
+    }
 }
 
 /// Returns whether the error is one of the limits that the connection itself enforces.
@@ -103,6 +111,7 @@ fn is_limit(error: &(dyn Error + Send + Sync + 'static)) -> bool {
 
 struct Session<'a> {
     connection: Connection,
+    id: u64,
     unsent: Unsent,
     peer: SocketAddr,
     listener: Arc<ListenerContext>,
@@ -112,6 +121,8 @@ struct Session<'a> {
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
+    /// Whether the connection may have share sessions, which end with it.
+    has_share_fetched: bool,
     pending: VecDeque<PendingProduce>,
     /// The sum of the entries of `pending`.
     pending_entries: usize,
@@ -311,6 +322,7 @@ impl Session<'_> {
             if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
                 self.heartbeat_broker = api::heartbeat_sender(&context, body.rest());
             }
+            self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
             let api = (context.api_key, context.api_version);
             let is_exempt =
                 self.throttle.measures_time() && pipeline::is_from_node(&self.listener, admission, &context);
@@ -366,7 +378,7 @@ impl Session<'_> {
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
         let Self { connection, unsent, listener, more_received, .. } = self;
-        let mut reads_ahead = context.api_key == ApiKey::Fetch;
+        let mut reads_ahead = matches!(context.api_key, ApiKey::Fetch | ApiKey::ShareFetch);
         if reads_ahead {
             context.more_received = Some(Arc::clone(more_received));
         }
@@ -406,6 +418,7 @@ impl Session<'_> {
             correlation_id: header.correlation_id,
             client_id: self.client_id.clone(),
             peer: self.peer,
+            connection_id: self.id,
             principal: Arc::clone(&self.credentials.principal),
             listener: Arc::clone(&self.listener.name),
             security_protocol: self.listener.security_protocol,

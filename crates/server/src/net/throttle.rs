@@ -105,10 +105,12 @@ impl<'a> Throttle<'a> {
         };
         // The handlers of these APIs apply a quota themselves, possibly on the controller.
         let of_handler = match key {
-            ApiKey::Fetch if !self.quotas.limits(Kind::Fetch) => 0,
-            ApiKey::Fetch | ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
-                response.leading_throttle_time_ms(key, version)
-            }
+            ApiKey::Fetch | ApiKey::ShareFetch if !self.quotas.limits(Kind::Fetch) => 0,
+            ApiKey::Fetch
+            | ApiKey::ShareFetch
+            | ApiKey::CreateTopics
+            | ApiKey::CreatePartitions
+            | ApiKey::DeleteTopics => response.leading_throttle_time_ms(key, version),
             _ => 0,
         };
         if own > of_handler {

@@ -49,6 +49,8 @@ use ottla_protocol::api::offset_delete::OffsetDeleteRequest;
 use ottla_protocol::api::offset_fetch::OffsetFetchRequest;
 use ottla_protocol::api::offset_for_leader_epoch::{OffsetForLeaderEpochRequest, OffsetForLeaderTopic};
 use ottla_protocol::api::produce::ProduceRequest;
+use ottla_protocol::api::share_acknowledge::ShareAcknowledgeRequest;
+use ottla_protocol::api::share_fetch::ShareFetchRequest;
 use ottla_protocol::api::share_group_describe::ShareGroupDescribeRequest;
 use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::api::streams_group_describe::StreamsGroupDescribeRequest;
@@ -208,6 +210,8 @@ fn group_samples() -> Vec<Sample> {
         sample(HeartbeatRequest { group_id: g(), ..Default::default() }, 4, denied),
         sample(LeaveGroupRequest { group_id: g(), ..Default::default() }, 5, denied),
         sample(SyncGroupRequest { group_id: g(), ..Default::default() }, 4, denied),
+        sample(ShareFetchRequest { group_id: Some(g()), ..Default::default() }, 2, denied),
+        sample(ShareAcknowledgeRequest { group_id: Some(g()), ..Default::default() }, 2, denied),
         sample(DescribeGroupsRequest { groups: vec![g()], ..Default::default() }, 5, denied),
         sample(ConsumerGroupHeartbeatRequest { group_id: g(), ..Default::default() }, 1, denied),
         sample(ConsumerGroupDescribeRequest { group_ids: vec![g()], ..Default::default() }, 1, denied),

@@ -50,6 +50,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "markers",
             "transactions",
             "verification",
+            "share_leader",
             "reconcile",
             "parts",
             "lifecycle",

@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fetch_reads::{
-    Files, TOPIC_ID_VERSION, denied_to_follower, diverging_epoch, failed, failed_partition, failed_request,
-    response_bytes_max, unknown_partitions_last,
+    Files, TOPIC_ID_VERSION, WAIT_MAX, denied_to_follower, diverging_epoch, failed, failed_partition,
+    failed_request, response_bytes_max, unknown_partitions_last,
 };
 use super::leaders;
 use crate::api::access::Access;
@@ -32,8 +32,6 @@ use ottla_runtime::clock;
 const STORAGE_ERROR_VERSION: i16 = 6;
 /// The first version in which consumers may be redirected to followers.
 const FOLLOWER_FETCH_VERSION: i16 = 11;
-/// The cap on `max_wait_ms`. A peer that vanished without closing its connection is detected only by sending to it.
-const WAIT_MAX: Duration = Duration::from_secs(600);
 /// The only `replica.selector.class` that Apache Kafka ships, in `org.apache.kafka.common.replica`.
 const RACK_SELECTOR: &str = "RackAwareReplicaSelector";
 const READ_UNCOMMITTED: i8 = 0;

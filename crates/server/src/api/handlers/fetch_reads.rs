@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_commit_log::{FileHandle, LogView, ReadPart, ReadPlan};
@@ -18,6 +19,8 @@ use crate::broker::fetch_session::{TopicKey, by_topic, targets_of};
 
 /// The first version that identifies topics by id.
 pub(super) const TOPIC_ID_VERSION: i16 = 13;
+/// The cap on `max_wait_ms`. A peer that vanished without closing its connection is detected only by sending to it.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// Returns the limit on the records in a response: the request's `max_bytes`, capped by `fetch.max.bytes`.
 pub(super) fn response_bytes_max(broker: &Broker, request: &FetchRequest) -> u64 {

@@ -7,6 +7,8 @@ use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::fetch::{self, FetchResponse};
 use ottla_protocol::api::produce::{self, ProduceResponse};
+use ottla_protocol::api::share_acknowledge::{self, ShareAcknowledgeResponse};
+use ottla_protocol::api::share_fetch::{self, ShareFetchResponse};
 
 use crate::api::context::RequestContext;
 
@@ -124,6 +126,54 @@ pub fn add_to_fetch_response(image: &MetadataImage, context: &RequestContext, re
     response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
 }
 
+/// Adds the current leader and its endpoint for each partition whose fetch or acknowledgements failed with
+/// NOT_LEADER_OR_FOLLOWER.
+pub fn add_to_share_fetch_response(
+    image: &MetadataImage,
+    context: &RequestContext,
+    response: &mut ShareFetchResponse,
+) {
+    let mut leaders = Leaders::default();
+    for topic in &mut response.responses {
+        for data in &mut topic.partitions {
+            let errors = [data.error_code, data.acknowledge_error_code];
+            if let Some((leader_id, leader_epoch)) =
+                leaders.if_moved(image, &errors, topic.topic_id, data.partition_index)
+            {
+                data.current_leader = share_fetch::LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    let node =
+        |(id, at, rack)| share_fetch::NodeEndpoint { node_id: id, host: host(at), port: port(at), rack };
+    response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
+}
+
+/// Adds the current leaders like [`add_to_share_fetch_response`].
+pub fn add_to_share_acknowledge_response(
+    image: &MetadataImage,
+    context: &RequestContext,
+    response: &mut ShareAcknowledgeResponse,
+) {
+    let mut leaders = Leaders::default();
+    for topic in &mut response.responses {
+        for data in &mut topic.partitions {
+            if let Some((leader_id, leader_epoch)) =
+                leaders.if_moved(image, &[data.error_code], topic.topic_id, data.partition_index)
+            {
+                data.current_leader = share_acknowledge::LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    let node = |(id, at, rack)| share_acknowledge::NodeEndpoint {
+        node_id: id,
+        host: host(at),
+        port: port(at),
+        rack,
+    };
+    response.node_endpoints = leaders.endpoints(image, context).map(node).collect();
+}
+
 fn host(listener: &Listener) -> Str {
     Str::from(&*listener.host)
 }
@@ -152,6 +202,18 @@ impl Leaders {
         let partition = topic.partitions.get(&partition)?;
         self.named.insert(partition.leader);
         Some((partition.leader, partition.leader_epoch))
+    }
+
+    /// As [`Self::of`], if one of the error codes is NOT_LEADER_OR_FOLLOWER.
+    fn if_moved(
+        &mut self,
+        image: &MetadataImage,
+        errors: &[i16],
+        id: Uuid,
+        partition: i32,
+    ) -> Option<(i32, i32)> {
+        let has_moved = errors.contains(&ErrorCode::NotLeaderOrFollower.code());
+        has_moved.then(|| self.of(image, id, "", partition))?.map(|(leader, epoch)| (leader.0, epoch.0))
     }
 
     fn endpoints<'a>(
@@ -290,6 +352,7 @@ mod tests {
             listener: "EXTERNAL".into(),
             security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
+            connection_id: 0,
             more_received: None,
         };
         let wrong = |index| produce::PartitionProduceResponse { index, error_code: 6, ..Default::default() };

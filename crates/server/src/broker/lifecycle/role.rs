@@ -133,6 +133,7 @@ impl BrokerRole {
     pub async fn leave(&self) {
         // Group members wait for each other in requests that may take minutes.
         self.broker.groups.stop();
+        self.broker.share_leader.stop();
         self.broker.transactions.coordinators.stop();
         self.broker.share_state.coordinators.stop();
         let moved =

@@ -1,0 +1,320 @@
+//! Writes the records that a share group gives up to its dead-letter topic. `docs/formats/dead-letters.md` has the
+//! format.
+//!
+//! A failure that can pass is retried for as long as the share-partition is loaded, so a dead letter may be written
+//! twice but is not lost. If the topic is misconfigured or rejects the records, they are archived without dead letters.
+
+use std::collections::VecDeque;
+use std::iter::Peekable;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_commit_log::{LogView, ReadError};
+use ottla_delivery::{Cause, DeadLetters};
+use ottla_metadata::MetadataImage;
+use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
+use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
+use ottla_protocol::{AnyMessage, Records};
+use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter, validate};
+use ottla_rpc::RpcNetwork;
+use ottla_runtime::{clock, loops};
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::group::Group;
+use crate::broker::context::BrokerContext;
+use crate::broker::coordinator_runtime::InterBrokerClient;
+use crate::broker::partition::{
+    Acks, Completion, PartitionHandle, Partitions, ProduceTicket, StagedAppend, Work,
+};
+use crate::broker::share_state::inter_broker_client;
+
+const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
+/// How long the leader waits for its replicas. It is shorter than the timeout of a request to another broker.
+const WRITE_TIMEOUT_MS: i32 = 20_000;
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The size at which a batch of dead letters is complete, if the topic allows more.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// The largest decompressed batch whose records are copied.
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+/// The most bytes of a record besides its key, value and headers.
+const RECORD_OVERHEAD_BYTES: usize = 32;
+/// The most bytes of a header besides its key and value.
+const HEADER_OVERHEAD_BYTES: usize = 4;
+
+/// The writer for all share-partitions of this broker.
+pub struct DeadLetterWriter {
+    broker: Arc<BrokerContext>,
+    partitions: Arc<Partitions>,
+    client: InterBrokerClient,
+}
+
+/// The offset, the delivery count and the cause of one dead letter.
+type Letter = (Offset, i16, Cause);
+
+/// The partition of the dead-letter topic for one source partition.
+struct Destination {
+    topic_id: Uuid,
+    index: i32,
+    leader: NodeId,
+    /// `max.message.bytes`
+    bytes_max: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("{0}")]
+    Misconfigured(&'static str),
+    #[error("{0}")]
+    Code(ErrorCode),
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(error: ErrorCode) -> Self {
+        Self::Code(error)
+    }
+}
+
+impl DeadLetterWriter {
+    pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, partitions: Arc<Partitions>) -> Self {
+        let client = inter_broker_client(&broker, network, "dead-letters");
+        Self { broker, partitions, client }
+    }
+
+    /// Returns when the dead letters are replicated, or cannot be written at all.
+    pub async fn write(&self, group: &Group, source: &PartitionHandle, letters: &[DeadLetters]) {
+        let mut unwritten = VecDeque::new();
+        for DeadLetters { offsets, delivery_count, cause } in letters {
+            unwritten
+                .extend((offsets.start.0..offsets.end.0).map(|at| (Offset(at), *delivery_count, *cause)));
+        }
+        let mut backoff = BACKOFF_MIN;
+        // The configs are read for each attempt, so an administrator can end the retries by changing them.
+        while let Some(&(offset, ..)) = unwritten.front()
+            && let Some(topic) = &group.config().dead_letter_topic
+        {
+            let (group_id, partition, count) = (&group.id, &source.name, unwritten.len());
+            match self.write_batch(group, topic, source, &unwritten).await {
+                Ok(written) => drop(unwritten.drain(..written)),
+                Err(Failure::Code(error)) if error.is_retriable() => {
+                    if backoff == BACKOFF_MAX {
+                        warn!(group = ?group_id, %partition, ?topic, %error, "cannot write dead letters; retrying");
+                    }
+                    sleep(backoff).await;
+                    backoff = (2 * backoff).min(BACKOFF_MAX);
+                }
+                Err(reason) => {
+                    return warn!(
+                        group = ?group_id, %partition, %offset, count, ?topic, %reason,
+                        "archiving records without dead letters"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Writes the first letters as one batch, and returns their number.
+    async fn write_batch(
+        &self,
+        group: &Group,
+        topic: &str,
+        source: &PartitionHandle,
+        letters: &VecDeque<Letter>,
+    ) -> Result<usize, Failure> {
+        let image = Arc::clone(&self.broker.image());
+        let Some(destination) = self.destination(&image, topic, source.name.partition)? else {
+            return Err(self.create(topic).await.into());
+        };
+        let originals =
+            group.config().copies_dead_letters.then(|| Originals { view: source.view(), batch: None });
+        let batch = loops::run_long_here(|| {
+            build_batch(&group.id, source, letters, originals, destination.bytes_max)
+        })?;
+        let count = batch.record_count() as usize;
+        let error = match destination.leader == self.broker.node_id {
+            true => self.append(&destination, batch.build()).await?,
+            false => self.produce(topic, &destination, batch.build()).await?,
+        };
+        if error.is_ok() { Ok(count) } else { Err(error.into()) }
+    }
+
+    /// Checks that the group may use `topic`. Returns `None` if the topic must be created.
+    fn destination(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        source: i32,
+    ) -> Result<Option<Destination>, Failure> {
+        let (layers, own) = (self.broker.layers_of(image), image.configs.topic(topic));
+        let prefix = layers.broker("errors.deadletterqueue.topic.name.prefix");
+        if topic.starts_with("__")
+            || !topic.starts_with(prefix.as_ref().and_then(|it| it.as_str()).unwrap_or(""))
+        {
+            return Err(Failure::Misconfigured("the name lacks errors.deadletterqueue.topic.name.prefix"));
+        }
+        let Some(known) = image.topics.by_name(topic) else {
+            let creates = layers.broker("errors.deadletterqueue.auto.create.topics.enable");
+            let missing =
+                "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false";
+            let is_created = creates.and_then(|it| it.as_bool()) == Some(true);
+            return is_created.then_some(None).ok_or(Failure::Misconfigured(missing));
+        };
+        if layers.topic(&own, TOPIC_ENABLE).and_then(|it| it.as_bool()) != Some(true) {
+            return Err(Failure::Misconfigured("the topic's errors.deadletterqueue.group.enable is false"));
+        }
+        let index = source % (known.partitions.len() as i32).max(1);
+        let leader = known.partitions.get(&index).map(|it| it.leader).filter(|leader| leader.is_some());
+        let bytes_max =
+            layers.topic(&own, "max.message.bytes").and_then(|it| it.as_i64()).unwrap_or(0) as usize;
+        Ok(Some(Destination {
+            topic_id: known.id,
+            index,
+            leader: leader.ok_or(ErrorCode::LeaderNotAvailable)?,
+            bytes_max,
+        }))
+    }
+
+    /// Requests the topic from the controller. Returns a retriable error unless the controller has rejected it.
+    async fn create(&self, topic: &str) -> ErrorCode {
+        let configs = [(TOPIC_ENABLE, "true"), ("message.timestamp.type", "CreateTime")]
+            .map(|(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+        let topics = vec![CreatableTopic {
+            name: topic.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: Vec::new(),
+            configs: configs.into(),
+        }];
+        let response =
+            self.broker.controller.create_topics(CreateTopicsRequest { topics, ..Default::default() }).await;
+        match response.ok().and_then(|response| ErrorCode::from_code(response.topics.first()?.error_code)) {
+            // The replication factor is invalid while too few brokers are running.
+            None
+            | Some(ErrorCode::None | ErrorCode::TopicAlreadyExists | ErrorCode::InvalidReplicationFactor) => {
+                ErrorCode::UnknownTopicOrPartition
+            }
+            Some(error) => error,
+        }
+    }
+
+    /// Appends to a partition that this broker leads, as a producer with `acks=all` would.
+    async fn append(&self, destination: &Destination, batch: Bytes) -> Result<ErrorCode, ErrorCode> {
+        let handle = self.partitions.by_id(destination.topic_id, destination.index)?;
+        let batch = Batch::parse(&batch).expect("invariant: a newly built batch is valid");
+        let validate = || validate::produce_batch(batch, &handle.rules.load(), &handle.name, clock::now());
+        let batch = loops::run_long_here(validate).map_err(|invalid| invalid.error)?;
+        let completed = Arc::new(Notify::new());
+        let ticket = ProduceTicket::new(1, None, completed.clone());
+        ticket.seal();
+        let completion = Completion::Produce { ticket: ticket.clone(), index: 0 };
+        let deadline = clock::steady() + i64::from(WRITE_TIMEOUT_MS);
+        let append = StagedAppend { batch, acks: Acks::All, deadline, completion };
+        handle.shard.push(Work::Append { slot: handle.slot, append });
+        handle.shard.enter();
+        completed.notified().await;
+        ticket.take_outcomes().next().map(|outcome| outcome.error).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    async fn produce(
+        &self,
+        topic: &str,
+        destination: &Destination,
+        batch: Bytes,
+    ) -> Result<ErrorCode, ErrorCode> {
+        let partition_data =
+            vec![PartitionProduceData { index: destination.index, records: Some(Records::Bytes(batch)) }];
+        let topic_data =
+            vec![TopicProduceData { name: topic.into(), topic_id: destination.topic_id, partition_data }];
+        let request =
+            ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WRITE_TIMEOUT_MS, topic_data };
+        let response = self.client.call(destination.leader, &AnyMessage::new(request)).await;
+        let response = response.map_err(|_| ErrorCode::NetworkException)?;
+        let topic =
+            response.downcast_ref::<ProduceResponse>().and_then(|response| response.responses.first());
+        let error =
+            topic.and_then(|topic| ErrorCode::from_code(topic.partition_responses.first()?.error_code));
+        error.ok_or(ErrorCode::UnknownServerError)
+    }
+}
+
+/// Builds a batch of the first letters, at least one. A letter that would exceed `bytes_max` with the original key and
+/// value has only its headers.
+fn build_batch(
+    group_id: &str,
+    source: &PartitionHandle,
+    letters: &VecDeque<Letter>,
+    mut originals: Option<Originals<'_>>,
+    bytes_max: usize,
+) -> Result<BatchBuilder, ErrorCode> {
+    let (mut batch, now, partition) =
+        (BatchBuilder::default(), clock::now(), source.name.partition.to_string());
+    for &(offset, delivery_count, cause) in letters {
+        let message = match cause {
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+        };
+        let (offset_text, count_text) = (offset.0.to_string(), delivery_count.to_string());
+        let fields: [(&str, &str); 6] = [
+            ("__dlq.errors.topic", &source.name.topic),
+            ("__dlq.errors.partition", &partition),
+            ("__dlq.errors.offset", &offset_text),
+            ("__dlq.errors.group", group_id),
+            ("__dlq.errors.delivery.count", &count_text),
+            ("__dlq.errors.message", message),
+        ];
+        let header_bytes: usize =
+            fields.iter().map(|(key, value)| key.len() + value.len() + HEADER_OVERHEAD_BYTES).sum();
+        let size_with = |original: Option<&Record>| {
+            let copied = original.into_iter().flat_map(|it| [&it.key, &it.value]).flatten().map(Bytes::len);
+            RECORD_OVERHEAD_BYTES + header_bytes + copied.sum::<usize>()
+        };
+        let original = originals.as_mut().map(|it| it.record_at(offset)).transpose()?.flatten();
+        let original = original.filter(|it| HEADER_BYTES + size_with(Some(it)) <= bytes_max);
+        if !batch.is_empty()
+            && batch.size_bytes() + size_with(original.as_ref()) > bytes_max.min(BATCH_BYTES_MAX)
+        {
+            break;
+        }
+        let headers: Headers =
+            fields.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
+        let (key, value) = original.map_or((None, None), |it| (it.key, it.value));
+        batch.append_with_headers(now, key.as_deref(), value.as_deref(), headers.view());
+    }
+    Ok(batch)
+}
+
+/// Reads the original records at ascending offsets.
+struct Originals<'a> {
+    view: &'a LogView,
+    /// The offset after the current batch, and its remaining records if they can be decoded.
+    batch: Option<(Offset, Option<Peekable<RecordIter>>)>,
+}
+
+impl Originals<'_> {
+    /// Returns the record at `offset`, unless it has been deleted or cannot be decoded.
+    ///
+    /// Errors: KAFKA_STORAGE_ERROR.
+    fn record_at(&mut self, offset: Offset) -> Result<Option<Record>, ErrorCode> {
+        if self.batch.as_ref().is_none_or(|(end, _)| offset >= *end) {
+            let bytes = match self.view.read_bytes(offset, self.view.log_end_offset(), 1) {
+                Err(ReadError::Storage(error)) if error.error_code() == ErrorCode::KafkaStorageError => {
+                    return Err(ErrorCode::KafkaStorageError);
+                }
+                read => read.unwrap_or_default(),
+            };
+            self.batch = Batch::parse(&bytes).ok().map(|batch| {
+                let is_readable = !batch.header.is_control() && batch.verify_crc().is_ok();
+                let records =
+                    is_readable.then(|| batch.records_within(DECOMPRESSED_BYTES_MAX).ok()).flatten();
+                (batch.header.next_offset(), records.map(Iterator::peekable))
+            });
+        }
+        let Some((_, Some(records))) = &mut self.batch else { return Ok(None) };
+        while records.next_if(|record| record.as_ref().is_ok_and(|it| it.offset < offset)).is_some() {}
+        Ok(records.next_if(|record| record.as_ref().is_ok_and(|it| it.offset == offset)).and_then(Result::ok))
+    }
+}

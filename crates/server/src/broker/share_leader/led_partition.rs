@@ -1,0 +1,335 @@
+//! A share-partition that this broker leads: its state machine behind a lock, the fetches that wait for its records,
+//! and the task that performs its writes and expires its locks.
+//!
+//! Requests change the state directly. They wake the task only for a write, so a fetch alone involves no other task.
+//! The lock is never held during I/O.
+
+use std::collections::VecDeque;
+use std::future::pending;
+use std::mem;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_delivery::{AcknowledgeError, Acknowledgements, DeadLetters, SharePartition, StateWrite};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis};
+use ottla_runtime::clock;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep};
+use tracing::debug;
+
+use super::dead_letters::DeadLetterWriter;
+use super::group::{Group, GroupConfig, PartitionKey};
+use super::load;
+use super::persister::Persister;
+use crate::broker::partition::{PartitionHandle, Partitions};
+
+/// The longest sleep of the task. It bounds how long the state of a partition that has moved away stays in memory.
+const CHECK_INTERVAL_MS: i64 = 10_000;
+/// The time between attempts to load the state.
+const LOAD_BACKOFF: Duration = Duration::from_millis(100);
+
+/// What all share-partitions use.
+pub struct Services {
+    pub partitions: Arc<Partitions>,
+    pub persister: Persister,
+    pub dead_letters: DeadLetterWriter,
+}
+
+/// One share-partition on its leader.
+pub struct LedPartition {
+    pub(super) group: Arc<Group>,
+    pub(super) key: PartitionKey,
+    services: Arc<Services>,
+    inner: Mutex<Inner>,
+    /// Wakes the task.
+    changed: Notify,
+}
+
+pub(super) struct Inner {
+    phase: Phase,
+    /// The waiting fetches in arrival order, which is the order in which they get records.
+    pub fetches: VecDeque<Arc<WaitingFetch>>,
+    /// The requests whose acknowledgements are in the next write.
+    acknowledgers: Vec<oneshot::Sender<ErrorCode>>,
+    /// Whether a call to the share coordinator is in flight.
+    is_calling: bool,
+    /// When the task runs next without being woken.
+    wakes_at: Millis,
+}
+
+enum Phase {
+    Loading,
+    Active(SharePartition),
+    /// The state is gone, and requests fail with this error.
+    Closed(ErrorCode),
+}
+
+/// What one change of the state is based on.
+pub(super) struct Moment {
+    pub now: Millis,
+    pub config: Arc<GroupConfig>,
+    pub handle: Arc<PartitionHandle>,
+}
+
+/// A ShareFetch in the queues of its partitions.
+pub struct WaitingFetch {
+    pub wake: Arc<Notify>,
+    /// Whether it waits for more than one byte. It may then leave records where they are, and later fetches pass it.
+    pub has_min_bytes: bool,
+}
+
+/// Acknowledgements that have been accepted, and may wait for their write.
+pub struct PendingAcknowledgement(Option<oneshot::Receiver<ErrorCode>>);
+
+type Job<'a, T> = Option<Pin<Box<dyn Future<Output = T> + Send + 'a>>>;
+type Written = (Result<(), ErrorCode>, Vec<oneshot::Sender<ErrorCode>>);
+
+impl PendingAcknowledgement {
+    /// Waits until the share coordinator has replicated the acknowledgements.
+    ///
+    /// Errors: NOT_LEADER_OR_FOLLOWER, and those of [`Persister::write`].
+    pub async fn stored(self) -> Result<(), AcknowledgeError> {
+        let Some(written) = self.0 else { return Ok(()) };
+        match written.await.unwrap_or(ErrorCode::NotLeaderOrFollower) {
+            ErrorCode::None => Ok(()),
+            error => Err(error.into()),
+        }
+    }
+}
+
+impl Inner {
+    pub fn state(&mut self) -> Option<&mut SharePartition> {
+        match &mut self.phase {
+            Phase::Active(state) => Some(state),
+            Phase::Loading | Phase::Closed(_) => None,
+        }
+    }
+
+    /// Returns the fetches that may acquire records now: those up to the first that takes any record.
+    pub fn next_fetches(&self) -> impl Iterator<Item = &Arc<WaitingFetch>> {
+        let first_taker = self.fetches.iter().position(|fetch| !fetch.has_min_bytes);
+        self.fetches.iter().take(first_taker.map_or(usize::MAX, |at| at + 1))
+    }
+
+    /// Wakes the next fetches if there are records for them, and otherwise when the log grows.
+    pub fn wake_fetches(&self, Moment { config, handle, .. }: &Moment) {
+        let Phase::Active(state) = &self.phase else { return };
+        for fetch in self.next_fetches() {
+            handle.waiters.register(&fetch.wake);
+            let wanted = state.next_fetch(1, &config.delivery);
+            if wanted.is_some_and(|wanted| wanted.start < handle.view().limit(config.isolation)) {
+                fetch.wake.notify_one();
+            }
+        }
+    }
+}
+
+impl LedPartition {
+    /// Returns a share-partition that is loading. The caller must spawn [`Self::run`].
+    pub(super) fn new(group: Arc<Group>, key: PartitionKey, services: Arc<Services>) -> Arc<Self> {
+        let inner = Inner {
+            phase: Phase::Loading,
+            fetches: VecDeque::new(),
+            acknowledgers: Vec::new(),
+            is_calling: true,
+            wakes_at: Millis::NONE,
+        };
+        Arc::new(Self { group, key, services, inner: Mutex::new(inner), changed: Notify::new() })
+    }
+
+    /// Applies a member's acknowledgements. They are written even if the result is dropped.
+    ///
+    /// Errors: those of [`SharePartition::acknowledge`], NOT_LEADER_OR_FOLLOWER, and UNKNOWN_TOPIC_OR_PARTITION while
+    /// the state is loading.
+    pub fn acknowledge(
+        &self,
+        member_id: &str,
+        acknowledgements: &Acknowledgements,
+    ) -> Result<PendingAcknowledgement, AcknowledgeError> {
+        self.update(|inner, Moment { now, config, .. }| {
+            let state = inner.state().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            if !state.acknowledge(*now, member_id, acknowledgements, &config.delivery)? {
+                return Ok(PendingAcknowledgement(None));
+            }
+            let (sender, written) = oneshot::channel();
+            inner.acknowledgers.push(sender);
+            Ok(PendingAcknowledgement(Some(written)))
+        })?
+    }
+
+    pub(super) fn release_member(&self, member_id: &str) {
+        // A closed share-partition has no locks.
+        let _ = self.update(|inner, moment| {
+            if let Some(state) = inner.state() {
+                state.release_member(moment.now, member_id, &moment.config.delivery);
+            }
+            inner.wake_fetches(moment);
+        });
+    }
+
+    /// Returns whether the state is gone and no write of it can follow, so that it may be loaded again.
+    pub(super) fn is_finished(&self) -> bool {
+        self.update(|_, _| ()).is_err() && !self.inner.lock().is_calling
+    }
+
+    pub(super) fn stop(&self) {
+        self.close(&mut self.inner.lock(), ErrorCode::NotLeaderOrFollower);
+    }
+
+    /// Calls `change` under the lock, if this broker is still the leader for which the state was loaded.
+    ///
+    /// Errors: the cause for which the share-partition is closed.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Inner, &Moment) -> T) -> Result<T, ErrorCode> {
+        let mut inner = self.inner.lock();
+        let moment = self.refresh(&mut inner).inspect_err(|error| self.close(&mut inner, *error))?;
+        let result = change(&mut inner, &moment);
+        let Phase::Active(state) = &inner.phase else { return Ok(result) };
+        if !self.group.has_sessions() && state.is_idle() {
+            self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
+        } else if let Some(deadline) = state.next_deadline().filter(|deadline| *deadline < inner.wakes_at) {
+            inner.wakes_at = deadline;
+            self.changed.notify_one();
+        }
+        Ok(result)
+    }
+
+    fn refresh(&self, inner: &mut Inner) -> Result<Moment, ErrorCode> {
+        if let Phase::Closed(error) = inner.phase {
+            return Err(error);
+        }
+        let handle = self.services.partitions.by_id(self.key.topic_id, self.key.index)?;
+        let epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
+        let (now, config) = (clock::steady(), self.group.config());
+        if let Some(state) = inner.state() {
+            state.continues_in(epoch).then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)?;
+            state.expire_locks(now, &config.delivery);
+        }
+        Ok(Moment { now, config, handle })
+    }
+
+    fn close(&self, inner: &mut Inner, error: ErrorCode) {
+        if !matches!(inner.phase, Phase::Closed(_)) {
+            inner.phase = Phase::Closed(error);
+            inner.acknowledgers.clear();
+            inner.fetches.drain(..).for_each(|fetch| fetch.wake.notify_one());
+            self.changed.notify_one();
+        }
+    }
+}
+
+/// The task.
+impl LedPartition {
+    /// Loads the state and then serves it, until it is closed and its last write is complete.
+    pub(super) async fn run(&self) {
+        let loaded = self.load().await;
+        {
+            let mut inner = self.inner.lock();
+            inner.is_calling = false;
+            match loaded {
+                Ok(state) if matches!(inner.phase, Phase::Loading) => inner.phase = Phase::Active(state),
+                Ok(_) => {}
+                Err(error) => self.close(&mut inner, error),
+            }
+        }
+        let (mut writing, mut dead_lettering): (Job<'_, Written>, Job<'_, Vec<DeadLetters>>) = (None, None);
+        let (mut timer, mut timer_at) = (pin!(sleep(Duration::ZERO)), Millis::MAX);
+        loop {
+            let stepped = self.update(|inner, moment| {
+                inner.wake_fetches(moment);
+                let state = inner.state().expect("invariant: a share-partition that has loaded is active");
+                let (write, letters) = (state.take_write(moment.now), state.take_dead_letters());
+                let deadline =
+                    state.next_deadline().unwrap_or(Millis::MAX).min(moment.now + CHECK_INTERVAL_MS);
+                if deadline < timer_at {
+                    let delay = Duration::from_millis((deadline - moment.now).max(0) as u64);
+                    timer.as_mut().reset(Instant::now() + delay);
+                    timer_at = deadline;
+                }
+                inner.wakes_at = timer_at;
+                if let Some(write) = write {
+                    inner.is_calling = true;
+                    writing = Some(Box::pin(self.write(write, mem::take(&mut inner.acknowledgers))));
+                }
+                if !letters.is_empty() {
+                    dead_lettering = Some(Box::pin(self.write_dead_letters(moment.handle.clone(), letters)));
+                }
+            });
+            if stepped.is_err() {
+                break;
+            }
+            tokio::select! {
+                biased;
+                written = finish(&mut writing) => self.complete_write(written),
+                letters = finish(&mut dead_lettering) => {
+                    let _ = self.update(|inner, moment| {
+                        inner.state().map(|state| state.dead_letters_written(moment.now, &letters))
+                    });
+                }
+                () = self.changed.notified() => {}
+                () = timer.as_mut() => timer_at = Millis::MAX,
+            }
+        }
+        // The next state of this share-partition must be read after this write, which may also be confirmed then.
+        if let Some(writing) = writing {
+            self.complete_write(writing.await);
+        }
+    }
+
+    /// Retries while the share coordinator is unavailable. Fetches return no records meanwhile, and no error, which
+    /// clients would pass to the application.
+    async fn load(&self) -> Result<SharePartition, ErrorCode> {
+        while self.group.has_sessions() {
+            let handle = self.update(|_, moment| moment.handle.clone())?;
+            match load::load(&self.services.persister, &self.group, self.key, handle).await {
+                Err(ErrorCode::CoordinatorNotAvailable | ErrorCode::OffsetNotAvailable) => {
+                    sleep(LOAD_BACKOFF).await
+                }
+                loaded => return loaded,
+            }
+        }
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+
+    async fn write(&self, write: StateWrite, acknowledgers: Vec<oneshot::Sender<ErrorCode>>) -> Written {
+        (self.services.persister.write(&self.group.id, self.key, write).await, acknowledgers)
+    }
+
+    fn complete_write(&self, (result, acknowledgers): Written) {
+        let now = clock::steady();
+        let mut inner = self.inner.lock();
+        inner.is_calling = false;
+        match (inner.state(), result) {
+            (None, _) => {}
+            (Some(state), Ok(())) => state.write_succeeded(),
+            (Some(state), Err(ErrorCode::CoordinatorNotAvailable)) => {
+                state.write_failed(now, &self.group.config().delivery);
+            }
+            (Some(_), Err(error)) => {
+                let (group, key) = (&self.group.id, self.key);
+                debug!(?group, ?key, %error, "dropping a share-partition after a failed write");
+                self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
+            }
+        }
+        // A send fails if the member has disconnected.
+        acknowledgers.into_iter().for_each(|sender| _ = sender.send(result.err().unwrap_or_default()));
+    }
+
+    async fn write_dead_letters(
+        &self,
+        source: Arc<PartitionHandle>,
+        letters: Vec<DeadLetters>,
+    ) -> Vec<DeadLetters> {
+        self.services.dead_letters.write(&self.group, &source, &letters).await;
+        letters
+    }
+}
+
+/// Waits for the job, if there is one, and removes it when it is complete.
+async fn finish<T>(job: &mut Job<'_, T>) -> T {
+    let Some(running) = job else { return pending().await };
+    let result = running.await;
+    *job = None;
+    result
+}

@@ -1,0 +1,56 @@
+//! Loads a share-partition from its share coordinator, and chooses the start offset of a new one.
+
+use std::sync::Arc;
+
+use ottla_delivery::{SharePartition, StateWrite};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_runtime::{clock, loops};
+
+use super::group::{Group, OffsetReset, PartitionKey};
+use super::persister::Persister;
+use crate::broker::partition::PartitionHandle;
+
+/// Reads the stored state, which fences earlier leaders.
+///
+/// A start offset that `share.auto.offset.reset` chooses is stored at once. Otherwise the next leader would choose
+/// again, and `latest` would skip the records in between.
+///
+/// Errors: those of the [`Persister`], NOT_LEADER_OR_FOLLOWER, OFFSET_NOT_AVAILABLE, KAFKA_STORAGE_ERROR.
+pub async fn load(
+    persister: &Persister,
+    group: &Group,
+    key: PartitionKey,
+    handle: Arc<PartitionHandle>,
+) -> Result<SharePartition, ErrorCode> {
+    let leader_epoch = handle.check_leader_epoch(LeaderEpoch::NONE)?;
+    let mut stored = persister.read(&group.id, key, leader_epoch).await?;
+    if stored.start_offset < Offset::ZERO {
+        stored.start_offset = reset_offset(handle, group.config().offset_reset).await?;
+        let write = StateWrite {
+            state_epoch: stored.state_epoch,
+            leader_epoch,
+            start_offset: stored.start_offset,
+            delivery_complete_count: 0,
+            batches: Vec::new(),
+        };
+        persister.write(&group.id, key, write).await?;
+    }
+    Ok(SharePartition::load(stored, leader_epoch, &group.config().delivery))
+}
+
+async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Result<Offset, ErrorCode> {
+    let (view, latest) = (handle.view().clone(), handle.view().high_watermark());
+    match reset {
+        OffsetReset::Earliest => Ok(view.log_start_offset()),
+        // A newly elected leader does not yet know how far the previous leader had committed.
+        _ if latest < handle.epoch_start() => Err(ErrorCode::OffsetNotAvailable),
+        OffsetReset::Latest => Ok(latest),
+        OffsetReset::ByDuration { ms } => {
+            let timestamp = Millis(clock::now().0.saturating_sub(ms).max(0));
+            let found = loops::run_long(move || view.offset_for_timestamp(timestamp)).await;
+            let found =
+                found.map_err(|_| ErrorCode::NotLeaderOrFollower)?.map_err(|error| error.error_code())?;
+            Ok(found.map_or(latest, |(_, offset)| offset.min(latest)))
+        }
+    }
+}

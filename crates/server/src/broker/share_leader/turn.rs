@@ -1,0 +1,121 @@
+//! A fetch's place in the queue of a share-partition, and the acquisition of records when it is the fetch's turn.
+//!
+//! Fetches get records in arrival order, so a fast member cannot starve the others, and new records wake one fetch
+//! instead of all. A fetch that leaves the queue wakes the next one.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ottla_commit_log::{FirstBatch, ReadError, ReadLimit, ReadPlan};
+use ottla_delivery::{Acquired, Acquisition, Read};
+use ottla_model::{ErrorCode, Offset};
+
+use super::led_partition::{LedPartition, WaitingFetch};
+use crate::broker::partition::PartitionHandle;
+
+/// How often one acquisition reads again after finding only aborted records, before it lets other tasks run.
+const READS_MAX: usize = 16;
+
+/// One fetch's access to one share-partition. It joins the queue on first use, and leaves it when dropped.
+pub struct Turn {
+    partition: Arc<LedPartition>,
+    fetch: Arc<WaitingFetch>,
+    is_queued: bool,
+}
+
+/// Acquired records, and the batches that hold them.
+pub struct Delivery {
+    pub plan: ReadPlan,
+    pub acquired: Vec<Acquired>,
+}
+
+/// The next read of a fetch.
+struct Wanted {
+    handle: Arc<PartitionHandle>,
+    offsets: Range<Offset>,
+    isolation: ReadLimit,
+}
+
+impl Turn {
+    pub fn new(partition: Arc<LedPartition>, fetch: Arc<WaitingFetch>) -> Self {
+        Self { partition, fetch, is_queued: false }
+    }
+
+    /// Returns the size of the batches from the next available record on, up to `enough`. It may read from the disk.
+    ///
+    /// Errors: those of [`Self::acquire`].
+    pub fn available_bytes(&mut self, enough: usize) -> Result<usize, ErrorCode> {
+        let Some(Wanted { handle, offsets, isolation }) = self.wanted(1)? else { return Ok(0) };
+        let (view, bound) = (handle.view(), handle.view().limit(isolation));
+        if view.has_segment_between(offsets.start, bound) {
+            return Ok(enough);
+        }
+        match view.read(offsets.start, bound, enough, FirstBatch::Whole) {
+            Ok(plan) => Ok(plan.found_bytes),
+            Err(ReadError::OffsetOutOfRange { .. }) => Ok(0),
+            Err(error) => Err(error.error_code()),
+        }
+    }
+
+    /// Acquires records in batches of at most `max_bytes`. Without a result, the fetch is woken when it should try
+    /// again. It may read from the disk.
+    ///
+    /// Errors: the cause for which the share-partition is closed, KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
+    pub fn acquire(
+        &mut self,
+        request: &Acquisition,
+        max_bytes: usize,
+        first_batch: FirstBatch,
+    ) -> Result<Option<Delivery>, ErrorCode> {
+        for _ in 0..READS_MAX {
+            let Some(Wanted { handle, offsets, isolation }) = self.wanted(request.records_max)? else {
+                return Ok(None);
+            };
+            let from = offsets.start;
+            let run = match handle.view().read_run(offsets, isolation, max_bytes) {
+                Ok(Some(run)) if run.plan.size_bytes <= max_bytes || first_batch == FirstBatch::Whole => run,
+                Ok(_) => return Ok(None),
+                // The log start offset has just moved.
+                Err(ReadError::OffsetOutOfRange { .. }) => continue,
+                Err(error) => return Err(error.error_code()),
+            };
+            let read = Read { from, batches: run.offsets, aborted: run.aborted };
+            let acquired = self.partition.update(|inner, moment| {
+                inner.state().map(|state| state.acquire(moment.now, request, &read, &moment.config.delivery))
+            })?;
+            if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
+                return Ok(Some(Delivery { plan: run.plan, acquired }));
+            }
+        }
+        self.fetch.wake.notify_one();
+        Ok(None)
+    }
+
+    /// Returns the offsets to read, if the state is loaded, it is this fetch's turn, and the window allows it.
+    fn wanted(&mut self, records_max: i64) -> Result<Option<Wanted>, ErrorCode> {
+        self.partition.update(|inner, moment| {
+            if !std::mem::replace(&mut self.is_queued, true) {
+                inner.fetches.push_back(self.fetch.clone());
+            }
+            inner.next_fetches().find(|next| Arc::ptr_eq(next, &self.fetch))?;
+            // Register before reading, so that an append in between is not missed.
+            moment.handle.waiters.register(&self.fetch.wake);
+            let (state, log_start) = (inner.state()?, moment.handle.log_start_offset());
+            state.skip_deleted(moment.now, log_start);
+            let offsets = state.next_fetch(records_max, &moment.config.delivery)?;
+            Some(Wanted { handle: moment.handle.clone(), offsets, isolation: moment.config.isolation })
+        })
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if self.is_queued {
+            // A closed share-partition has no queue.
+            let _ = self.partition.update(|inner, moment| {
+                inner.fetches.retain(|fetch| !Arc::ptr_eq(fetch, &self.fetch));
+                inner.wake_fetches(moment);
+            });
+        }
+    }
+}
