@@ -32,6 +32,7 @@ mod replication;
 mod request_limits;
 mod rpc;
 mod security;
+mod share_fetch;
 mod share_groups;
 mod storage;
 mod streams_groups;

@@ -20,10 +20,10 @@ use tokio::time::Instant;
 use crate::node::{Client, TestNode, frame_of};
 
 /// Two samples of an hour, so that a quota of 1 allows 3,600 at once, and the test's own duration hardly matters.
-const LONG_WINDOW: &str = "quota.window.num=2\nquota.window.size.seconds=3600\n";
+pub const LONG_WINDOW: &str = "quota.window.num=2\nquota.window.size.seconds=3600\n";
 
 /// Sets a quota, or removes it if `value` is `None`.
-async fn set_quota(client: &mut Client, entity: (&str, Option<&str>), key: &str, value: Option<f64>) {
+pub async fn set_quota(client: &mut Client, entity: (&str, Option<&str>), key: &str, value: Option<f64>) {
     let entry = AlterClientQuotasRequestEntryData {
         entity: vec![AlterClientQuotasRequestEntityData {
             entity_type: entity.0.into(),

@@ -1,0 +1,136 @@
+//! Dead-letter topics on one node.
+
+use ottla_model::{ErrorCode, Millis};
+use ottla_protocol::api::create_topics::{CreatableTopicConfig, CreateTopicsRequest};
+use ottla_record::Record;
+
+use super::{ACCEPT, CONFIGS, REJECT, RELEASE, Topic, records_of};
+use crate::cluster::within;
+use crate::node::{Client, TestNode};
+use crate::quorum::create;
+use crate::transaction_requests::{FETCH_BY_NAME, fetch_committed};
+
+pub const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
+pub const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+const COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "true");
+
+pub fn create_with(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreateTopicsRequest {
+    let config =
+        |&(name, value): &(&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
+    let mut request = create(name, partitions);
+    request.topics[0].configs = configs.iter().map(config).collect();
+    request
+}
+
+/// Waits until a partition has `count` records, and returns them.
+pub async fn read(client: &mut Client, topic: &str, partition: i32, count: usize) -> Vec<Record> {
+    let mut records = Vec::new();
+    within(async {
+        loop {
+            let mut request =
+                fetch_committed(partition, records.len() as i64, if count > 0 { 60_000 } else { 0 });
+            request.topics[0].topic = topic.into();
+            let response = client.send(&request, FETCH_BY_NAME).await;
+            records.extend(response.responses[0].partitions[0].records.iter().flat_map(records_of));
+            if records.len() >= count {
+                return;
+            }
+        }
+    })
+    .await;
+    records
+}
+
+/// Formats the key, the length of the value, and the headers without their common prefix.
+pub fn describe(record: &Record) -> String {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    let header = |(key, value): (&[u8], Option<&[u8]>)| {
+        format!("{}={}", text(key).strip_prefix("__dlq.errors.").unwrap(), text(value.unwrap()))
+    };
+    let headers: Vec<_> = record.headers.iter().map(header).collect();
+    format!(
+        "{:?} {:?} {}",
+        record.key.as_deref().map(text),
+        record.value.as_ref().map(|it| it.len()),
+        headers.join(" ")
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_and_undeliverable_records_are_copied_with_kafkas_headers() {
+    let (node, mut topic) = Topic::start(4, "").await;
+    topic.client.send(&create_with("dlq.a", 2, &[ENABLE]), 7).await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY, ("share.delivery.count.limit", "2")]).await;
+    topic.produce_to(3, 10..14, 5, Millis(1)).await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    assert_eq!(
+        member.will_acknowledge(3, (0, 3), &[ACCEPT, REJECT, RELEASE, ACCEPT]).fetch().await,
+        [(2, 2, 2)]
+    );
+    member.will_acknowledge(3, (2, 2), &[RELEASE]).poll().await;
+    let letters = read(&mut topic.client, "dlq.a", 1, 2).await;
+    let expected = [
+        "Some(\"11\") Some(5) topic=t partition=3 offset=1 group=g delivery.count=1 message=Offset rejected by client.",
+        "Some(\"12\") Some(5) topic=t partition=3 offset=2 group=g delivery.count=2 \
+         message=Offset delivery count exceeded the threshold.",
+    ];
+    assert_eq!(letters.iter().map(describe).collect::<Vec<_>>(), expected);
+    assert!(letters[0].timestamp > Millis(1));
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_topic_is_created_and_letters_have_only_headers_by_default() {
+    let (node, mut topic) = Topic::start(1, "errors.deadletterqueue.auto.create.topics.enable=true\n").await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.new")]).await;
+    topic.produce(0..1_500).await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    assert_eq!(member.acknowledge((0, 1_499), &[REJECT]).await, ErrorCode::None);
+    topic.await_complete(1_500).await;
+    let letters = read(&mut topic.client, "dlq.new", 0, 1_500).await;
+    assert_eq!(letters.len(), 1_500);
+    assert!(describe(&letters[1_499]).starts_with("None None topic=t partition=0 offset=1499 "));
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_respect_the_size_limit_of_their_topic() {
+    let (node, mut topic) = Topic::start(1, "").await;
+    topic.client.send(&create_with("dlq.a", 1, &[ENABLE, ("max.message.bytes", "1000")]), 7).await;
+    topic.configure_group(&[(TOPIC_NAME, "dlq.a"), COPY]).await;
+    for (offset, bytes) in (0..).zip([600, 600, 2_000, 600]) {
+        topic.produce_to(0, offset..offset + 1, bytes, Millis(1)).await;
+    }
+    let mut member = topic.member(&node.running, "a").await;
+    member.fetch().await;
+    member.acknowledge((0, 3), &[REJECT]).await;
+    let letters = read(&mut topic.client, "dlq.a", 0, 4).await;
+    let lengths: Vec<_> = letters.iter().map(|it| it.value.as_ref().map(|value| value.len())).collect();
+    assert_eq!(lengths, [Some(600), Some(600), None, Some(600)]);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_archived_without_letters_if_the_topic_is_not_meant_for_them() {
+    for (release, names) in [("4.4", &["dlq.disabled", "unprefixed", "dlq.missing"][..]), ("4.3", &["dlq.a"])]
+    {
+        let node = TestNode::of_release(release, CONFIGS).await;
+        let mut topic = Topic::create(&node.running, 1).await;
+        topic.initialize(1, 0).await;
+        for (name, configs) in [("dlq.disabled", &[][..]), ("unprefixed", &[ENABLE]), ("dlq.a", &[ENABLE])] {
+            assert_eq!(topic.client.send(&create_with(name, 1, configs), 7).await.topics[0].error_code, 0);
+        }
+        let mut member = topic.member(&node.running, "a").await;
+        for (offset, name) in (0..).zip(names) {
+            topic.configure_group(&[(TOPIC_NAME, name)]).await;
+            topic.produce(offset..offset + 1).await;
+            member.fetch().await;
+            member.acknowledge((offset, offset), &[REJECT]).await;
+            topic.await_complete(offset + 1).await;
+            assert_eq!(read(&mut topic.client, name, 0, 0).await, [], "{name}");
+        }
+        node.running.stop().await;
+    }
+}
