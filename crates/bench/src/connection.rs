@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use ottla_model::Uuid;
+use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -16,6 +16,11 @@ use ottla_protocol::{Request, Segment, decode_response, encode_request};
 
 pub const PRODUCE_VERSION: i16 = 13;
 pub const FETCH_VERSION: i16 = 17;
+
+/// How long a request with a retriable error is repeated.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause before a retry, which the Java producer also makes after CONCURRENT_TRANSACTIONS.
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A topic by what requests need of it.
 #[derive(Clone, Debug)]
@@ -70,6 +75,21 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
             ..FetchTopic::default()
         }],
         ..FetchRequest::default()
+    }
+}
+
+/// Repeats a request while its error code is retriable.
+pub fn retry<T>(api: &str, mut attempt: impl FnMut() -> Result<(i16, T)>) -> Result<T> {
+    let begun = Instant::now();
+    loop {
+        let (code, response) = attempt()?;
+        if code == 0 {
+            return Ok(response);
+        }
+        let is_retriable = ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
+        ensure!(is_retriable && begun.elapsed() < RETRY_TIMEOUT, "{api}: error {code}");
+        // tidy: thread::sleep, because a broker sends no notification when a retry will succeed.
+        std::thread::sleep(RETRY_BACKOFF);
     }
 }
 

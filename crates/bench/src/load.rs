@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsFd;
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -73,6 +74,11 @@ pub fn run_over<S: Socket>(
         answered += thread.join().ok().context("a load thread panicked")??;
     }
     Ok((answered, begun.elapsed()))
+}
+
+/// Waits for a load thread, and returns its result.
+pub fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
+    thread.join().ok().context("a load thread panicked")?
 }
 
 fn play(script: &Script, mut stream: impl Socket) -> Result<usize> {

@@ -7,7 +7,7 @@ mod consumer;
 mod producer;
 
 use std::path::Path;
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -19,6 +19,7 @@ use crate::Options;
 use crate::cells::{delete, least, settle};
 use crate::connection::Topic;
 use crate::latency::Percentiles;
+use crate::load::joined;
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
 use crate::subject::{Implementation, Subject};
@@ -150,8 +151,4 @@ fn bulk(subject: &mut Subject, run: usize, options: &Options) -> Result<Run> {
 
 fn create_topic(subject: &mut Subject, name: &str) -> Result<Topic> {
     subject.connect()?.create_topic(name, 1, &[("file.delete.delay.ms", "1000")])
-}
-
-fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
-    thread.join().ok().context("a load thread panicked")?
 }

@@ -2,11 +2,11 @@
 
 use std::io::IoSlice;
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use ottla_model::{ErrorCode, ProducerEpoch, ProducerId};
+use ottla_model::{ProducerEpoch, ProducerId};
 use ottla_protocol::api::end_txn::EndTxnRequest;
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::init_producer_id::InitProducerIdRequest;
@@ -14,16 +14,12 @@ use ottla_protocol::api::produce::ProduceRequest;
 use ottla_protocol::decode_response;
 use ottla_record::{Batch, BatchHeader, HEADER_BYTES, crc};
 
-use crate::connection::{Connection, PRODUCE_VERSION, Topic, frame, produce_request};
+use crate::connection::{Connection, PRODUCE_VERSION, Topic, frame, produce_request, retry};
 use crate::load::{self, Answers, Inbox};
 use crate::throughput::check_produced;
 
 /// The position of the first byte that a batch's checksum covers.
 const CHECKSUMMED_FROM: usize = 21;
-/// How long a request with a retriable error is repeated.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause before a retry, which the Java producer also makes after CONCURRENT_TRANSACTIONS.
-const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// One connection to a single node, which is both the leader and the coordinator.
 pub struct Producer {
@@ -131,20 +127,5 @@ impl Producer {
         let (before, after) = &self.request;
         let pieces = headers.iter().flat_map(|header| [&before[..], &header[..], &after[..]]);
         load::write_all(&mut self.stream, &mut pieces.map(IoSlice::new).collect())
-    }
-}
-
-/// Repeats a request while its error code is retriable.
-fn retry<T>(api: &str, mut attempt: impl FnMut() -> Result<(i16, T)>) -> Result<T> {
-    let begun = Instant::now();
-    loop {
-        let (code, response) = attempt()?;
-        if code == 0 {
-            return Ok(response);
-        }
-        let is_retriable = ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
-        ensure!(is_retriable && begun.elapsed() < RETRY_TIMEOUT, "{api}: error {code}");
-        // tidy: thread::sleep, because a broker sends no notification when a retry will succeed.
-        std::thread::sleep(RETRY_BACKOFF);
     }
 }
