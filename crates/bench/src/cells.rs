@@ -16,7 +16,7 @@ use crate::payload::{self, Size};
 use crate::report::{Report, Target};
 use crate::subject::{Implementation, Subject};
 use crate::throughput::{self, Load, Run};
-use crate::{Options, cluster, foreign, security, topic_changes, transactions};
+use crate::{Options, cluster, foreign, groups, security, topic_changes, transactions};
 
 const OTHERS: [&str; 6] = ["latency", "sync", "foreign", "restart", "memory", "startup"];
 
@@ -55,6 +55,8 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
             report.note_failure(implementation, outcome);
         }
         let outcome = transactions::run(implementation, home, ottla, options, &mut report);
+        report.note_failure(implementation, outcome);
+        let outcome = groups::run(implementation, home, ottla, options, &mut report);
         report.note_failure(implementation, outcome);
         let outcome = security::run(implementation, home, ottla, options, &mut report);
         report.note_failure(implementation, outcome);

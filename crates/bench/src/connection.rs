@@ -105,7 +105,16 @@ impl<S: Read + Write> Connection<S> {
     }
 
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
-        self.stream.write_all(&frame(request, version)?.concat())?;
+        self.send(request, version)?;
+        self.receive::<R>(version)
+    }
+
+    pub fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
+        Ok(self.stream.write_all(&frame(request, version)?.concat())?)
+    }
+
+    /// Reads the response to the oldest request that has none yet.
+    pub fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
         let (_, response) = decode_response::<R>(self.read_frame()?, version)?;
         Ok(response)
     }
@@ -153,27 +162,34 @@ impl Connection {
         replicas: i16,
         configs: &[(&str, &str)],
     ) -> Result<Topic> {
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: name.into(),
-                num_partitions: partitions,
-                replication_factor: replicas,
-                configs: configs
-                    .iter()
-                    .map(|(name, value)| CreatableTopicConfig {
-                        name: (*name).into(),
-                        value: Some((*value).into()),
-                    })
-                    .collect(),
-                ..CreatableTopic::default()
-            }],
-            timeout_ms: 30_000,
-            ..CreateTopicsRequest::default()
+        let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(value.into()),
         };
+        let id = self.create(CreatableTopic {
+            name: name.into(),
+            num_partitions: partitions,
+            replication_factor: replicas,
+            configs: configs.iter().map(config).collect(),
+            ..CreatableTopic::default()
+        })?;
+        Ok(Topic { name: name.to_owned(), id, partitions })
+    }
+
+    /// Sends CreateTopics for one topic, and returns its id.
+    pub fn create(&mut self, topic: CreatableTopic) -> Result<Uuid> {
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
         let response = self.call(&request, 7)?;
         let result = response.topics.first().context("the response lacks the topic")?;
-        ensure!(result.error_code == 0, "create {name}: {} {:?}", result.error_code, result.error_message);
-        Ok(Topic { name: name.to_owned(), id: result.topic_id, partitions })
+        ensure!(
+            result.error_code == 0,
+            "create {}: {} {:?}",
+            result.name,
+            result.error_code,
+            result.error_message
+        );
+        Ok(result.topic_id)
     }
 
     /// Waits until the node has become leader of these partitions.

@@ -17,6 +17,7 @@ mod client;
 mod cluster;
 mod connection;
 mod foreign;
+mod groups;
 mod latency;
 mod limit;
 mod load;
@@ -115,6 +116,7 @@ fn main() -> Result<()> {
         let others = [topic_changes::CELL]
             .into_iter()
             .chain(transactions::CELLS)
+            .chain(groups::CELLS)
             .chain(security::CELLS)
             .chain(cluster::CELLS);
         for name in cells::names().into_iter().chain(others.map(str::to_owned)).chain(client::names()) {

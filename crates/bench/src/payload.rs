@@ -59,17 +59,22 @@ pub fn batch(size: Size, codec: Codec) -> (Bytes, i64) {
 
 /// Builds a batch with this many records.
 pub fn build(records: usize, codec: Codec) -> Bytes {
+    build_with_values(records, 100, codec)
+}
+
+/// Builds a batch with this many records, whose values have `value_bytes` each.
+pub fn build_with_values(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     let timestamp = now();
     let mut state = 1u64;
-    let mut value = [0; 100];
+    let mut value = vec![0; value_bytes];
     for _ in 0..records {
         for pair in value.chunks_exact_mut(2) {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             pair[0] = b'a' + (state >> 60) as u8;
             pair[1] = b'0' + (state >> 58) as u8 % 4;
         }
-        builder.append(timestamp, None, Some(&value));
+        builder.append(timestamp, None, Some(&value[..]));
     }
     builder.build()
 }

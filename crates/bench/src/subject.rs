@@ -35,6 +35,8 @@ impl Implementation {
     }
 }
 
+pub const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
+
 /// JVM options as Apache's start scripts ship them.
 const JVM: [&str; 9] = [
     "-Xmx1G",
@@ -124,7 +126,7 @@ impl Subject {
             child: None,
         };
         let file = subject.home.join("server.properties").display().to_string();
-        let arguments = [&["format", "-t", "AAAAAAAAQACAAAAAAAAAAA", "-c", &file], format].concat();
+        let arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], format].concat();
         let mut command = match implementation {
             Implementation::Limit => bail!("the limit program has no configs"),
             Implementation::Kafka => {
