@@ -6,9 +6,9 @@
 mod acls;
 mod configs;
 mod console;
-mod consumer_groups;
 mod delegation_tokens;
 mod get_offsets;
+mod groups;
 mod java;
 mod metadata_quorum;
 mod options;
@@ -44,7 +44,7 @@ const SCRIPTS: &[Script] = &[
         bare: "Create, delete, describe, or change a topic.",
         ..Script::new("kafka-topics", TOPICS, topics::OPTIONS, topics::run)
     },
-    Script::new("kafka-consumer-groups", GROUPS, consumer_groups::OPTIONS, consumer_groups::run),
+    Script::new("kafka-consumer-groups", GROUPS, groups::OPTIONS, groups::run),
     Script::new("kafka-console-producer", PRODUCER, console::producer::OPTIONS, console::producer::run),
     Script::new("kafka-console-consumer", CONSUMER, console::consumer::OPTIONS, console::consumer::run),
     Script {
