@@ -1,6 +1,8 @@
-//! Consumer groups of the classic and consumer protocols, and the committed offsets of any group.
+//! Listing and deletion of groups of all types, members of classic and consumer groups, and committed offsets.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
 
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
 use ottla_protocol::Str;
@@ -9,6 +11,7 @@ use ottla_protocol::api::consumer_group_describe::{
 };
 use ottla_protocol::api::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ottla_protocol::api::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ottla_protocol::api::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -24,6 +27,74 @@ use crate::consumer::Committed;
 use crate::error::{Error, Result};
 use crate::state::assignors::decode_assignment;
 
+/// The states of groups of all types, as brokers spell them.
+const STATES: &[&str] = &[
+    "Assigning",
+    "CompletingRebalance",
+    "Dead",
+    "Empty",
+    "NotReady",
+    "PreparingRebalance",
+    "Reconciling",
+    "Stable",
+];
+
+/// The type of a group, which is the protocol of its coordinator. It is displayed and parsed by its Kafka name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum GroupType {
+    /// A group of the classic protocol, or one that only has committed offsets.
+    Classic,
+    /// A consumer group with `group.protocol=consumer` (KIP-848).
+    Consumer,
+    /// A share group (KIP-932).
+    Share,
+    /// A Kafka Streams application with `group.protocol=streams` (KIP-1071).
+    Streams,
+}
+
+impl fmt::Display for GroupType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+            Self::Share => "share",
+            Self::Streams => "streams",
+        })
+    }
+}
+
+impl FromStr for GroupType {
+    type Err = Error;
+
+    /// Parses a name in any case.
+    fn from_str(name: &str) -> Result<Self> {
+        let mut all = [Self::Classic, Self::Consumer, Self::Share, Self::Streams].into_iter();
+        all.find(|kind| kind.to_string().eq_ignore_ascii_case(name)).ok_or_else(|| {
+            Error::invalid(format!(
+                "{name:?} is not a group type; expected classic, consumer, share or streams"
+            ))
+        })
+    }
+}
+
+/// The groups that [`Admin::list_groups_matching`] returns. An empty list allows all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupFilter {
+    /// The states, as in [`GroupListing::state`] but in any case.
+    pub states: Vec<String>,
+    /// The types.
+    pub types: Vec<GroupType>,
+}
+
+impl GroupFilter {
+    /// Returns whether the group has one of the states and one of the types.
+    pub fn matches(&self, group: &GroupListing) -> bool {
+        (self.states.is_empty() || self.states.iter().any(|state| state.eq_ignore_ascii_case(&group.state)))
+            && (self.types.is_empty() || group.group_type().is_some_and(|kind| self.types.contains(&kind)))
+    }
+}
+
 /// A group as returned by [`Admin::list_groups`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GroupListing {
@@ -38,7 +109,15 @@ pub struct GroupListing {
     pub state: String,
 }
 
-/// A group and its members, as returned by [`Admin::describe_group`].
+impl GroupListing {
+    /// Returns the type, or `None` for one that this client does not know. Brokers that report none have only classic
+    /// groups.
+    pub fn group_type(&self) -> Option<GroupType> {
+        if self.kind.is_empty() { Some(GroupType::Classic) } else { self.kind.parse().ok() }
+    }
+}
+
+/// A group and its members, as returned by [`Admin::describe_group`] and [`Admin::describe_share_group`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// The `group.id`.
@@ -49,9 +128,9 @@ pub struct GroupDescription {
     pub state: String,
     /// The name of the group's partition assignor.
     pub assignor: String,
-    /// The group epoch. `None` unless the group uses the consumer protocol (KIP-848).
+    /// The group epoch. `None` in a classic group.
     pub epoch: Option<i32>,
-    /// The epoch of the target assignment. `None` unless the group uses the consumer protocol.
+    /// The epoch of the target assignment. `None` in a classic group.
     pub assignment_epoch: Option<i32>,
     /// The current members.
     pub members: Vec<GroupMember>,
@@ -70,20 +149,43 @@ pub struct GroupMember {
     pub host: String,
     /// The assigned partitions. Empty if the assignment is not in the consumer format.
     pub partitions: Vec<TopicPartition>,
-    /// The target assignment, which applies once the group is stable. Empty in the classic protocol.
+    /// The target assignment, which applies once the group is stable. Empty in classic and share groups.
     pub target: Vec<TopicPartition>,
-    /// The member epoch. `None` unless the group uses the consumer protocol.
+    /// The member epoch. `None` in a classic group.
     pub epoch: Option<i32>,
-    /// In a group that uses the consumer protocol, whether this member uses it too. `None` in classic groups and from
+    /// In a consumer or streams group, whether this member uses that protocol too. `None` in other groups and from
     /// brokers before 4.0.
     pub upgraded: Option<bool>,
+}
+
+/// A member for [`Admin::remove_members`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberName {
+    /// The member with this [`GroupMember::id`].
+    Id(String),
+    /// The static member with this `group.instance.id`.
+    Instance(String),
 }
 
 impl Admin {
     /// Lists the groups of all brokers, sorted by group id.
     pub async fn list_groups(&self) -> Result<Vec<GroupListing>> {
+        self.list_groups_matching(&GroupFilter::default()).await
+    }
+
+    /// Lists the groups in certain states or of certain types, sorted by group id. This works with every broker: the
+    /// client applies the filters that a broker lacks.
+    pub async fn list_groups_matching(&self, filter: &GroupFilter) -> Result<Vec<GroupListing>> {
+        // Older brokers compare states by case.
+        let spelled = |state: &String| {
+            STATES.iter().copied().find(|known| known.eq_ignore_ascii_case(state)).unwrap_or(state).into()
+        };
+        let request = ListGroupsRequest {
+            states_filter: filter.states.iter().map(spelled).collect(),
+            types_filter: filter.types.iter().map(|kind| kind.to_string().into()).collect(),
+        };
         let check = |response: &ListGroupsResponse| checked(response.error_code);
-        let mut responses = self.request_all(ListGroupsRequest::default(), check).await?;
+        let mut responses = self.request_all(request, check).await?;
         for (broker, response) in &mut responses {
             if response.groups.iter().any(|group| group.group_state.is_empty()) {
                 self.add_states(*broker, &mut response.groups).await?;
@@ -95,7 +197,7 @@ impl Admin {
             protocol: group.protocol_type.as_str().to_owned(),
             state: group.group_state.as_str().to_owned(),
         });
-        let mut groups: Vec<GroupListing> = listed.collect();
+        let mut groups: Vec<GroupListing> = listed.filter(|group| filter.matches(group)).collect();
         groups.sort();
         groups.dedup_by(|a, b| a.id == b.id);
         Ok(groups)
@@ -122,7 +224,8 @@ impl Admin {
     /// Describes a classic or consumer-protocol group and its members.
     ///
     /// # Errors
-    /// GROUP_ID_NOT_FOUND if the group does not exist.
+    /// GROUP_ID_NOT_FOUND if the group does not exist, or is a [share](Self::describe_share_group) or
+    /// [streams group](Self::describe_streams_group).
     pub async fn describe_group(&self, id: &str) -> Result<GroupDescription> {
         let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], ..Default::default() };
         let check = |response: &ConsumerGroupDescribeResponse| {
@@ -136,7 +239,7 @@ impl Admin {
             }
             response => response?,
         };
-        let node = self.client.coordinator(&CoordinatorKey::Group(id.into())).await?;
+        let node = self.group_coordinator(id).await?;
         response.groups.into_iter().next().map_or_else(missing, |group| Ok(of_consumers(&group, node)))
     }
 
@@ -147,7 +250,7 @@ impl Admin {
             Error::check(group.error_code, group.error_message.as_deref())
         };
         let response = self.request(coordinator(id), request, check).await?;
-        let node = self.client.coordinator(&CoordinatorKey::Group(id.into())).await?;
+        let node = self.group_coordinator(id).await?;
         let group = response.groups.into_iter().next().map_or_else(missing, Ok)?;
         let members = group.members.iter().map(|member| GroupMember {
             id: text(&member.member_id),
@@ -170,7 +273,49 @@ impl Admin {
         })
     }
 
-    /// Returns all committed offsets of a group.
+    pub(super) async fn group_coordinator(&self, id: &str) -> Result<NodeId> {
+        self.client.coordinator(&CoordinatorKey::Group(id.into())).await
+    }
+
+    /// Removes members from a classic or consumer group without waiting for their sessions to expire, and returns the
+    /// result for each. A member that is still running joins again.
+    ///
+    /// The result is UNKNOWN_MEMBER_ID if the group does not have the member. Kafka cannot remove the members of share
+    /// and streams groups. Brokers before 2.4 remove only one member at a time, by its id.
+    pub async fn remove_members(&self, group: &str, members: &[MemberName]) -> Result<Vec<Result<()>>> {
+        if members.is_empty() {
+            return Ok(Vec::new());
+        }
+        let identities = members.iter().map(|member| {
+            let (member_id, group_instance_id) = match member {
+                MemberName::Id(id) => (id.as_str().into(), None),
+                MemberName::Instance(id) => (Str::default(), Some(id.as_str().into())),
+            };
+            MemberIdentity { member_id, group_instance_id, reason: Some("removed by an admin client".into()) }
+        });
+        let request =
+            LeaveGroupRequest { group_id: group.into(), members: identities.collect(), ..Default::default() };
+        // Before version 3, the error of the response is also that of its only member.
+        let check = |response: &LeaveGroupResponse| match response.error_code {
+            code if code == ErrorCode::UnknownMemberId.code() => Ok(()),
+            code => checked(code),
+        };
+        let response = self.request(coordinator(group), request, check).await?;
+        let result = |member: &MemberName| {
+            let found = response.members.iter().find(|found| match member {
+                MemberName::Id(id) => found.member_id == id.as_str(),
+                MemberName::Instance(id) => found.group_instance_id.as_deref() == Some(id),
+            });
+            match found {
+                Some(found) => checked(found.error_code),
+                None if response.members.is_empty() => checked(response.error_code),
+                None => missing(),
+            }
+        };
+        Ok(members.iter().map(result).collect())
+    }
+
+    /// Returns all committed offsets of a group. A share group has [start offsets](Self::share_offsets) instead.
     pub async fn committed_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
         let requested =
             OffsetFetchRequestGroup { group_id: group.into(), member_epoch: -1, ..Default::default() };
@@ -254,7 +399,7 @@ impl Admin {
         Ok(results)
     }
 
-    /// Deletes a group and its committed offsets. The group must have no members.
+    /// Deletes a group of any type with its offsets. The group must have no members.
     pub async fn delete_group(&self, id: &str) -> Result<()> {
         let request = DeleteGroupsRequest { groups_names: vec![id.into()] };
         let check = |response: &DeleteGroupsResponse| {
@@ -265,11 +410,11 @@ impl Admin {
     }
 }
 
-fn coordinator(group: &str) -> Target {
+pub(super) fn coordinator(group: &str) -> Target {
     Target::Coordinator(CoordinatorKey::Group(group.into()))
 }
 
-fn text(text: &Str) -> String {
+pub(super) fn text(text: &Str) -> String {
     text.as_str().to_owned()
 }
 

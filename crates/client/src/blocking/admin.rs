@@ -59,7 +59,14 @@ calls! {
     list_config_resources(kinds: &[ConfigResourceType]) -> Result<Vec<Resource>>;
     alter_configs(resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()>;
     list_groups() -> Result<Vec<GroupListing>>;
+    list_groups_matching(filter: &GroupFilter) -> Result<Vec<GroupListing>>;
     describe_group(id: &str) -> Result<GroupDescription>;
+    describe_share_group(id: &str) -> Result<GroupDescription>;
+    describe_streams_group(id: &str) -> Result<StreamsGroupDescription>;
+    remove_members(group: &str, members: &[MemberName]) -> Result<Vec<Result<()>>>;
+    share_offsets(group: &str) -> Result<BTreeMap<TopicPartition, Result<ShareOffset>>>;
+    alter_share_offsets(group: &str, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<PartitionResults>;
+    delete_share_offsets(group: &str, topics: &[&str]) -> Result<BTreeMap<String, Result<()>>>;
     committed_offsets(group: &str) -> Result<BTreeMap<TopicPartition, Committed>>;
     commit_offsets(group: &str, offsets: &BTreeMap<TopicPartition, Committed>) -> Result<()>;
     delete_offsets(group: &str, partitions: &[TopicPartition]) -> Result<PartitionResults>;

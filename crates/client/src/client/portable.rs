@@ -90,6 +90,7 @@ impl Portable for api::add_offsets_to_txn::AddOffsetsToTxnRequest {}
 impl Portable for api::add_raft_voter::AddRaftVoterRequest {}
 impl Portable for api::alter_client_quotas::AlterClientQuotasRequest {}
 impl Portable for api::alter_replica_log_dirs::AlterReplicaLogDirsRequest {}
+impl Portable for api::alter_share_group_offsets::AlterShareGroupOffsetsRequest {}
 impl Portable for api::alter_user_scram_credentials::AlterUserScramCredentialsRequest {}
 impl Portable for api::api_versions::ApiVersionsRequest {}
 impl Portable for api::consumer_group_describe::ConsumerGroupDescribeRequest {}
@@ -98,23 +99,26 @@ impl Portable for api::create_partitions::CreatePartitionsRequest {}
 impl Portable for api::delete_acls::DeleteAclsRequest {}
 impl Portable for api::delete_groups::DeleteGroupsRequest {}
 impl Portable for api::delete_records::DeleteRecordsRequest {}
+impl Portable for api::delete_share_group_offsets::DeleteShareGroupOffsetsRequest {}
 impl Portable for api::describe_acls::DescribeAclsRequest {}
 impl Portable for api::describe_client_quotas::DescribeClientQuotasRequest {}
 impl Portable for api::describe_configs::DescribeConfigsRequest {}
 impl Portable for api::describe_producers::DescribeProducersRequest {}
 impl Portable for api::describe_quorum::DescribeQuorumRequest {}
+impl Portable for api::describe_share_group_offsets::DescribeShareGroupOffsetsRequest {}
 impl Portable for api::describe_transactions::DescribeTransactionsRequest {}
 impl Portable for api::describe_user_scram_credentials::DescribeUserScramCredentialsRequest {}
 impl Portable for api::end_txn::EndTxnRequest {}
 impl Portable for api::expire_delegation_token::ExpireDelegationTokenRequest {}
 impl Portable for api::fetch::FetchRequest {}
 impl Portable for api::incremental_alter_configs::IncrementalAlterConfigsRequest {}
-impl Portable for api::list_groups::ListGroupsRequest {}
 impl Portable for api::list_partition_reassignments::ListPartitionReassignmentsRequest {}
 impl Portable for api::offset_delete::OffsetDeleteRequest {}
 impl Portable for api::remove_raft_voter::RemoveRaftVoterRequest {}
 impl Portable for api::renew_delegation_token::RenewDelegationTokenRequest {}
+impl Portable for api::share_group_describe::ShareGroupDescribeRequest {}
 impl Portable for api::share_group_heartbeat::ShareGroupHeartbeatRequest {}
+impl Portable for api::streams_group_describe::StreamsGroupDescribeRequest {}
 impl Portable for api::unregister_broker::UnregisterBrokerRequest {}
 impl Portable for api::write_txn_markers::WriteTxnMarkersRequest {}
 
@@ -194,6 +198,12 @@ impl Portable for LeaveGroupRequest {
     /// Moves the member to the field of the versions without batching. A consumer only ever names itself.
     fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
         if version < 3 {
+            let is_by_instance = self
+                .members
+                .iter()
+                .any(|member| member.member_id.is_empty() && member.group_instance_id.is_some());
+            let name = "removing several members at once, or one by its instance id";
+            reject_if(self.members.len() > 1 || is_by_instance, name, "2.4")?;
             self.member_id = self.members.pop().unwrap_or_default().member_id;
         }
         Ok(())
@@ -295,6 +305,19 @@ impl Portable for TxnOffsetCommitRequest {
             || !self.member_id.is_empty()
             || self.group_instance_id.is_some();
         reject_if(version < 3 && is_member, "sending offsets to a transaction as a group member", "2.5")
+    }
+}
+
+impl Portable for api::list_groups::ListGroupsRequest {
+    /// Drops the filters that `version` lacks. The admin client also applies them to the response.
+    fn downgrade(&mut self, version: i16) -> Result<(), Feature> {
+        if version < 4 {
+            self.states_filter.clear();
+        }
+        if version < 5 {
+            self.types_filter.clear();
+        }
+        Ok(())
     }
 }
 

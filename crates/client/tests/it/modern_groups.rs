@@ -33,6 +33,8 @@ scenarios! {
     explicit_acknowledgements_decide_what_is_delivered_again,
     only_record_limit_splits_a_batch_between_members,
     transaction_markers_are_acknowledged_as_gaps,
+    admin_removes_a_static_member_of_a_consumer_group,
+    admin_describes_a_share_group_and_changes_its_offsets,
 }
 
 #[test]
@@ -104,6 +106,18 @@ fn commit_reports_a_lost_connection_and_the_record_is_delivered_again() {
     assert!(matches!(results[&queue.partition(0)], Err(Error::Disconnected { .. })), "{results:?}");
     assert_eq!(deliveries(&acquire(&mut consumer)), [(0, 2)]);
     queue.commit(&mut consumer);
+}
+
+#[test]
+fn share_offsets_are_retried_while_a_share_coordinator_loads() {
+    let node = start(BROKER_CONFIGS);
+    let queue = Fixture::new(&node.config(), "t", 1, 3);
+    let loading = [ApiKey::AlterShareGroupOffsets, ApiKey::DescribeShareGroupOffsets]
+        .map(|key| node.inject(Fault::on(key).times(2).error(ErrorCode::CoordinatorLoadInProgress)));
+    let altered = queue.admin.alter_share_offsets("t", &[(queue.partition(0), Offset(1))].into());
+    assert_eq!(altered, Ok([(queue.partition(0), Ok(()))].into()));
+    assert_eq!(queue.share_progress(), [(Some(1), Some(2))]);
+    assert_eq!(loading.map(|fault| fault.hits()), [2, 2]);
 }
 
 #[test]

@@ -7,7 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_client::Acknowledgement::{Accept, Reject, Release, Renew};
-use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource};
+use ottla_client::admin::{
+    ConfigChange, ConfigResourceType, GroupFilter, GroupType, MemberName, NewTopic, Resource,
+};
 use ottla_client::blocking::{Admin, Consumer, Producer, ShareConsumer};
 use ottla_client::consumer::{Rebalance, RebalanceListener};
 use ottla_client::model::{ErrorCode, Offset, TopicPartition};
@@ -118,6 +120,18 @@ impl Fixture {
     #[track_caller]
     pub fn commit(&self, consumer: &mut ShareConsumer) {
         assert_eq!(consumer.commit(), Ok([(self.partition(0), Ok(()))].into()));
+    }
+
+    /// Returns the start offset and the lag of each partition of the share group.
+    pub fn share_progress(&self) -> Vec<(Option<i64>, Option<i64>)> {
+        let offsets = self.admin.share_offsets(self.name).unwrap().into_values().map(Result::unwrap);
+        offsets.map(|offset| (offset.start.map(|start| start.0), offset.lag)).collect()
+    }
+
+    /// Returns whether the group is listed with this type and state.
+    fn is_listed(&self, kind: GroupType, state: &str) -> bool {
+        let filter = GroupFilter { states: vec![state.into()], types: vec![kind] };
+        self.admin.list_groups_matching(&filter).unwrap().iter().any(|group| group.id == self.name)
     }
 
     pub fn committed(&self) -> Vec<i64> {
@@ -333,4 +347,47 @@ pub fn transaction_markers_are_acknowledged_as_gaps(config: &ClientConfig) {
     });
     assert_eq!(delivered, [(0, 1), (1, 1), (3, 1), (4, 1)]);
     assert_eq!(*confirmed.lock().unwrap(), [0, 1, 2, 3, 4, 5]);
+}
+
+pub fn admin_removes_a_static_member_of_a_consumer_group(config: &ClientConfig) {
+    let group = Fixture::new(config, "removal", 1, 1);
+    let (mut consumer, _) = group.consumer(&[("group.instance.id", "one")]);
+    read(&mut consumer, 1);
+    consumer.close().unwrap();
+    assert!(!group.is_listed(GroupType::Consumer, "empty"), "a static member stays after it has closed");
+    let members = ["other", "one"].map(|id| MemberName::Instance(id.into()));
+    let removed = group.admin.remove_members(group.name, &members).unwrap();
+    assert_eq!(removed, [Err(ErrorCode::UnknownMemberId.into()), Ok(())]);
+    assert!(group.is_listed(GroupType::Consumer, "empty") && !group.is_listed(GroupType::Classic, "empty"));
+}
+
+pub fn admin_describes_a_share_group_and_changes_its_offsets(config: &ClientConfig) {
+    let queue = Fixture::new(config, "managed", 1, 5);
+    let (admin, name) = (&queue.admin, queue.name);
+    let code = |error: Error| error.code().unwrap();
+    assert_eq!(admin.describe_share_group(name).map_err(code), Err(ErrorCode::GroupIdNotFound));
+    let offsets = [(queue.partition(0), Offset(2))].into();
+    assert_eq!(admin.alter_share_offsets(name, &offsets), Ok([(queue.partition(0), Ok(()))].into()));
+    assert_eq!(queue.share_progress(), [(Some(2), Some(3))]);
+
+    let mut consumer = queue.share_consumer(&[]);
+    assert_eq!(deliveries(&acquire(&mut consumer)), [(2, 1), (3, 1), (4, 1)]);
+    queue.commit(&mut consumer);
+    // The stored start offset is the one before the last acknowledgement, but the lag includes it.
+    assert_eq!(queue.share_progress(), [(Some(2), Some(0))]);
+    let group = admin.describe_share_group(name).unwrap();
+    assert_eq!((&*group.state, &*group.assignor), ("Stable", "simple"));
+    assert!(group.members.iter().map(|member| &member.partitions[..]).eq([&[queue.partition(0)]]));
+    assert!(queue.is_listed(GroupType::Share, "stable") && !queue.is_listed(GroupType::Share, "empty"));
+    assert_eq!(admin.describe_streams_group(name).map_err(code), Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(admin.alter_share_offsets(name, &offsets).map_err(code), Err(ErrorCode::NonEmptyGroup));
+    assert_eq!(admin.delete_share_offsets(name, &[name]).map_err(code), Err(ErrorCode::NonEmptyGroup));
+
+    consumer.close().unwrap();
+    let deleted = admin.delete_share_offsets(name, &[name, "no-such-topic"]).unwrap();
+    let deleted: Vec<_> = deleted.into_values().map(|result| result.map_err(code)).collect();
+    assert_eq!(deleted, [Ok(()), Err(ErrorCode::UnknownTopicOrPartition)]);
+    assert_eq!(queue.share_progress(), []);
+    admin.delete_group(name).unwrap();
+    assert!(!queue.is_listed(GroupType::Share, "empty"));
 }

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+use ottla_client::admin::GroupType::{Classic, Share};
 use ottla_client::admin::{
     AclBinding, AclFilter, Committed, ConfigChange, ConfigResourceType, ElectionType, FeatureUpdate,
-    NewDelegationToken, NewTopic, OffsetSpec, OpenTransaction, QuotaEntity, QuotaMatch,
-    ReplicationFactorChange, Resource, ResourceType, ScramMechanism, TransactionFilter, UpgradeType,
-    VoterEndpoint,
+    GroupFilter, MemberName, NewDelegationToken, NewTopic, OffsetSpec, OpenTransaction, QuotaEntity,
+    QuotaMatch, ReplicationFactorChange, Resource, ResourceType, ScramMechanism, TransactionFilter,
+    UpgradeType, VoterEndpoint,
 };
 use ottla_client::blocking::{Admin, Consumer, Producer, block_on};
 use ottla_client::model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, Uuid};
@@ -245,6 +246,12 @@ impl Scenario {
         assert_eq!((&*group.state, &*group.assignor, group.coordinator), ("Stable", "range", BROKER));
         assert!(group.members.iter().map(|member| member.partitions.len()).eq([1, 1]));
         assert_eq!(self.listed_state("g").as_deref(), Some("Stable"));
+        for (state, kind, count) in [("stable", Classic, 1), ("empty", Classic, 0), ("stable", Share, 0)] {
+            let filter = GroupFilter { states: vec![state.into()], types: vec![kind] };
+            assert_eq!(self.admin.list_groups_matching(&filter).unwrap().len(), count, "{filter:?}");
+        }
+        let removed = self.admin.remove_members("g", &[MemberName::Id("unknown".into())]).unwrap();
+        assert!(removed.into_iter().map(code).eq([Some(ErrorCode::UnknownMemberId)]));
 
         // Without LeaveGroup the members would stay until their sessions expire.
         first.close().unwrap();
@@ -276,6 +283,10 @@ impl Scenario {
             member.commit().unwrap();
             let group = self.admin.describe_group("static").unwrap();
             assert_eq!(group.members[0].instance_id.as_deref(), Some("one"));
+            let removed = self.admin.remove_members("static", &[MemberName::Instance("one".into())]);
+            if let Some(removed) = self.gated(LeaveGroup, 3, "by its instance id", removed) {
+                assert_eq!(removed, Ok(vec![Ok(())]));
+            }
         }
     }
 
