@@ -15,6 +15,7 @@ mod groups;
 mod harness;
 mod hostile;
 mod intruders;
+mod leaders;
 mod mixed;
 mod needs;
 mod old_brokers;

@@ -3,17 +3,15 @@
 
 use anyhow::{Context, Result, ensure};
 use ottla_client::CoordinatorKey;
-use ottla_client::admin::ElectionType;
-use ottla_client::model::TopicPartition;
-use ottla_e2e::cluster::{Cluster, Shape, TIMEOUT};
+use ottla_e2e::cluster::{Cluster, Shape};
 use ottla_e2e::node::{Implementation, Node};
-use ottla_e2e::wire::{self, Connection};
 use rustix::process::Signal;
 
 use super::PROPERTIES;
 use super::endings::{Ending, Round};
-use super::observer::{OFFSETS_TOPIC, Observer, TRANSACTIONS_TOPIC, eventually};
+use super::observer::{OFFSETS_TOPIC, Observer, TRANSACTIONS_TOPIC};
 use super::worker::{Library, Worker};
+use crate::leaders::move_leader;
 use crate::takeover::End;
 
 /// A session that a stalled JVM does not miss.
@@ -111,13 +109,7 @@ fn led_by(leader: i32) -> [i32; 3] {
 /// Makes this node the transaction coordinator, and the node of the other implementation the group coordinator.
 fn place_coordinators(cluster: &mut Cluster, observer: &Observer, coordinator: i32) -> Result<()> {
     for (topic, leader) in [(TRANSACTIONS_TOPIC, coordinator), (OFFSETS_TOPIC, led_by(coordinator)[1])] {
-        Connection::open(cluster.node(OTTLA).address(), TIMEOUT)?.reassign(topic, 0, &led_by(leader))?;
-        eventually(|| {
-            observer.admin.elect_leaders(ElectionType::Preferred, Some(&[TopicPartition::new(topic, 0)]))?;
-            let state = cluster.partition(topic, 0)?;
-            ensure!(state.leader == leader, "node {leader} does not lead {topic}: {state:?}");
-            Ok(())
-        })?;
+        move_leader(cluster, observer, topic, 0, leader)?;
     }
-    wire::await_applied(observer.bootstrap())
+    Ok(())
 }
