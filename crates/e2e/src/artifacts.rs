@@ -105,6 +105,11 @@ pub fn transactional_classes() -> Result<PathBuf> {
     compile_java("transactions", &client_api_jars()?, &["-Xlint:all", "-Werror"])
 }
 
+/// Returns the classes of `clients/groups`. Any lint warning fails their compilation.
+pub fn group_classes() -> Result<PathBuf> {
+    compile_java("groups", &client_api_jars()?, &["-Xlint:all", "-Werror"])
+}
+
 /// Returns the classes of `clients/security`. Any lint warning fails their compilation.
 pub fn security_classes() -> Result<PathBuf> {
     compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])

@@ -24,6 +24,7 @@ mod readme;
 mod rollback;
 mod scripts;
 mod security;
+mod share_groups;
 mod takeover;
 mod tools;
 mod transactions;
@@ -63,6 +64,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("failures", failures::TESTS),
     ("mixed", mixed::TESTS),
     ("transactions", transactions::TESTS),
+    ("share_groups", share_groups::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),

@@ -43,6 +43,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("transactions::mixed_cluster", ApacheKafka),
     ("transactions::mixed_cluster", Root),
     ("transactions::kafka_*", Frameworks),
+    ("share_groups::restarts_*", Root),
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),

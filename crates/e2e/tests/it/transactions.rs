@@ -2,14 +2,14 @@
 
 mod chain;
 mod endings;
-mod feeder;
+pub mod feeder;
 mod frameworks;
 mod migration;
 pub mod observer;
 pub mod ottla_worker;
 pub mod program;
 mod stage;
-mod worker;
+pub mod worker;
 
 use anyhow::{Result, ensure};
 use ottla_client::admin::{FeatureUpdate, UpgradeType};

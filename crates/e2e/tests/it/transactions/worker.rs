@@ -1,7 +1,7 @@
 //! The test's side of the worker protocol, which `clients/transactions/README.md` describes.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{ChildStdin, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -39,10 +39,14 @@ impl Library {
 /// The results of a command, or the error that the client library reported.
 pub type Response = Result<Vec<String>, String>;
 
+/// Returns the command that starts a worker, without its argument.
+type Launcher = fn(Library) -> Result<Command>;
+
 /// A worker process; killed on drop.
 pub struct Worker {
     library: Library,
     bootstrap: String,
+    launcher: Launcher,
     pub program: Program,
     commands: ChildStdin,
     responses: Receiver<String>,
@@ -50,26 +54,19 @@ pub struct Worker {
 
 impl Worker {
     pub fn start(library: Library, bootstrap: &str) -> Result<Worker> {
-        let mut command = match library {
-            Library::Java => program::java(&artifacts::client_api_jars()?, "Worker")?,
-            Library::Librdkafka => {
-                let mut python = process::bound(&artifacts::python()?.display().to_string());
-                python.arg(artifacts::crate_dir().join("clients/transactions/worker.py"));
-                python
-            }
-            Library::Ottla => {
-                let mut this = process::bound(&std::env::current_exe()?.display().to_string());
-                this.arg(ottla_worker::OPTION);
-                this
-            }
-        };
+        Worker::start_with(library, bootstrap, transactional_command)
+    }
+
+    /// Starts a worker that has other commands.
+    pub fn start_with(library: Library, bootstrap: &str, launcher: Launcher) -> Result<Worker> {
+        let mut command = launcher(library)?;
         command.arg(bootstrap).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut program = Program::start(command)?;
         let commands = program.child.stdin.take().context("take the worker's stdin")?;
         let output = BufReader::new(program.child.stdout.take().context("take the worker's stdout")?);
         let (sender, responses) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Ok(Worker { library, bootstrap: bootstrap.into(), program, commands, responses })
+        Ok(Worker { library, bootstrap: bootstrap.into(), launcher, program, commands, responses })
     }
 
     pub fn library(&self) -> Library {
@@ -79,7 +76,7 @@ impl Worker {
     /// Kills the process with SIGKILL and starts another.
     pub fn replace(&mut self) -> Result<()> {
         self.program.child.kill().context("kill the worker")?;
-        *self = Worker::start(self.library, &self.bootstrap)?;
+        *self = Worker::start_with(self.library, &self.bootstrap, self.launcher)?;
         Ok(())
     }
 
@@ -125,4 +122,20 @@ impl Worker {
     fn explained<T>(&self, command: &str, outcome: Result<T>) -> Result<T> {
         self.program.explained(outcome.with_context(|| format!("{}: `{command:.200}`", self.library.name())))
     }
+}
+
+fn transactional_command(library: Library) -> Result<Command> {
+    Ok(match library {
+        Library::Java => program::java(&artifacts::client_api_jars()?, "Worker")?,
+        Library::Librdkafka => {
+            let mut python = process::bound(&artifacts::python()?.display().to_string());
+            python.arg(artifacts::crate_dir().join("clients/transactions/worker.py"));
+            python
+        }
+        Library::Ottla => {
+            let mut this = process::bound(&std::env::current_exe()?.display().to_string());
+            this.arg(ottla_worker::OPTION);
+            this
+        }
+    })
 }
