@@ -3,7 +3,7 @@
 mod chain;
 mod endings;
 pub mod feeder;
-mod frameworks;
+pub mod frameworks;
 mod migration;
 pub mod observer;
 pub mod ottla_worker;

@@ -22,7 +22,7 @@ use super::program::{self, Program};
 
 const OUTPUT: &str = "output";
 /// How many distinct words the Streams application counts.
-const WORDS: usize = 7;
+pub const WORDS: usize = 7;
 
 /// A word count with a repartition topic and a RocksDB store writes the counts 1, 2, 3, … for each word.
 pub fn streams() -> Result<()> {
@@ -41,8 +41,17 @@ pub fn streams() -> Result<()> {
         Program::start(java)
     })?;
 
+    audit_counts(&bootstrap, OUTPUT, fed)?;
+    observer.partitions("count-words-repartition")?;
+    let changes = observer.count("count-counts-changelog", Isolation::Committed)?;
+    ensure!(changes == fed, "the changelog has {changes} records for {fed} updates");
+    Ok(())
+}
+
+/// Checks that the output has the counts 1, 2, 3, … of each word among the first `fed` values of [`word`].
+pub fn audit_counts(bootstrap: &str, output: &str, fed: usize) -> Result<()> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for (partition, offset, value) in load::read_committed(&bootstrap, OUTPUT)? {
+    for (partition, offset, value) in load::read_committed(bootstrap, output)? {
         let (word, count) = value.split_once('=').with_context(|| format!("parse {value}"))?;
         let last = counts.entry(word.into()).or_default();
         ensure!(count.parse() == Ok(*last + 1), "{value} at {partition}@{offset} follows the count {last}");
@@ -51,13 +60,10 @@ pub fn streams() -> Result<()> {
     let mut expected: BTreeMap<String, usize> = BTreeMap::new();
     (0..fed).for_each(|number| *expected.entry(word(number)).or_default() += 1);
     ensure!(counts == expected, "the counts are {counts:?} instead of {expected:?}");
-    observer.partitions("count-words-repartition")?;
-    let changes = observer.count("count-counts-changelog", Isolation::Committed)?;
-    ensure!(changes == fed, "the changelog has {changes} records for {fed} updates");
     Ok(())
 }
 
-fn word(number: usize) -> String {
+pub fn word(number: usize) -> String {
     format!("word{}", number % WORDS)
 }
 
@@ -192,13 +198,8 @@ fn await_progress(observer: &Observer) -> Result<()> {
 /// Pauses the application at a moment when it has an ongoing transaction with records in the output.
 fn pause_in_transaction(observer: &Observer, application: &Program) -> Result<()> {
     let partitions = observer.partitions(OUTPUT)?;
-    let check = || {
+    application.pause_while(|| {
         ensure!(!observer.unstable(&partitions)?.is_empty(), "the output has no open transaction");
         Ok(())
-    };
-    eventually(|| {
-        check()?;
-        application.signal(Signal::STOP)?;
-        check().or_else(|error| application.signal(Signal::CONT).and(Err(error)))
     })
 }

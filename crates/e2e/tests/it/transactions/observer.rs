@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use ottla_client::admin::{NewTopic, TransactionFilter};
 use ottla_client::blocking::{Admin, Consumer, block_on};
 use ottla_client::model::{ErrorCode, TopicPartition};
-use ottla_client::{CallOptions, Client, ClientConfig, CoordinatorKey, Error, Target};
+use ottla_client::{CallOptions, Client, ClientConfig, CoordinatorKey, Error, RecordRef, Target};
 use ottla_e2e::cluster::{TIMEOUT, pause};
 use ottla_e2e::wire::{self, Connection};
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
@@ -104,21 +104,33 @@ impl Observer {
 
     /// Returns the values that a consumer sees now, for each partition of the topic.
     pub fn read(&self, topic: &str, isolation: Isolation) -> Result<Vec<Vec<String>>> {
+        let mut values = vec![Vec::new(); self.partitions(topic)?.len()];
+        self.scan(topic, isolation, |record| {
+            let value = String::from_utf8_lossy(record.value().unwrap_or_default());
+            values[record.partition() as usize].push(value.into_owned());
+            Ok(())
+        })?;
+        Ok(values)
+    }
+
+    /// Visits the records that a consumer sees now, in the order of each partition.
+    pub fn scan(
+        &self,
+        topic: &str,
+        isolation: Isolation,
+        mut visit: impl FnMut(RecordRef<'_>) -> Result<()>,
+    ) -> Result<()> {
         let partitions = self.partitions(topic)?;
         let mut consumer = self.consumer(isolation)?;
-        let mut values = vec![Vec::new(); partitions.len()];
         let deadline = Instant::now() + TIMEOUT;
         consumer.assign(partitions.clone())?;
         for (partition, end) in consumer.end_offsets(&partitions)? {
             while consumer.position(&partition)? < end {
                 ensure!(Instant::now() < deadline, "a consumer does not reach offset {end} of {partition}");
-                for record in &consumer.poll(Duration::from_millis(20))? {
-                    let value = String::from_utf8_lossy(record.value().unwrap_or_default());
-                    values[record.partition() as usize].push(value.into_owned());
-                }
+                consumer.poll(Duration::from_millis(20))?.iter().try_for_each(&mut visit)?;
             }
         }
-        Ok(values)
+        Ok(())
     }
 
     /// Returns the number of records that a consumer sees now.

@@ -9,6 +9,8 @@ use ottla_e2e::{artifacts, process, tools};
 use rustix::process::Signal;
 use tempfile::NamedTempFile;
 
+use super::observer::eventually;
+
 /// How many lines of the log an error shows.
 const TAIL_LINES: usize = 25;
 
@@ -28,6 +30,15 @@ impl Program {
 
     pub fn signal(&self, signal: Signal) -> Result<()> {
         process::signal(self.child.id(), signal)
+    }
+
+    /// Pauses the process at a moment when `check` succeeds.
+    pub fn pause_while(&self, check: impl Fn() -> Result<()>) -> Result<()> {
+        eventually(|| {
+            check()?;
+            self.signal(Signal::STOP)?;
+            check().or_else(|error| self.signal(Signal::CONT).and(Err(error)))
+        })
     }
 
     /// Adds the last lines of the log to an error, without Java's stack frames.
