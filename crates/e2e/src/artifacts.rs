@@ -145,6 +145,11 @@ pub fn go_login_client() -> Result<PathBuf> {
     go_program("go-login", "./login")
 }
 
+/// Returns the group member on franz-go, compiled.
+pub fn go_group_member() -> Result<PathBuf> {
+    go_program("go-member", "./member")
+}
+
 fn go_program(name: &str, package: &str) -> Result<PathBuf> {
     let source = crate_dir().join("clients/go");
     let inputs = [source.join(package).join("main.go"), source.join("go.mod"), source.join("go.sum")];

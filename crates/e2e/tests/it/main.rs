@@ -5,6 +5,7 @@
 mod clients;
 mod clients_suite;
 mod commands;
+mod consumer_groups;
 mod crashes;
 mod differential;
 mod disk_changes;
@@ -30,7 +31,7 @@ mod tools;
 mod transactions;
 mod wrappers;
 
-use std::process::ExitCode;
+use std::process::{ExitCode, Termination};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Instant;
@@ -65,6 +66,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("mixed", mixed::TESTS),
     ("transactions", transactions::TESTS),
     ("share_groups", share_groups::TESTS),
+    ("consumer_groups", consumer_groups::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),
@@ -107,6 +109,11 @@ fn main() -> ExitCode {
     {
         transactions::ottla_worker::serve(bootstrap);
         return ExitCode::SUCCESS;
+    }
+    if let [_, option, arguments @ ..] = &std::env::args().collect::<Vec<_>>()[..]
+        && option == consumer_groups::ottla_member::OPTION
+    {
+        return consumer_groups::ottla_member::run(arguments).report();
     }
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);

@@ -102,15 +102,15 @@ fn ruff() -> Result<()> {
         let mut ruff = Command::new("ruff");
         run(ruff
             .args(check)
-            .args(["--no-cache", "crates/e2e/clients/transactions", "crates/e2e/clients/security"])
-            .current_dir(command::root()))?;
+            .args(["--no-cache", "transactions", "security", "groups"])
+            .current_dir(command::root().join("crates/e2e/clients")))?;
     }
     Ok(())
 }
 
 fn go_vet() -> Result<()> {
     // gofmt succeeds even if it prints a difference.
-    let script = "go vet ./login && ! gofmt -d login | grep .";
+    let script = "go vet ./login ./member && ! gofmt -d login member | grep .";
     run(Command::new("sh").args(["-c", script]).current_dir(command::root().join("crates/e2e/clients/go")))
 }
 
