@@ -8,8 +8,9 @@ use ottla_protocol::api::fetch::AbortedTransaction;
 
 use super::consumer::{fetch, fetch_offset, read_committed};
 use super::history::History;
-use super::session::{Session, offset_key, transaction_coordinator};
-use super::{DATA, INTERNAL, PRODUCERS, Partition};
+use super::state::{Session, offset_key, transaction_coordinator};
+use super::{DATA, INTERNAL, PRODUCERS};
+use crate::cluster::session::Partition;
 use crate::cluster::world::{BROKERS, World};
 
 const POLL_MS_MAX: i64 = 400;
@@ -121,7 +122,7 @@ pub fn read(
     Ok((plan.to_bytes().map_err(|error| error.to_string())?, aborted.collect()))
 }
 
-fn view(world: &World, host: i32, partition: Partition) -> Result<LogView, String> {
+pub fn view(world: &World, host: i32, partition: Partition) -> Result<LogView, String> {
     let node = world.hosts[host as usize - 1].node().ok_or_else(|| format!("host {host} is down"))?;
     let handle = node.broker().partitions.by_name(partition.topic, partition.index);
     Ok(handle.map_err(|code| format!("{partition} on host {host}: {}", code.name()))?.view().clone())

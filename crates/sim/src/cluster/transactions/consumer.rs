@@ -14,9 +14,10 @@ use ottla_record::Batches;
 use ottla_record::control::ControlType;
 
 use super::history::{Fetched, Outcome};
-use super::session::{Phase, Session, error_code, group_coordinator, offset_key};
-use super::{DATA, PRODUCERS, Partition};
+use super::state::{Session, offset_key};
+use super::{DATA, PRODUCERS};
 use crate::cluster::client::TOPIC;
+use crate::cluster::session::{Partition, Phase, error_code, group_coordinator};
 
 pub const READ_COMMITTED: i8 = 1;
 /// The size limits of fetches: less than a batch, a few batches, and more than a segment.

@@ -1,7 +1,8 @@
 //! Counts of what a run has exercised.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use crate::cluster::journal::{self, Counted};
+
+pub type Counts = journal::Counts<Event>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Event {
@@ -25,7 +26,7 @@ pub enum Event {
     Crash,
 }
 
-impl Event {
+impl Counted for Event {
     fn plural(self) -> &'static str {
         match self {
             Self::OriginalCommit => "commits in the original protocol",
@@ -42,31 +43,5 @@ impl Event {
             Self::StableOffset => "stable offsets fetched",
             Self::Crash => "crashes",
         }
-    }
-}
-
-/// How often each event occurred.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts(BTreeMap<Event, usize>);
-
-impl Counts {
-    pub fn get(&self, event: Event) -> usize {
-        self.0.get(&event).copied().unwrap_or(0)
-    }
-
-    pub fn add(&mut self, other: &Self) {
-        other.0.iter().for_each(|(event, count)| self.count(*event, *count));
-    }
-
-    pub(super) fn count(&mut self, event: Event, times: usize) {
-        *self.0.entry(event).or_default() += times;
-    }
-}
-
-impl fmt::Display for Counts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> =
-            self.0.iter().map(|(event, count)| format!("{count} {}", event.plural())).collect();
-        f.write_str(&if counts.is_empty() { "none".to_owned() } else { counts.join(", ") })
     }
 }

@@ -5,12 +5,14 @@
 //! reads, lost commits and torn transactions all appear as contradicting evidence. Evidence of a commit that the
 //! producer has not requested is a read of an open transaction.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
 use super::counts::{Counts, Event};
-use super::{COMPACTED, PRODUCERS, Partition};
+use super::{COMPACTED, PRODUCERS};
+use crate::cluster::journal::Journal;
+use crate::cluster::session::Partition;
 
 /// An index into the history's transactions. It is also the offset that the transaction commits for its group.
 pub type TransactionNumber = usize;
@@ -34,9 +36,7 @@ pub struct History {
     /// By slot: the number of acknowledged commits.
     commits: [usize; PRODUCERS],
     pub counts: Counts,
-    pub event_log: VecDeque<String>,
-    /// The first violation.
-    pub violation: Option<String>,
+    pub journal: Journal,
 }
 
 #[derive(Debug)]
@@ -71,11 +71,11 @@ pub struct Fetched {
 
 impl History {
     pub fn fail(&mut self, violation: String) {
-        self.violation.get_or_insert(violation);
+        self.journal.fail(violation);
     }
 
     pub fn note(&mut self, line: String) {
-        self.event_log.push_back(line);
+        self.journal.note(line);
     }
 
     pub fn count(&mut self, event: Event) {

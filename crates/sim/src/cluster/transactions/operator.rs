@@ -12,12 +12,13 @@ use ottla_protocol::records::transaction::{
 use ottla_record::{BatchBuilder, Compression};
 use ottla_runtime::clock;
 
-use super::session::{Phase, Session, transaction_coordinator, transactional_id};
+use super::state::{Session, transaction_coordinator, transactional_id};
 use super::{
-    COMPACTED_TOPIC, DATA, EPOCH_MAX, INTERNAL, PASSING, PRODUCERS, Partition, STATE_PARTITIONS, STATE_TOPIC,
+    COMPACTED_TOPIC, DATA, EPOCH_MAX, INTERNAL, PASSING, PRODUCERS, STATE_PARTITIONS, STATE_TOPIC,
     TRANSACTION_TIMEOUT_MS,
 };
 use crate::cluster::client::{GROUP_KEY, PARTITIONS, PASSING_TOPIC, TOPIC, TRANSACTION_KEY};
+use crate::cluster::session::{Partition, Phase};
 use crate::cluster::world::BROKERS;
 
 const BETWEEN_MS_MAX: i64 = 1_000;
@@ -50,7 +51,7 @@ pub async fn set_up(mut session: Session) {
         let partition = Partition::new(STATE_TOPIC, index);
         let before = session.leader(partition).node;
         while session.leader(partition).node == before {
-            change_leader(&mut session, partition).await;
+            session.change_leader(partition).await;
         }
     }
 }
@@ -113,14 +114,14 @@ pub async fn operate(mut session: Session, final_version: i16) {
             // The replica that is added later is built from the leader's log, which may have been compacted.
             4 => {
                 let partition = session.pick(&DATA[2..]);
-                move_leader(&mut session, partition, leader, BROKERS - 1).await;
+                session.move_leader(partition, leader, BROKERS - 1).await;
                 session.client.pause(BETWEEN_MS_MAX).await;
-                move_leader(&mut session, partition, leader, BROKERS).await;
+                session.move_leader(partition, leader, BROKERS).await;
                 shrunk.insert(partition);
             }
             choice => {
                 let partition = session.pick(if choice % 3 == 0 { &DATA } else { &INTERNAL });
-                move_leader(&mut session, partition, leader, BROKERS).await;
+                session.move_leader(partition, leader, BROKERS).await;
             }
         }
     }
@@ -130,19 +131,4 @@ pub async fn operate(mut session: Session, final_version: i16) {
         }
         session.client.pause(BETWEEN_MS_MAX).await;
     }
-}
-
-/// Tries once to move the leadership of a partition to the next broker.
-pub async fn change_leader(session: &mut Session, partition: Partition) {
-    let next = session.leader(partition).node.max(0) % BROKERS + 1;
-    move_leader(session, partition, next, BROKERS).await;
-    session.refresh(partition.topic).await;
-}
-
-/// Assigns `count` replicas to a partition, beginning with `leader`, and requests a preferred leader election.
-async fn move_leader(session: &mut Session, partition: Partition, leader: i32, count: i32) {
-    let replicas: Vec<i32> = (0..count).map(|next| 1 + (leader - 1 + next) % BROKERS).collect();
-    session.state().history.note(format!("{partition} is reassigned to {replicas:?}"));
-    session.client.reassign(partition.topic, partition.index, replicas).await;
-    session.client.elect(partition.topic, partition.index).await;
 }

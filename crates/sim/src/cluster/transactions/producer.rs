@@ -28,13 +28,10 @@ use tokio::time::timeout;
 use super::consumer::fetch_offset;
 use super::counts::Event;
 use super::history::{Outcome, RecordNumber, TransactionNumber};
-use super::operator::change_leader;
-use super::session::{
-    ATTEMPTS_MAX, Phase, Protocol, Session, error_code, group_coordinator, offset_key,
-    transaction_coordinator, transactional_id,
-};
-use super::{COMPACTED, DATA, EPOCH_MAX, PASSING, PRODUCERS, Partition, TRANSACTION_TIMEOUT_MS};
+use super::state::{Session, offset_key, transaction_coordinator, transactional_id};
+use super::{COMPACTED, DATA, EPOCH_MAX, PASSING, PRODUCERS, TRANSACTION_TIMEOUT_MS};
 use crate::cluster::client::TOPIC;
+use crate::cluster::session::{ATTEMPTS_MAX, Partition, Phase, Protocol, error_code, group_coordinator};
 
 const PRODUCE_TIMEOUT_MS: i32 = 1_000;
 /// How long an instance runs at most before its successor starts.
@@ -433,7 +430,7 @@ impl Producer {
         }
         if self.session.phase() == Phase::Faults && self.session.chance(100) {
             // Random faults rarely make a group coordinator load an offset that is still pending.
-            change_leader(&mut self.session, to).await;
+            self.session.change_leader(to).await;
             for _ in 0..2 {
                 let _ = fetch_offset(&mut self.session, self.slot).await;
             }

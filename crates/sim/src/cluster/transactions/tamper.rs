@@ -24,8 +24,8 @@ use ottla_server::api::{Intervention, RequestContext, RequestHook};
 
 use super::audit::read;
 use super::consumer::READ_COMMITTED;
-use super::session::group_coordinator;
 use crate::cluster::host::{SharedLife, node};
+use crate::cluster::session::group_coordinator;
 use crate::cluster::tamper::{answer, decode, replace};
 use crate::planted_bug::PlantedBug;
 

@@ -5,26 +5,44 @@
 //! its successor could receive a stale result that is no violation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_coordinator::partition_for;
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
-use ottla_protocol::{ApiKey, Request, Str};
+use ottla_protocol::{ApiKey, Request};
 use tokio::task::JoinHandle;
 
-use super::counts::Event;
-use super::history::History;
-use super::{Partition, STATE_PARTITIONS, STATE_TOPIC};
-use crate::cluster::client::{Client, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
-use crate::cluster::host::CLIENT_PORT;
+use super::client::{Client, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
+use super::host::CLIENT_PORT;
+use super::journal::Journal;
+use super::world::BROKERS;
 
 /// How often a request is sent before the client gives up.
 pub const ATTEMPTS_MAX: usize = 12;
 const BACKOFF_MS_MAX: i64 = 200;
 /// The backoff while the previous transaction completes.
 const CONCURRENT_BACKOFF_MS_MAX: i64 = 30;
-const LATE_MS_MAX: i64 = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition {
+    pub topic: &'static str,
+    pub index: i32,
+}
+
+impl Partition {
+    pub const fn new(topic: &'static str, index: i32) -> Self {
+        Self { topic, index }
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
@@ -36,24 +54,43 @@ pub enum Phase {
     Stopping,
 }
 
+/// The part of the shared state that belongs to one workload.
+pub trait Checker: Default + Send + 'static {
+    fn journal(&mut self) -> &mut Journal;
+}
+
+/// The state that all clients share. It dereferences to the workload's part.
 #[derive(Debug, Default)]
-pub struct State {
-    pub history: History,
+pub struct State<C> {
+    checker: C,
     pub phase: Phase,
-    /// The highest `transaction.version` that is known to be finalized.
-    pub version: i16,
-    /// Whether the deletion of the passing topic has been acknowledged.
-    pub is_passing_deleted: bool,
-    /// The transactional ids that have been initialized.
-    pub transactional_ids: Vec<Str>,
-    /// The number of transactions that have sent an EndTxn request.
-    pub end_requests: usize,
     /// The number of client tasks that have not exited.
     pub running: usize,
     /// The condition that the final audit is waiting to end.
     pub unsettled: Option<String>,
     leaders: BTreeMap<Partition, Leader>,
     topic_ids: BTreeMap<&'static str, Uuid>,
+}
+
+impl<C> State<C> {
+    /// Returns the known partitions of a topic.
+    pub fn partitions(&self, topic: &str) -> impl Iterator<Item = Partition> {
+        self.leaders.keys().copied().filter(move |partition| partition.topic == topic)
+    }
+}
+
+impl<C> Deref for State<C> {
+    type Target = C;
+
+    fn deref(&self) -> &C {
+        &self.checker
+    }
+}
+
+impl<C> DerefMut for State<C> {
+    fn deref_mut(&mut self) -> &mut C {
+        &mut self.checker
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,11 +100,17 @@ pub struct Leader {
     pub epoch: i32,
 }
 
-#[derive(Clone, Debug, Default)]
-pub struct Shared(Arc<Mutex<State>>);
+#[derive(Debug, Default)]
+pub struct Shared<C>(Arc<Mutex<State<C>>>);
 
-impl Shared {
-    pub fn lock(&self) -> MutexGuard<'_, State> {
+impl<C> Clone for Shared<C> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<C> Shared<C> {
+    pub fn lock(&self) -> MutexGuard<'_, State<C>> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
@@ -102,19 +145,17 @@ impl Protocol {
     }
 }
 
-pub struct Session {
+pub struct Session<C> {
     pub client: Client,
-    pub shared: Shared,
+    pub shared: Shared<C>,
     pub protocol: Protocol,
     /// The API keys of requests that had no response or were sent late, and so may still be handled.
     strays: BTreeSet<ApiKey>,
 }
 
-impl Session {
-    pub fn new(client: Client, version: i16) -> Self {
-        let shared = Shared::default();
-        shared.lock().version = version;
-        Self { client, shared, protocol: Protocol::Version2, strays: BTreeSet::new() }
+impl<C: Checker> Session<C> {
+    pub fn new(client: Client) -> Self {
+        Self { client, shared: Shared::default(), protocol: Protocol::Version2, strays: BTreeSet::new() }
     }
 
     /// Returns a session with its own connections.
@@ -136,7 +177,7 @@ impl Session {
         })
     }
 
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub fn state(&self) -> MutexGuard<'_, State<C>> {
         self.shared.lock()
     }
 
@@ -163,6 +204,10 @@ impl Session {
     /// Returns whether a request of this API may arrive late, among those since [`Self::forget_strays`].
     pub fn has_stray(&self, key: ApiKey) -> bool {
         self.strays.contains(&key)
+    }
+
+    pub fn add_stray(&mut self, key: ApiKey) {
+        self.strays.insert(key);
     }
 
     pub fn forget_strays(&mut self) {
@@ -194,19 +239,9 @@ impl Session {
         }
         let responses = self.client.ask_all(node, CLIENT_PORT, requests, self.protocol.version(R::KEY)).await;
         if responses.len() < requests.len() {
-            self.strays.insert(R::KEY);
+            self.add_stray(R::KEY);
         }
         responses
-    }
-
-    /// Sends a request after a random delay on a connection of its own, and ignores the response.
-    pub fn send_late<R: Request>(&mut self, to: Partition, request: R) {
-        self.strays.insert(R::KEY);
-        self.state().history.count(Event::LateRequest);
-        self.spawn(|mut session| async move {
-            session.client.pause(LATE_MS_MAX).await;
-            session.send(to, &[request]).await;
-        });
     }
 
     /// Sends a request to the leader of `to` until it succeeds, fails with an error that is not retriable, or has been
@@ -243,29 +278,28 @@ impl Session {
             self.refresh(to.topic).await;
         }
     }
+
+    /// Tries once to move the leadership of a partition to the next broker.
+    pub async fn change_leader(&mut self, partition: Partition) {
+        let next = self.leader(partition).node.max(0) % BROKERS + 1;
+        self.move_leader(partition, next, BROKERS).await;
+        self.refresh(partition.topic).await;
+    }
+
+    /// Assigns `count` replicas to a partition, beginning with `leader`, and requests a preferred leader election.
+    pub async fn move_leader(&mut self, partition: Partition, leader: i32, count: i32) {
+        let replicas: Vec<i32> = (0..count).map(|next| 1 + (leader - 1 + next) % BROKERS).collect();
+        self.state().journal().note(format!("{partition} is reassigned to {replicas:?}"));
+        self.client.reassign(partition.topic, partition.index, replicas).await;
+        self.client.elect(partition.topic, partition.index).await;
+    }
 }
 
 pub fn error_code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// Returns the long-lived transactional id of a slot.
-pub fn transactional_id(slot: usize) -> Str {
-    format!("producer-{slot}").into()
-}
-
-/// Returns the partition whose leader coordinates a transactional id.
-pub fn transaction_coordinator(id: &str) -> Partition {
-    Partition::new(STATE_TOPIC, partition_for(id, STATE_PARTITIONS))
-}
-
 /// Returns the partition whose leader coordinates a group.
 pub fn group_coordinator(group: &str) -> Partition {
     Partition::new(OFFSETS_TOPIC, partition_for(group, OFFSETS_PARTITIONS))
-}
-
-/// Returns the group and the partition for which the producers of a slot commit offsets. Slots share groups, so that a
-/// group has pending offsets of several producers.
-pub fn offset_key(slot: usize) -> (&'static str, i32) {
-    (["group-0", "group-1"][slot % 2], slot as i32 / 2)
 }
