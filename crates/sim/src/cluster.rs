@@ -6,13 +6,16 @@
 //!
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
-//! [`faults`] (injected faults), [`scenario`] (scripted faults), [`tamper`] (planted bugs in a broker) and
-//! [`transactions`] (a workload of transactions, with its own clients and checks).
+//! [`faults`] (injected faults), [`scenario`] (scripted faults) and [`tamper`] (planted bugs in a broker).
+//!
+//! The workloads [`transactions`] and [`groups`] have their own clients and checks. They share `run` (the phases of a
+//! run), `session` (routing and retries) and [`journal`] (what their clients report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
 
 pub mod client;
 pub mod faults;
+pub mod groups;
 pub mod host;
 pub mod invariants;
 pub mod journal;

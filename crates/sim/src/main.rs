@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ottla_sim::cluster::transactions;
+use ottla_sim::cluster::{groups, transactions};
 use ottla_sim::{Failure, PlantedBug, cluster, run};
 
 #[derive(Parser)]
@@ -44,9 +44,11 @@ enum Kind {
     Cluster,
     /// Whole nodes with transactional producers and read-committed consumers
     Transactions,
+    /// Whole nodes with consumer groups and share groups
+    Groups,
     /// Each seed as quorum and as cluster
     Both,
-    /// Each seed as quorum, as cluster and with transactions
+    /// Each seed as quorum, as cluster, with transactions and with groups
     All,
     /// Whole nodes with pipelining producers, under each scripted sequence of faults
     Scenarios,
@@ -58,6 +60,7 @@ struct Sum {
     quorum: (u64, usize, usize),
     cluster: [usize; 7],
     transactions: transactions::Counts,
+    groups: groups::Counts,
 }
 
 impl Sum {
@@ -82,6 +85,9 @@ impl Sum {
         }
         if matches!(args.world, Kind::Transactions | Kind::All) && shows(&PlantedBug::OF_TRANSACTIONS) {
             self.transactions.add(&transactions::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
+        if matches!(args.world, Kind::Groups | Kind::All) && shows(&PlantedBug::OF_GROUPS) {
+            self.groups.add(&groups::run(seed, args.seconds as u64, args.planted_bug)?.counts);
         }
         Ok(())
     }
@@ -126,6 +132,7 @@ fn main() -> ExitCode {
          groups, {changes} upgrades and changes of voters, {crashes} crashes, {stops} clean stops"
     );
     println!("transactions: {}", sum.transactions);
+    println!("groups: {}", sum.groups);
     ExitCode::SUCCESS
 }
 

@@ -69,6 +69,16 @@ pub enum PlantedBug {
     CutFetchAtStart,
     /// A group coordinator that has loaded pending offsets reports the committed ones as stable.
     ForgetPendingOffsets,
+    /// A consumer group reassigns a partition without waiting for its revocation.
+    AssumeRevoked,
+    /// A consumer group accepts a member's commit with any earlier epoch.
+    SkipMemberEpoch,
+    /// A share coordinator stores only the start offset of a write from another broker.
+    ForgetStateBatches,
+    /// A released record is archived instead of being delivered again.
+    ArchiveReleased,
+    /// A rejected record is archived without a dead letter.
+    SkipDeadLetters,
 }
 
 impl PlantedBug {
@@ -114,6 +124,15 @@ impl PlantedBug {
         Self::ForgetOpenTransactions,
         Self::CutFetchAtStart,
         Self::ForgetPendingOffsets,
+    ];
+
+    /// Those that the workload of groups shows.
+    pub const OF_GROUPS: [Self; 5] = [
+        Self::AssumeRevoked,
+        Self::SkipMemberEpoch,
+        Self::ForgetStateBatches,
+        Self::ArchiveReleased,
+        Self::SkipDeadLetters,
     ];
 
     fn is_of_disk(self) -> bool {

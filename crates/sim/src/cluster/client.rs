@@ -131,6 +131,10 @@ impl Client {
         Self { client_id: self.client_id, request_timeout: self.request_timeout, ..new }
     }
 
+    pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        lock(&self.ledger)
+    }
+
     fn of(self, topic: &'static str) -> Self {
         Self { topic, ..self }
     }
@@ -520,8 +524,8 @@ pub fn tasks(
     let (nodes, controllers) = (*layout.brokers.end(), layout.controllers.clone());
     let mut client = || Client::new(Arc::clone(rpc), nodes, random.number(), Arc::clone(ledger), acks);
     let mut tasks: Vec<std::pin::Pin<Box<dyn Future<Output = ()> + Send>>> = Vec::new();
-    if let Workload::Transactions { .. } = layout.workload {
-        // That workload starts its own clients.
+    if layout.workload.has_sessions() {
+        // These workloads start their own clients.
         return tasks;
     }
     if let Workload::Scenario(_) = layout.workload {

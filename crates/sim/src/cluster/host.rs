@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::client::OFFSETS_PARTITIONS;
+use super::groups::{self, GroupTamper};
 use super::net::Net;
 use super::scenario::Scenario;
 use super::tamper::Tamper;
@@ -205,12 +206,19 @@ pub enum Workload {
     Scenario(Scenario),
     /// The clients of [`transactions`], on a cluster that is formatted with this `transaction.version`.
     Transactions { version: i16 },
+    /// The clients of [`groups`].
+    Groups,
 }
 
 impl Workload {
+    /// Returns whether the workload has its own clients, short timeouts and dense faults.
+    pub fn has_sessions(self) -> bool {
+        matches!(self, Self::Transactions { .. } | Self::Groups)
+    }
+
     /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.
     pub fn speedup(self) -> i64 {
-        if matches!(self, Self::Transactions { .. }) { 3 } else { 1 }
+        if self.has_sessions() { 3 } else { 1 }
     }
 
     /// Returns the lines that override each node's properties.
@@ -219,6 +227,7 @@ impl Workload {
             Self::Mixed => String::new(),
             Self::Scenario(scenario) => scenario.properties().to_owned(),
             Self::Transactions { .. } => transactions::properties(),
+            Self::Groups => groups::properties(),
         }
     }
 }
@@ -330,9 +339,12 @@ impl Host {
         (self.life, self.stopping, self.is_stopping) = Default::default();
         let disk = planted_bug::disk(&self.disk, self.planted_bug);
         let hook = self.planted_bug.map(|planted_bug| -> Arc<dyn RequestHook> {
-            match PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
-                true => Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life))),
-                false => Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life))),
+            if PlantedBug::OF_TRANSACTIONS.contains(&planted_bug) {
+                Arc::new(TransactionTamper::new(planted_bug, Arc::clone(&self.life)))
+            } else if PlantedBug::OF_GROUPS.contains(&planted_bug) {
+                Arc::new(GroupTamper::new(planted_bug))
+            } else {
+                Arc::new(Tamper::new(planted_bug, Arc::clone(&self.life)))
             }
         });
         let environment = Environment { disk, network: self.net.of(self.id), hook, ..Environment::default() };

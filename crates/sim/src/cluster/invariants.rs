@@ -9,16 +9,19 @@ use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::node::Node;
 
 use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC, TOPIC};
+use super::groups::{DEAD_LETTER_TOPIC, SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC};
 use super::host::Host;
 use super::transactions::{COMPACTED_TOPIC, STATE_PARTITIONS, STATE_TOPIC};
 
 /// The topics of all workloads, with their partition counts.
-const TOPICS: [(&str, i32); 5] = [
+const TOPICS: [(&str, i32); 7] = [
     (TOPIC, PARTITIONS),
     (PASSING_TOPIC, PARTITIONS),
     (OFFSETS_TOPIC, OFFSETS_PARTITIONS),
     (STATE_TOPIC, STATE_PARTITIONS),
     (COMPACTED_TOPIC, 1),
+    (SHARE_STATE_TOPIC, SHARE_STATE_PARTITIONS),
+    (DEAD_LETTER_TOPIC, 1),
 ];
 
 #[derive(Debug, Default)]

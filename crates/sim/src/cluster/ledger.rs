@@ -18,6 +18,14 @@ use super::client::OFFSETS_PARTITIONS;
 /// A partition by its topic's id and its index.
 pub type Place = (Uuid, i32);
 
+/// What the metadata log says about a partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PartitionState {
+    pub leader_epoch: i32,
+    /// The size of the ISR.
+    pub in_sync: usize,
+}
+
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// By partition: how many numbers were acknowledged.
@@ -28,6 +36,10 @@ pub struct Ledger {
     committed: BTreeMap<(String, i32), Committed>,
     /// For each partition of the offsets topic: its coordinator, and the metadata offset at which that was known.
     coordinators: BTreeMap<i32, (Offset, i32)>,
+    /// By node and partition: the leader epoch in the node's metadata.
+    leader_epochs: BTreeMap<(i32, Place), i32>,
+    /// By partition: the newest state that any node has read, with its metadata offset.
+    newest_states: BTreeMap<Place, (Offset, PartitionState)>,
     /// By group, generation and partition: the member that owns it.
     owners: BTreeMap<(String, i32, i32), String>,
     /// By node and partition: the highest leader epoch in which it has served.
@@ -195,6 +207,25 @@ impl Ledger {
     pub fn coordinates(&mut self, offsets_partition: i32, node: i32, offset: Offset) {
         let known = self.coordinators.entry(offsets_partition).or_insert((offset, node));
         *known = (*known).max((offset, node));
+    }
+
+    /// Records the state of a partition in a node's metadata, which ends at `offset`.
+    pub fn sees(&mut self, node: i32, place: Place, offset: Offset, state: PartitionState) {
+        self.leader_epochs.insert((node, place), state.leader_epoch);
+        let newest = self.newest_states.entry(place).or_insert((offset, state));
+        if newest.0 < offset {
+            *newest = (offset, state);
+        }
+    }
+
+    /// Returns the leader epoch of a partition in a node's metadata, or -1.
+    pub fn leader_epoch(&self, node: i32, place: Place) -> i32 {
+        self.leader_epochs.get(&(node, place)).copied().unwrap_or(-1)
+    }
+
+    /// Returns the newest state of a partition that any node has read.
+    pub fn newest_state(&self, place: Place) -> PartitionState {
+        self.newest_states.get(&place).map(|(_, state)| *state).unwrap_or_default()
     }
 
     /// Returns the lowest committed offset that a node may report. For a replaced coordinator that does not know it

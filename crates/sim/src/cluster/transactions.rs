@@ -13,7 +13,10 @@ mod producer;
 mod state;
 mod tamper;
 
+pub(super) use self::audit::{read, view};
+pub(super) use self::consumer::read_committed;
 pub use self::counts::{Counts, Event};
+pub(super) use self::history::Outcome;
 use self::state::{Transactions, transactional_id};
 pub use self::tamper::TransactionTamper;
 use super::client::{OFFSETS_TOPIC, PASSING_TOPIC, TOPIC};

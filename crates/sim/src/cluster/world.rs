@@ -16,6 +16,7 @@ use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared,
 use super::faults;
 use super::host::{Driven, Host, Layout, Workload};
 use super::invariants::Invariants;
+use super::ledger::PartitionState;
 use super::net::Net;
 use super::scenario::Scenario;
 use crate::planted_bug::PlantedBug;
@@ -135,10 +136,14 @@ impl World {
             sync_seed: apart.number(),
             workload,
         };
-        if let Workload::Transactions { .. } = workload {
+        if workload.has_sessions() {
             // A quorum of one is cheap to simulate, and the other workloads test its elections.
             layout.controllers = BROKERS + 1..=BROKERS + 1;
             layout.sync_ms_max /= 10;
+        }
+        if workload == Workload::Groups {
+            // Dead-letter topics need the newest `share.version`.
+            layout.release = None;
         }
         if let Workload::Scenario(_) = workload {
             // The quorum must outlive the brokers, and the scripts expect unsynced records in one directory.
@@ -315,6 +320,13 @@ impl World {
                 image.topics.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
             for (index, partition) in partitions {
                 ledger.coordinates(*index, partition.leader.0, offset);
+            }
+            for topic in image.topics.iter() {
+                for (index, known) in &topic.partitions {
+                    let state =
+                        PartitionState { leader_epoch: known.leader_epoch.0, in_sync: known.isr.len() };
+                    ledger.sees(host, (topic.id, *index), offset, state);
+                }
             }
         }
     }
