@@ -276,7 +276,13 @@ impl SharePartition {
                 return Err(invalid_state("Renewing acquisition locks is not enabled for the group."));
             }
         }
-        let mut needs_write = false;
+        // An expired lock moves the start offset before that is stored. Until then, the next leader would deliver the
+        // record again.
+        let is_stored = self.write_due.is_none() && !self.is_writing;
+        let is_ignored = |(offsets, kind): &(Range<Offset>, AcknowledgeType)| {
+            offsets.start < self.window.start() && *kind != AcknowledgeType::Renew
+        };
+        let mut needs_write = !is_stored && acknowledgements.0.iter().any(is_ignored);
         self.window.edit(acknowledgements.0.iter().cloned(), |_, state, kind| {
             let Status::Acquired { deadline, .. } = &mut state.status else { return };
             state.acknowledged = Some(match kind {

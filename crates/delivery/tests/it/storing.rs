@@ -64,6 +64,25 @@ fn write_that_fails_after_the_lock_has_expired_releases_or_archives_the_record()
 }
 
 #[test]
+fn late_acceptance_waits_until_the_start_offset_that_passed_its_record_is_stored() {
+    let mut leader = Leader::new(1, 1);
+    leader.config.delivery_count_max = 2;
+    for _ in 0..2 {
+        leader.write();
+        leader.fetch("a", 1);
+        leader.wait(30_000);
+    }
+    assert_eq!((leader.start(), leader.stage("a", 0, 0, &[ACCEPT])), (1, Ok(true)));
+    leader.partition.take_write(leader.now).unwrap();
+    assert_eq!(leader.stage("a", 0, 0, &[ACCEPT]), Ok(true));
+    leader.partition.write_failed(leader.now, &leader.config);
+    leader.write().unwrap();
+    assert_eq!(leader.stage("a", 0, 0, &[ACCEPT]), Ok(false));
+    leader.reload();
+    assert_eq!(leader.fetch("b", 1), []);
+}
+
+#[test]
 fn new_leader_delivers_the_holes_in_the_stored_state() {
     let mut leader = Leader::new(4, 10);
     leader.fetch("a", 30);
