@@ -64,6 +64,12 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Reacts to new cluster metadata.
     fn on_image(&mut self, now: Millis, update: &ImageUpdate<'_>) -> Actions<Self::Response>;
 
+    /// Returns whether the step for `event` may take milliseconds. The runtime then keeps it from delaying the other
+    /// connections of its thread.
+    fn may_take_long(&self, _now: Millis, _event: &Event<Self::Request>) -> bool {
+        false
+    }
+
     /// Handles one event.
     fn step(&mut self, now: Millis, event: Event<Self::Request>) -> Actions<Self::Response>;
 

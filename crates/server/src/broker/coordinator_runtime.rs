@@ -6,7 +6,8 @@
 //!
 //! The calling thread runs each step, under a lock that is never held across a wait. Appends enter the queue of the
 //! partition's shard while that lock is held, so the log has them in the order of the steps. The shard reports each
-//! commit as another step. Lock order: the shard first, then the coordinator.
+//! commit as another step. Lock order: the shard first, then the coordinator. A thread that runs a long step, or waits
+//! for one, first hands its other connections to another thread.
 
 mod config;
 mod host;

@@ -15,7 +15,7 @@ use ottla_record::control::TransactionResult;
 use ottla_record::validate::ValidBatch;
 use ottla_record::{Batch, BatchBuilder};
 use ottla_runtime::{clock, loops, random};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
@@ -32,6 +32,9 @@ const LOADS_MAX: usize = 2;
 /// Timers check the clock before they are due, because wall-clock time can be set: after this time, or after an eighth
 /// of the remaining time if that is longer.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The longest wait for the lock during which a thread keeps its other connections waiting too.
+const INLINE_WAIT_MAX: Duration = Duration::from_millis(1);
 
 /// The state that all hosts of one runtime share.
 pub struct Shared<M: StateMachine> {
@@ -107,7 +110,7 @@ impl<M: StateMachine> MarkerTarget<M> {
 
     /// Applies a committed marker. If the coordinator was unloaded, its successor reads the marker from the log.
     pub fn marker_committed(&self, producer: ProducerId, result: TransactionResult) {
-        if let State::Active(active) = &mut *self.host.state.lock() {
+        if let State::Active(active) = &mut *self.host.lock() {
             active.machine.replay_marker(producer, result_of(result));
         }
     }
@@ -130,6 +133,11 @@ impl<M: StateMachine> Host<M> {
         self.shared.tokio.clone().spawn(self.load());
     }
 
+    /// Locks the state. Another thread may hold it for a long step.
+    fn lock(&self) -> MutexGuard<'_, State<M>> {
+        self.state.try_lock_for(INLINE_WAIT_MAX).unwrap_or_else(|| loops::run_long_here(|| self.state.lock()))
+    }
+
     fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.load(Ordering::Acquire))
     }
@@ -137,7 +145,7 @@ impl<M: StateMachine> Host<M> {
     /// Moves to `epoch` and returns true if the state is still valid there: no other broker can have led between two
     /// consecutive epochs.
     pub fn continues_in(&self, partition: &Arc<PartitionHandle>, epoch: LeaderEpoch) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let current = self.epoch();
         let is_next = epoch.0 == current.0 + 1 && !matches!(*state, State::Failed);
         let continues = Arc::ptr_eq(&self.partition, partition) && (is_next || epoch == current);
@@ -159,7 +167,7 @@ impl<M: StateMachine> Host<M> {
             // Replicas may be missing for hours. Until they return, serve the reads that tolerate stale state.
             let high_watermark = self.partition.view().high_watermark();
             let Some(stale) = self.load_up_to(high_watermark).await else { return };
-            if let State::Loading { committed, .. } = &mut *self.state.lock() {
+            if let State::Loading { committed, .. } = &mut *self.lock() {
                 *committed = Some(Box::new(Active::new(stale)));
             }
             self.wait_until_committed(end).await;
@@ -193,7 +201,7 @@ impl<M: StateMachine> Host<M> {
     }
 
     fn is_loading(&self) -> bool {
-        matches!(*self.state.lock(), State::Loading { .. })
+        matches!(*self.lock(), State::Loading { .. })
     }
 
     /// Waits for the high watermark, because records past it may still be truncated and must not reach a client.
@@ -208,7 +216,7 @@ impl<M: StateMachine> Host<M> {
     }
 
     fn fail(&self, reason: &dyn std::fmt::Display) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if matches!(*state, State::Loading { .. }) {
             error!(partition = %self.partition.name, "cannot load the {}: {reason}", M::NAME);
             *state = State::Failed;
@@ -217,7 +225,7 @@ impl<M: StateMachine> Host<M> {
 
     /// Starts to serve requests, unless the host was closed during loading.
     fn activate(self: &Arc<Self>, machine: M) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let State::Loading { deleted_topics, .. } = &mut *state else { return };
         let deleted_topics = std::mem::take(deleted_topics);
         debug!(partition = %self.partition.name, epoch = %self.epoch(), "loaded the {}", M::NAME);
@@ -241,7 +249,7 @@ impl<M: StateMachine> Host<M> {
 
     /// Unloads the coordinator and fails its pending requests.
     pub fn close(self: &Arc<Self>) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if let State::Active(active) = &mut *state {
             self.run(active, |machine, now| machine.step(now, Event::Unload));
         }
@@ -262,7 +270,7 @@ impl<M: StateMachine> Host<M> {
     ) -> Result<oneshot::Receiver<M::Response>, ErrorCode> {
         let (sender, response) = oneshot::channel();
         let appended = {
-            let mut state = self.state.lock();
+            let mut state = self.lock();
             let active = match &mut *state {
                 State::Active(active) => active,
                 State::Loading { committed: Some(stale), .. } if M::tolerates_stale_state(&request) => {
@@ -278,7 +286,7 @@ impl<M: StateMachine> Host<M> {
             let ticket = Ticket(active.next_ticket);
             active.next_ticket += 1;
             active.waiting.insert(ticket, sender);
-            self.run(active, |machine, now| machine.step(now, Event::Request { ticket, context, request }))
+            self.run_step(active, Event::Request { ticket, context, request })
         };
         if appended {
             self.settle();
@@ -287,13 +295,13 @@ impl<M: StateMachine> Host<M> {
     }
 
     pub fn marker_target(self: Arc<Self>) -> Option<MarkerTarget<M>> {
-        let is_active = matches!(*self.state.lock(), State::Active(_));
+        let is_active = matches!(*self.lock(), State::Active(_));
         is_active.then(|| MarkerTarget { epoch: self.epoch(), host: self })
     }
 
     /// Passes on new metadata. A coordinator that is loading gets the deleted topics when it becomes active.
     pub fn on_image(self: &Arc<Self>, update: &ImageUpdate<'_>) {
-        let appended = match &mut *self.state.lock() {
+        let appended = match &mut *self.lock() {
             State::Active(active) => self.run(active, |machine, now| machine.on_image(now, update)),
             State::Loading { deleted_topics, .. } => {
                 return deleted_topics.extend_from_slice(update.deleted_topics);
@@ -307,13 +315,24 @@ impl<M: StateMachine> Host<M> {
 
     /// Delivers an event, unless the coordinator was unloaded.
     fn step(self: &Arc<Self>, event: Event<M::Request>) {
-        let appended = match &mut *self.state.lock() {
-            State::Active(active) => self.run(active, |machine, now| machine.step(now, event)),
+        let appended = match &mut *self.lock() {
+            State::Active(active) => self.run_step(active, event),
             _ => return,
         };
         if appended {
             self.settle();
         }
+    }
+
+    /// As [`Self::run`], for an event. Before a long step, the thread hands its other tasks to another thread.
+    fn run_step(self: &Arc<Self>, active: &mut Active<M>, event: Event<M::Request>) -> bool {
+        let now = active.advance_clock();
+        let is_long = active.machine.may_take_long(now, &event);
+        let step = || {
+            let actions = active.machine.step(now, event);
+            self.perform(active, actions)
+        };
+        if is_long { loops::run_long_here(step) } else { step() }
     }
 
     /// Calls the machine and performs its actions. If this returns true, the caller must release the lock and call
@@ -359,7 +378,7 @@ impl<M: StateMachine> Host<M> {
     /// their write timeout never wakes the timer task.
     fn settle(&self) {
         self.partition.shard.enter();
-        if let State::Active(active) = &mut *self.state.lock() {
+        if let State::Active(active) = &mut *self.lock() {
             self.rearm_timer(active);
         }
     }
@@ -461,7 +480,7 @@ impl<M: StateMachine> Active<M> {
 /// Delivers [`Event::Tick`] at each of the machine's deadlines until the host is closed.
 async fn run_timers<M: StateMachine>(host: Weak<Host<M>>) {
     while let Some(host) = host.upgrade() {
-        let (due, left) = match &mut *host.state.lock() {
+        let (due, left) = match &mut *host.lock() {
             State::Active(active) => {
                 let due = active.machine.next_deadline().unwrap_or(Millis::MAX);
                 let left_ms = (due - active.advance_clock()).max(0);

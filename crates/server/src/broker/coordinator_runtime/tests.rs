@@ -11,12 +11,16 @@ use ottla_protocol::api::offset_fetch::OffsetFetchRequestGroup;
 use ottla_record::validate::ProduceRules;
 use ottla_replication::Registration;
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_coordinator::group::{CoordinatorConfig, GroupCoordinator, Request, Response};
-use ottla_coordinator::{ClientContext, ImageUpdate};
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
+use ottla_coordinator::{
+    Actions, ClientContext, DecodeRecordError, Event, ImageUpdate, Replayed, StateMachine, TransactionResult,
+};
+use ottla_metadata::MetadataImage;
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
@@ -32,6 +36,24 @@ const OTHER: NodeId = NodeId(2);
 
 /// A write timeout for tests in which no write should time out.
 const LONG_TIMEOUT_MS: i64 = 600_000;
+
+fn runtime<M: StateMachine>(machine: M::Config, write_timeout_ms: i64) -> CoordinatorRuntime<M> {
+    let config = RuntimeConfig {
+        topic: "__consumer_offsets",
+        partitions: 1,
+        compression: Compression::NONE,
+        load_buffer_bytes: 1 << 20,
+        commit_timeout: Duration::from_millis(write_timeout_ms as u64),
+    };
+    let brokers = InterBrokerClient::new(
+        RpcNetwork::new(),
+        Arc::default(),
+        "PLAINTEXT".into(),
+        "test".into(),
+        Duration::ZERO,
+    );
+    CoordinatorRuntime::new(config, machine, Arc::default(), brokers)
+}
 
 struct Host {
     groups: CoordinatorRuntime<GroupCoordinator>,
@@ -54,25 +76,8 @@ impl Host {
             let slot = state.add(make);
             Arc::clone(&state.partition(slot).unwrap().handle)
         });
-        let config = RuntimeConfig {
-            topic: "__consumer_offsets",
-            partitions: 1,
-            compression: Compression::NONE,
-            load_buffer_bytes: 1 << 20,
-            commit_timeout: Duration::from_millis(write_timeout_ms as u64),
-        };
         let machine = CoordinatorConfig { write_timeout_ms, ..Default::default() };
-        let brokers = InterBrokerClient::new(
-            RpcNetwork::new(),
-            Arc::default(),
-            "PLAINTEXT".into(),
-            "test".into(),
-            Duration::ZERO,
-        );
-        Self {
-            groups: CoordinatorRuntime::new(config, machine, Arc::default(), brokers),
-            partition: partition.await,
-        }
+        Self { groups: runtime(machine, write_timeout_ms), partition: partition.await }
     }
 
     /// Applies a registration with `leader` to the partition in its shard.
@@ -254,4 +259,73 @@ fn legacy_message_format_is_loaded() {
     let end = view.log_end_offset();
     replay_log(&view, end, 1000, &mut coordinator, || true).unwrap();
     assert_eq!((end, coordinator.counts().offsets), (Offset(1), 1));
+}
+
+/// A machine whose requests are closures, each with its prediction. It responds with their results.
+struct Closures;
+
+type Closure = Box<dyn FnOnce() -> bool + Send>;
+
+impl StateMachine for Closures {
+    const NAME: &'static str = "test coordinator";
+
+    type Config = ();
+    type Request = (bool, Closure);
+    type Response = bool;
+
+    fn empty((): &(), _: u64) -> Self {
+        Self
+    }
+
+    fn replay(
+        &mut self,
+        _: Offset,
+        _: Option<ProducerId>,
+        _: &Bytes,
+        _: Option<&Bytes>,
+    ) -> Result<Replayed, DecodeRecordError> {
+        Ok(Replayed::Applied)
+    }
+
+    fn replay_marker(&mut self, _: ProducerId, _: TransactionResult) {}
+
+    fn on_loaded(&mut self, _: Millis, _: &Arc<MetadataImage>) -> Actions<bool> {
+        Actions::default()
+    }
+
+    fn on_image(&mut self, _: Millis, _: &ImageUpdate<'_>) -> Actions<bool> {
+        Actions::default()
+    }
+
+    fn may_take_long(&self, _: Millis, event: &Event<Self::Request>) -> bool {
+        matches!(event, Event::Request { request: (true, _), .. })
+    }
+
+    fn step(&mut self, _: Millis, event: Event<Self::Request>) -> Actions<bool> {
+        let Event::Request { ticket, request: (_, closure), .. } = event else { return Actions::default() };
+        Actions { replies: vec![(ticket, closure())], ..Default::default() }
+    }
+
+    fn next_deadline(&self) -> Option<Millis> {
+        None
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn other_tasks_run_during_a_long_step_and_while_a_request_waits_for_it() {
+    let partition = Host::new(LONG_TIMEOUT_MS).await.partition;
+    let coordinators = Arc::new(runtime::<Closures>((), LONG_TIMEOUT_MS));
+    coordinators.follow(0, Some(&partition), LeaderEpoch(0));
+    let (same, (sender, received)) = (Arc::clone(&coordinators), mpsc::channel());
+    // The step ends when a third task has run on the only worker, after a second one has sent a request.
+    let long: Closure = Box::new(move || {
+        tokio::spawn(async move {
+            tokio::spawn(async move { sender.send(()) });
+            same.request("g", ClientContext::default(), (false, Box::new(|| true))).await
+        });
+        received.recv_timeout(Duration::from_secs(60)).is_ok()
+    });
+    let request =
+        tokio::spawn(async move { coordinators.request("g", ClientContext::default(), (true, long)).await });
+    assert_eq!(request.await.unwrap(), Ok(true));
 }
