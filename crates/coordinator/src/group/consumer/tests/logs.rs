@@ -1,11 +1,15 @@
 //! Records of Apache Kafka: those that 4.4.0 wrote for the same requests, those of older versions, and compacted logs.
 
+use ottla_protocol::api::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::records::group::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupCurrentMemberAssignmentValueTopicPartitions,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, GroupRecordKey, GroupRecordValue,
 };
 
 use super::*;
+use crate::group::classic::ClassicGroup;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::ModernGroup;
 use crate::machine::Replayed;
@@ -150,4 +154,44 @@ fn log_of_apache_kafka_loads_to_the_same_groups_at_every_stage_of_compaction() {
             assert_eq!(expected, actual, "{end} records, of which {cleaned} are compacted");
         }
     }
+}
+
+/// A group's records also load if the cleaner has removed tombstones, or the records that tombstones delete.
+#[test]
+fn last_record_decides_the_group_type_whatever_compaction_has_left() {
+    let mut fixture = Fixture::new(config_with([]));
+    fixture.set_topic("t", 2);
+    let (a, b, t) = (Str::from("a"), Str::from("b"), fixture.image.topics.id("t").unwrap());
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), topic_id: t, partitions }];
+    let commit = OffsetCommitRequest {
+        group_id: GROUP,
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    fixture.send(9, Request::OffsetCommit(commit));
+    let offset = fixture.log.clone();
+    // Both members own both partitions.
+    let members = [member_of_kafka_4_0(&a, 0, t), member_of_kafka_4_0(&b, 0, t)].concat();
+    let classic = vec![records::new_group(&ClassicGroup::new(GROUP, fixture.now))];
+    let consumer = fixture.replayed(&members);
+    let tombstones = consumer.groups[&GROUP].modern().unwrap().tombstones();
+    let classic_tombstone = vec![records::group_tombstone(&GROUP)];
+
+    // The number of members of the consumer group, of classic groups, and of offsets.
+    let loaded = |parts: &[&Vec<Record>]| {
+        let coordinator = fixture.replayed(parts.iter().copied().flatten());
+        let group = coordinator.committed_group::<ConsumerGroup>(&GROUP).ok();
+        (
+            group.map(|it| it.membership.members.len()),
+            coordinator.counts().empty,
+            coordinator.counts().offsets,
+        )
+    };
+    assert_eq!(loaded(&[&tombstones, &classic_tombstone]), (None, 0, 0));
+    assert_eq!(loaded(&[&offset, &members]), (Some(2), 0, 1));
+    assert_eq!(loaded(&[&offset, &classic, &members]), (Some(2), 0, 1));
+    assert_eq!(loaded(&[&offset, &members, &classic]), (None, 1, 1));
+    assert_eq!(loaded(&[&offset, &tombstones, &classic]), (None, 1, 1));
 }
