@@ -36,6 +36,7 @@ pub use config::CoordinatorConfig;
 pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
 pub use coordinator::{GroupCoordinator, GroupCounts};
 pub use error::GroupError;
+pub use modern::GroupMemory;
 pub use outbox::append_error;
 pub use request::{Actions, Event, Request, Response};
 pub use share::{

@@ -1,13 +1,16 @@
 //! The group coordinator's configs. All of them can change at run time.
 
+use std::sync::Arc;
+
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_model::{ErrorCode, NodeId};
 
 use crate::group::consumer::ConsumerConfig;
+use crate::group::modern::GroupMemory;
 use crate::group::request::Request;
 
 /// The values of the broker's `group.*` and `offsets.*` configs. Times are in milliseconds.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
     /// `group.min.session.timeout.ms`
     pub min_session_timeout_ms: i32,
@@ -30,6 +33,8 @@ pub struct CoordinatorConfig {
     pub node_id: NodeId,
     /// The broker's own file. With the image, it yields the configs that a group or the cluster can override.
     pub static_broker: ConfigMap,
+    /// The account that all coordinators of the broker share. It must not be replaced while they have groups.
+    pub memory: Arc<GroupMemory>,
 }
 
 impl CoordinatorConfig {
@@ -75,6 +80,7 @@ impl Default for CoordinatorConfig {
             consumer: ConsumerConfig::new(&Layers::default()),
             node_id: NodeId(0),
             static_broker: ConfigMap::new(),
+            memory: GroupMemory::new(512 << 20),
         }
     }
 }

@@ -26,6 +26,6 @@ pub(crate) use classic_members::{classic_heartbeat, classic_join, classic_leave,
 pub use config::{Assignor, ConsumerConfig, MigrationPolicy};
 pub(crate) use group::{ConsumerGroup, ConsumerWrite};
 pub use heartbeat::HeartbeatOutcome;
-pub(crate) use heartbeat::heartbeat;
+pub(crate) use heartbeat::{heartbeat, is_routine};
 pub use regexes::ResolvedRegexes;
 pub(crate) use regexes::store_regexes;

@@ -5,6 +5,7 @@ mod commit;
 mod consumer;
 mod expiry;
 mod fetch;
+mod long_steps;
 mod modern;
 #[cfg(test)]
 pub(super) mod random_walk;

@@ -7,8 +7,11 @@
 mod cluster;
 mod counts;
 mod membership;
+mod memory;
 mod soft_state;
 mod static_members;
+#[cfg(test)]
+mod tests;
 mod write;
 
 use std::fmt::Debug;
@@ -20,6 +23,8 @@ use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 pub(crate) use cluster::Cluster;
 pub(crate) use counts::Counts;
 pub(crate) use membership::{Membership, check_member_epoch};
+pub use memory::GroupMemory;
+pub(crate) use memory::{Charge, Footprint, NAME_BYTES, Size, name_bytes};
 pub(crate) use soft_state::SoftState;
 pub(crate) use static_members::{STATIC_LEAVE_EPOCH, StaticMembers};
 pub(crate) use write::{Changes, FollowUp, Write};
@@ -34,14 +39,22 @@ pub(crate) trait ModernGroup: Clone + Debug {
     const TYPE: GroupType;
 
     /// A member. It is cloned with its neighbours in the map, so it should consist of `Arc`s.
-    type Member: Clone;
+    type Member: Clone + Footprint;
     /// The target assignment of one member.
-    type Target: Clone + PartialEq;
+    type Target: Clone + PartialEq + Footprint;
 
     /// Returns a group without records.
     fn new(id: Str) -> Self;
 
     fn membership(&self) -> &Membership<Self::Member, Self::Target>;
+
+    /// Returns the estimated memory of the state outside [`Self::membership`], in constant time.
+    fn own_bytes(&self) -> usize;
+
+    fn size(&self) -> Size {
+        let membership = self.membership();
+        Size { bytes: membership.bytes() + self.own_bytes(), members: membership.members.len() }
+    }
 
     /// Applies a record of this group type. Any order of records is accepted, because the log may be compacted. The
     /// strings may be slices of a larger buffer, so those that are kept must be detached.

@@ -16,6 +16,6 @@ mod request;
 
 pub(crate) use changes::{alter_offsets, complete, delete_offsets, forget_deleted_topics};
 pub(crate) use group::ShareGroup;
-pub(crate) use heartbeat::heartbeat;
 pub use heartbeat::validate_share_heartbeat;
+pub(crate) use heartbeat::{heartbeat, is_routine};
 pub use request::{ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind};

@@ -67,6 +67,10 @@ impl StateMachine for GroupCoordinator {
         self.finish_step(now)
     }
 
+    fn may_take_long(&self, now: Millis, event: &Event) -> bool {
+        self.is_long_step(now, event)
+    }
+
     fn step(&mut self, now: Millis, event: Event) -> Actions {
         self.apply(now, event);
         self.finish_step(now)

@@ -26,6 +26,6 @@ mod topology;
 mod validation;
 
 pub(crate) use group::StreamsGroup;
-pub(crate) use heartbeat::heartbeat;
+pub(crate) use heartbeat::{heartbeat, is_routine};
 pub use outcome::StreamsHeartbeatOutcome;
 pub use validation::validate_streams_heartbeat;

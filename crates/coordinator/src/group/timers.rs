@@ -52,6 +52,12 @@ impl Default for Timer {
     }
 }
 
+impl Timer {
+    pub fn is_due(self, now: Millis) -> bool {
+        self.due <= now
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     armed: BTreeSet<(Millis, TimerKey)>,
@@ -82,6 +88,11 @@ impl Timers {
         self.armed.first().map(|(at, _)| *at)
     }
 
+    /// Returns the entries that [`pop`](Self::pop) would return.
+    pub fn reached(&self, now: Millis) -> impl Iterator<Item = &TimerKey> {
+        self.armed.iter().take_while(move |(at, _)| *at <= now).map(|(_, key)| key)
+    }
+
     /// Removes the next entry whose time has been reached. The caller must pass it to [`fired`](Self::fired).
     pub fn pop(&mut self, now: Millis) -> Option<TimerKey> {
         if self.next()? > now { None } else { self.armed.pop_first().map(|(_, key)| key) }
@@ -90,7 +101,7 @@ impl Timers {
     /// Returns whether the timer of a popped entry is due. Re-arms the timer if it was postponed.
     pub fn fired(&mut self, timer: &mut Timer, now: Millis, key: TimerKey) -> bool {
         timer.armed = Millis::MAX;
-        if timer.due <= now {
+        if timer.is_due(now) {
             timer.due = Millis::MAX;
             return true;
         }

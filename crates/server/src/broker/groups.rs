@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_coordinator::group::{ConsumerConfig, CoordinatorConfig, GroupCoordinator};
+use ottla_coordinator::group::{ConsumerConfig, CoordinatorConfig, GroupCoordinator, GroupMemory};
 use ottla_record::{Codec, Compression};
 use ottla_rpc::RpcNetwork;
 
@@ -29,6 +29,7 @@ pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoo
         consumer: ConsumerConfig::new(&broker.config.layers()),
         node_id: broker.node_id,
         static_broker: broker.config.static_broker.clone(),
+        memory: GroupMemory::new(broker.config.resources.groups_bytes()),
     };
     let codec = u8::try_from(offsets.topic_compression_codec).ok().and_then(Codec::from_id);
     let config = RuntimeConfig {

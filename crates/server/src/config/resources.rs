@@ -1,6 +1,6 @@
 //! Divides the machine among the parts of a node: the number of its threads and all of its memory budgets.
 //!
-//! Most memory is left to the page cache and to state that has no budget, such as metadata, groups and producers. The
+//! Most memory is left to the page cache and to state that has no budget, such as metadata, offsets and producers. The
 //! budgets are upper bounds, not allocations. `docs/limits.md` describes them for operators.
 
 use ottla_metadata::configs::Layers;
@@ -73,9 +73,16 @@ impl ResourceConfig {
         usize::try_from(self.memory_bytes() / 8).unwrap_or(usize::MAX)
     }
 
-    /// Returns the limit for the share-partitions of the cluster. It is taken from the memory that the budgets leave.
+    /// Returns the limit for each of three tables: the stored share-partitions of the cluster, those that a broker has
+    /// loaded, and the partitions of its share sessions. It is taken from the memory that the budgets leave.
     pub fn share_partitions_bytes(&self) -> usize {
         self.transactional_ids_bytes() / 2
+    }
+
+    /// Returns the limit for the consumer, share and streams groups of a broker. It is taken from the memory that the
+    /// budgets leave.
+    pub fn groups_bytes(&self) -> usize {
+        self.transactional_ids_bytes()
     }
 
     pub fn budgets(&self) -> MemoryBudgets {

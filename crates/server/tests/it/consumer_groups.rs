@@ -199,3 +199,23 @@ async fn member_gets_only_the_topics_that_it_may_describe() {
     assert_eq!((error(group.error_code), group.members.len()), (ErrorCode::TopicAuthorizationFailed, 0));
     node.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn join_is_rejected_when_the_groups_have_an_eighth_of_the_memory() {
+    let (node, mut client, _) = start("memory.limit.bytes=67108864\n").await;
+    // Each group is charged about 2.9 MiB.
+    let names: Vec<_> = (0..17_000).map(|n| format!("{n:050}").into()).collect();
+    let large = |group_id: &str| ConsumerGroupHeartbeatRequest {
+        group_id: group_id.into(),
+        subscribed_topic_names: Some(names.clone()),
+        ..join("a")
+    };
+    for group_id in ["g1", "g2"] {
+        assert_eq!(send(&mut client, &large(group_id), 1).await.error_code, 0);
+    }
+    let rejected = send(&mut client, &large("g3"), 1).await;
+    assert_eq!(error(rejected.error_code), ErrorCode::GroupMaxSizeReached);
+    assert!(rejected.error_message.unwrap().contains("memory limit of 8388608 bytes"));
+    assert_eq!(assigned(&send(&mut client, &join("a"), 1).await).1.len(), 2);
+    node.running.stop().await;
+}

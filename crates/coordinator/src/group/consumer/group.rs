@@ -19,7 +19,9 @@ use super::{membership, migration};
 use crate::group::classic::ClassicGroup;
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::{Committer, Counts, Membership, ModernGroup, StaticMembers, Write};
+use crate::group::modern::{
+    Committer, Counts, Footprint, Membership, ModernGroup, StaticMembers, Write, name_bytes,
+};
 use crate::group::timers::TimerKind;
 
 /// A change of a consumer group.
@@ -44,6 +46,8 @@ pub(crate) struct ConsumerGroup {
     pub(super) classic_protocols: Counts<Str>,
     /// The owners of each partition. There is more than one only in the middle of a compacted log.
     pub(super) owners: Counts<Partition>,
+    /// The memory of `subscriptions` and `resolved`.
+    subscription_bytes: usize,
 }
 
 impl ModernGroup for ConsumerGroup {
@@ -65,11 +69,16 @@ impl ModernGroup for ConsumerGroup {
             classic_members: 0,
             classic_protocols: Counts::default(),
             owners: Counts::default(),
+            subscription_bytes: 0,
         }
     }
 
     fn membership(&self) -> &Membership<Member, Self::Target> {
         &self.membership
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.subscription_bytes
     }
 
     fn replay(&mut self, key: GroupRecordKey, value: Option<GroupRecordValue>) {
@@ -199,7 +208,7 @@ impl ConsumerGroup {
     fn replace_member(&mut self, member_id: &Str, new: Option<Member>) {
         let old = match &new {
             Some(member) => self.membership.set_member(member_id, member.clone()),
-            None => self.membership.members.remove(member_id),
+            None => self.membership.remove_member(member_id),
         };
         if !old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| Arc::ptr_eq(&old.metadata, &new.metadata))
         {
@@ -209,11 +218,11 @@ impl ConsumerGroup {
             // Adding first leaves `topics` untouched if the subscription is the same.
             if let Some(new) = &new {
                 self.classic_members += usize::from(new.is_classic());
-                self.count(&new.metadata, Counts::add, Counts::add);
+                self.subscription_bytes += self.count(&new.metadata, Counts::add, Counts::add);
             }
             if let Some(old) = &old {
                 self.classic_members -= usize::from(old.is_classic());
-                self.count(&old.metadata, Counts::remove, Counts::remove);
+                self.subscription_bytes -= self.count(&old.metadata, Counts::remove, Counts::remove);
             }
         }
         let [before, after] =
@@ -227,14 +236,16 @@ impl ConsumerGroup {
     }
 
     /// Adds a member's metadata to the indexes, or removes it. Each distinct subscription counts its topics once.
+    /// Returns the memory of the subscription if no other member has it.
     fn count(
         &mut self,
         metadata: &MemberMetadata,
         count_subscription: fn(&mut Counts<Arc<Subscription>>, &Arc<Subscription>) -> bool,
         count: fn(&mut Counts<Str>, &Str) -> bool,
-    ) {
+    ) -> usize {
         let subscription = &metadata.subscription;
-        if count_subscription(&mut self.subscriptions, subscription) {
+        let is_only_subscriber = count_subscription(&mut self.subscriptions, subscription);
+        if is_only_subscriber {
             for name in &subscription.names {
                 count(&mut self.topics, name);
             }
@@ -248,6 +259,7 @@ impl ConsumerGroup {
         for protocol in metadata.classic_protocols() {
             count(&mut self.classic_protocols, &protocol.name);
         }
+        if is_only_subscriber { subscription.bytes() } else { 0 }
     }
 
     fn replay_regex(&mut self, regex: &Str, value: Option<ConsumerGroupRegularExpressionValue>) {
@@ -257,11 +269,14 @@ impl ConsumerGroup {
                 for topic in &value.topics {
                     self.topics.add(topic);
                 }
+                self.subscription_bytes += name_bytes(value.topics.iter().chain([regex]));
                 self.resolved.insert(regex.detached(), Arc::new(value))
             }
             None => self.resolved.remove(regex),
         };
-        for topic in old.iter().flat_map(|old| &old.topics) {
+        let Some(old) = old else { return };
+        self.subscription_bytes -= name_bytes(old.topics.iter().chain([regex]));
+        for topic in &old.topics {
             self.topics.remove(topic);
         }
     }

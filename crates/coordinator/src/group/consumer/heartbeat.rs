@@ -8,7 +8,7 @@ use ottla_protocol::api::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatResponseTopicPartitions as ResponseTopic,
 };
 
-use super::group::ConsumerWrite;
+use super::group::{ConsumerGroup, ConsumerWrite};
 use super::member::{
     CurrentAssignment, Member, MemberMetadata, Partition, Subscription, by_topic, epoch_in, flatten,
 };
@@ -18,6 +18,9 @@ use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::{STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
+
+/// The most topics whose metadata hash is quick to compute.
+const FEW_TOPICS_MAX: usize = 500;
 
 /// The coordinator's response to a ConsumerGroupHeartbeat request.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,6 +82,30 @@ pub(crate) fn heartbeat(
         ..Default::default()
     };
     Ok(HeartbeatOutcome { response, unresolved_regexes: regexes::start_refresh(write) })
+}
+
+/// Returns whether the work of a heartbeat is independent of the group's other members and partitions. The group
+/// `may_assign` if a new group epoch would get its target assignment at once.
+pub(crate) fn is_routine(
+    group: &ConsumerGroup,
+    may_assign: bool,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> bool {
+    let names = request.subscribed_topic_names.as_ref();
+    let has_options = request.subscribed_topic_regex.is_some() || request.server_assignor.is_some();
+    let has_few_topics = group.topics.len() <= FEW_TOPICS_MAX;
+    match request.member_epoch {
+        // The group may be downgraded.
+        ..0 => has_few_topics && group.classic_members == 0,
+        // The member may take over the assignment of another one.
+        0 if request.instance_id.is_some() => false,
+        1.. if names.is_none() && !has_options => true,
+        _ => {
+            !may_assign
+                && has_few_topics
+                && names.into_iter().flatten().all(|name| group.topics.contains(name))
+        }
+    }
 }
 
 /// Returns the member that sends the heartbeat, after checking its identity and epoch.

@@ -10,10 +10,14 @@ use ottla_protocol::records::group::{
     ConsumerGroupMemberMetadataValue, GroupRecordValue,
 };
 
+use crate::group::modern::{Footprint, name_bytes};
 use crate::group::records;
 
 /// The member epoch with which a member leaves the group.
 pub(super) const LEAVE_EPOCH: i32 = -1;
+
+/// The memory of a partition in a current assignment and in the index of owners.
+const ASSIGNED_BYTES: usize = 80;
 
 /// A topic id and a partition index.
 pub(crate) type Partition = (Uuid, i32);
@@ -82,6 +86,31 @@ impl Member {
 
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.current.state == MemberState::Stable && self.current.epoch == target_epoch
+    }
+}
+
+/// The group accounts for the subscription, which members share.
+impl Footprint for Member {
+    fn bytes(&self) -> usize {
+        let (metadata, current) = (&self.metadata, &self.current);
+        let ids = [&metadata.instance_id, &metadata.rack_id, &metadata.server_assignor].into_iter().flatten();
+        let protocols =
+            metadata.classic_protocols().iter().map(|it| name_bytes([&it.name]) + it.metadata.len());
+        name_bytes(ids.chain([&metadata.client_id, &metadata.client_host]))
+            + protocols.sum::<usize>()
+            + ASSIGNED_BYTES * (current.assigned.len() + current.pending_revocation.len())
+    }
+}
+
+impl Footprint for [Partition] {
+    fn bytes(&self) -> usize {
+        size_of_val(self)
+    }
+}
+
+impl Footprint for Subscription {
+    fn bytes(&self) -> usize {
+        name_bytes(self.names.iter().chain([&self.regex]))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::group::body::{Body, Modern, Variant, with_group};
 use crate::group::classic::{ClassicGroup, GroupState, Join};
 use crate::group::error::GroupError;
 use crate::group::group_type::GroupType;
-use crate::group::modern::{Changes, FollowUp, Write};
+use crate::group::modern::{Changes, Charge, FollowUp, Write};
 use crate::group::outbox::{Effect, ReplyId};
 use crate::group::request::Response;
 use crate::group::timers::TimerKind;
@@ -70,7 +70,7 @@ impl GroupCoordinator {
     /// Runs `act` on a group of type `G`, and applies its changes unless it fails.
     ///
     /// Errors: `GROUP_ID_NOT_FOUND`; `COORDINATOR_NOT_AVAILABLE` while the group is being deleted or downgraded, or has
-    /// too many uncommitted records.
+    /// too many uncommitted records; those of [`GroupMemory::check`](crate::group::GroupMemory::check).
     pub(crate) fn write<G: Variant, T>(
         &mut self,
         now: Millis,
@@ -95,6 +95,7 @@ impl GroupCoordinator {
         if entry.is_some_and(Group::is_ending) {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
+        let size_before = existing.as_ref().map(|group| group.size());
         let group = existing.unwrap_or_else(|| G::new(group_id.detached()).into());
         let soft = entry.and_then(|entry| entry.soft.as_deref());
         let mut write = Write::new(now, &self.config, &mut self.cluster, group, soft);
@@ -117,12 +118,16 @@ impl GroupCoordinator {
         {
             return Err(ErrorCode::CoordinatorNotAvailable.into());
         }
+        let size = group.size();
+        self.config.memory.check(now, size_before, size)?;
         if classic.is_some() {
             self.with_classic(now, group_id, |classic, step| classic.suspend(step));
         }
         let group = G::wrap(group);
         let entry = self.groups.entry(group.id().clone()).or_default();
-        entry.soft.get_or_insert_default().limits = Some(limits);
+        let soft = entry.soft.get_or_insert_default();
+        soft.limits = Some(limits);
+        Charge::update(&mut soft.charge, &self.config.memory, size.bytes);
         self.apply_changes(now, group, changes);
         Ok(output)
     }

@@ -5,11 +5,20 @@ use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupRecordKey;
 
+use super::Footprint;
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
 
 /// The group epoch and the target assignment epoch of a group without records. Member epoch 0 means "joining".
 const INITIAL_EPOCH: i32 = 1;
+
+/// The memory of a group without members, besides its id.
+const GROUP_BYTES: usize = 1024;
+/// The memory of the first node of each map, which a group allocates with its first member.
+const MAPS_BYTES: usize = 6 * 1024;
+/// The memory of a member's entries in the maps and timers, besides the copies of its id.
+const MEMBER_BYTES: usize = 1024;
+const MEMBER_ID_COPIES: usize = 4;
 
 /// The state that all modern groups have. `M` is a member, and `A` the target assignment of one member.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,15 +28,24 @@ pub(crate) struct Membership<M, A> {
     pub epoch: i32,
     /// The hash of the group's topics at `epoch`. Zero if none of them exists.
     pub metadata_hash: i64,
+    /// Changed only by [`Self::set_member`] and [`Self::remove_member`].
     pub members: OrdMap<Str, M>,
     /// The group epoch for which `targets` were computed.
     pub target_epoch: i32,
     /// The time at which `targets` were computed. Zero if unknown.
     pub target_timestamp: Millis,
     pub targets: OrdMap<Str, A>,
+    /// The memory of `members` and `targets`.
+    entry_bytes: usize,
 }
 
-impl<M: Clone, A: Clone> Membership<M, A> {
+impl<M, A> Footprint for Membership<M, A> {
+    fn bytes(&self) -> usize {
+        GROUP_BYTES + self.id.len() + if self.entry_bytes == 0 { 0 } else { MAPS_BYTES + self.entry_bytes }
+    }
+}
+
+impl<M: Clone + Footprint, A: Clone + Footprint> Membership<M, A> {
     pub fn new(id: Str) -> Self {
         Self {
             id,
@@ -37,6 +55,7 @@ impl<M: Clone, A: Clone> Membership<M, A> {
             target_epoch: INITIAL_EPOCH,
             target_timestamp: Millis(0),
             targets: OrdMap::new(),
+            entry_bytes: 0,
         }
     }
 
@@ -51,7 +70,20 @@ impl<M: Clone, A: Clone> Membership<M, A> {
 
     /// Adds or replaces a member, and returns the previous one.
     pub fn set_member(&mut self, member_id: &Str, member: M) -> Option<M> {
-        set(&mut self.members, member_id, member)
+        self.entry_bytes += member_bytes(member_id, &member);
+        let old = set(&mut self.members, member_id, member);
+        old.inspect(|old| self.entry_bytes -= member_bytes(member_id, old))
+    }
+
+    pub fn remove_member(&mut self, member_id: &Str) -> Option<M> {
+        self.members.remove(member_id).inspect(|old| self.entry_bytes -= member_bytes(member_id, old))
+    }
+
+    /// Returns whether the target assignment was computed less than `interval_ms` ago.
+    pub fn is_target_recent(&self, now: Millis, interval_ms: i32) -> bool {
+        // The timestamp may come from a broker whose clock is ahead.
+        self.target_timestamp != Millis(0)
+            && (0..i64::from(interval_ms)).contains(&(now - self.target_timestamp))
     }
 
     /// Applies a [`Key::Group`] record: the group epoch and the metadata hash.
@@ -67,10 +99,12 @@ impl<M: Clone, A: Clone> Membership<M, A> {
 
     /// Applies a [`Key::Target`] record.
     pub fn replay_target(&mut self, member_id: &Str, target: Option<A>) {
-        match target {
+        self.entry_bytes += target.bytes();
+        let old = match target {
             Some(target) => set(&mut self.targets, member_id, target),
             None => self.targets.remove(member_id),
         };
+        self.entry_bytes -= old.bytes();
     }
 
     /// Returns the keys of the members' records and of the target assignment.
@@ -85,6 +119,10 @@ impl<M: Clone, A: Clone> Membership<M, A> {
             .chain(self.members.keys().map(Key::Member));
         keys.map(|key| kind.key(&self.id, key)).collect()
     }
+}
+
+fn member_bytes(member_id: &Str, member: &impl Footprint) -> usize {
+    MEMBER_BYTES + MEMBER_ID_COPIES * member_id.len() + member.bytes()
 }
 
 fn set<V: Clone>(map: &mut OrdMap<Str, V>, key: &Str, value: V) -> Option<V> {

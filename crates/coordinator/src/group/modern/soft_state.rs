@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_model::Millis;
 use ottla_protocol::Str;
 
+use super::Charge;
 use super::cluster::GroupLimits;
 use crate::group::timers::{Timer, TimerKey, TimerKind, Timers};
 
@@ -19,11 +20,17 @@ pub(crate) struct SoftState {
     pub limits: Option<(u64, GroupLimits)>,
     /// Whether the group's tombstones are appended and not committed yet. It accepts no writes meanwhile.
     pub is_ending: bool,
+    /// The memory of the group, including its uncommitted changes.
+    pub charge: Option<Charge>,
 }
 
 impl SoftState {
     pub fn has_timer(&self, kind: TimerKind, member_id: &Str) -> bool {
         self.timers.contains_key(&(member_id.clone(), kind))
+    }
+
+    pub fn is_due(&self, now: Millis, kind: TimerKind, member_id: &Str) -> bool {
+        self.timers.get(&(member_id.clone(), kind)).is_some_and(|timer| timer.is_due(now))
     }
 
     /// Starts or postpones a timer, or cancels it if there is no `due` time.

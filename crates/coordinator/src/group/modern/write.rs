@@ -155,11 +155,8 @@ impl<'a, G: ModernGroup> Write<'a, G> {
     /// Returns whether the target assignment is outdated and the assignment interval has passed.
     pub fn is_assignment_due(&self) -> bool {
         let membership = self.group.membership();
-        // The timestamp may come from a broker whose clock is ahead.
-        let is_recent = membership.target_timestamp != Millis(0)
-            && (0..i64::from(self.limits.assignment_interval_ms))
-                .contains(&(self.now - membership.target_timestamp));
-        membership.epoch > membership.target_epoch && !is_recent
+        membership.epoch > membership.target_epoch
+            && !membership.is_target_recent(self.now, self.limits.assignment_interval_ms)
     }
 
     /// Writes the target assignment of the current group epoch. Members whose target is unchanged get no record.

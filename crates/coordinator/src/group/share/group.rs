@@ -17,7 +17,7 @@ use ottla_protocol::records::group::{
 use super::partitions::{Partitions, SharePartitions, collect, lists};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::{Counts, Membership, ModernGroup, Write};
+use crate::group::modern::{Counts, Footprint, Membership, ModernGroup, Write, name_bytes};
 use crate::group::timers::TimerKind;
 
 /// A change of a share group.
@@ -30,6 +30,8 @@ pub(crate) struct ShareGroup {
     pub(super) partitions: Arc<SharePartitions>,
     /// The topics of all subscriptions.
     pub(super) topics: Counts<Str>,
+    /// The memory of `partitions` and `topics`.
+    bytes: usize,
     /// The topics with a change in progress, and the time at which it expires.
     pub(super) changing: OrdMap<Uuid, Millis>,
     /// The time at which a heartbeat must compare `partitions` with the subscriptions and the target assignment again.
@@ -46,6 +48,16 @@ pub(crate) struct Member {
     pub(super) assigned: Arc<Partitions>,
 }
 
+/// The group accounts for the text of the topic names, which members share.
+impl Footprint for Member {
+    fn bytes(&self) -> usize {
+        let metadata = &self.metadata;
+        name_bytes(metadata.rack_id.iter().chain([&metadata.client_id, &metadata.client_host]))
+            + size_of_val(&metadata.subscribed_topic_names[..])
+            + self.assigned.bytes()
+    }
+}
+
 impl ModernGroup for ShareGroup {
     const TYPE: GroupType = GroupType::Share;
 
@@ -57,6 +69,7 @@ impl ModernGroup for ShareGroup {
             membership: Membership::new(id),
             partitions: Arc::default(),
             topics: Counts::default(),
+            bytes: 0,
             changing: OrdMap::new(),
             check_due: Millis::NONE,
         }
@@ -64,6 +77,10 @@ impl ModernGroup for ShareGroup {
 
     fn membership(&self) -> &Membership<Member, Self::Target> {
         &self.membership
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.bytes
     }
 
     fn replay(&mut self, key: GroupRecordKey, value: Option<GroupRecordValue>) {
@@ -103,15 +120,16 @@ impl ModernGroup for ShareGroup {
                 membership.set_member(&key.member_id, member);
             }
             (K::ShareGroupCurrentMemberAssignment(key), _) => {
-                if let Some(member) = membership.members.get_mut(&key.member_id) {
-                    *member = Member { metadata: Arc::clone(&member.metadata), ..Member::default() };
+                if let Some(member) = membership.members.get(&key.member_id) {
+                    let member = Member { metadata: Arc::clone(&member.metadata), ..Member::default() };
+                    membership.set_member(&key.member_id, member);
                 }
             }
             (_, Some(V::ShareGroupStatePartitionMetadata(value))) => {
-                (self.partitions, self.check_due) =
-                    (Arc::new(SharePartitions::from_record(value)), Millis::NONE)
+                self.set_partitions(SharePartitions::from_record(value));
+                self.check_due = Millis::NONE;
             }
-            (K::ShareGroupStatePartitionMetadata(_), _) => self.partitions = Arc::default(),
+            (K::ShareGroupStatePartitionMetadata(_), _) => self.set_partitions(SharePartitions::default()),
             _ => {}
         }
     }
@@ -164,15 +182,18 @@ impl ModernGroup for ShareGroup {
 }
 
 impl ShareGroup {
+    fn set_partitions(&mut self, partitions: SharePartitions) {
+        self.bytes = self.bytes + partitions.bytes() - self.partitions.bytes();
+        self.partitions = Arc::new(partitions);
+    }
+
     /// Adds, changes or removes a member, and updates the subscribed topics.
     fn replay_member(&mut self, member_id: &Str, value: Option<&ShareGroupMemberMetadataValue>) {
-        let old = self.membership.members.remove(member_id).unwrap_or_default();
+        let old = self.membership.remove_member(member_id).unwrap_or_default();
         if let Some(value) = value {
             let name = |name: &Str| self.topics.stored(name).cloned().unwrap_or_else(|| name.detached());
             let names: BTreeSet<Str> = value.subscribed_topic_names.iter().map(name).collect();
-            for name in &names {
-                self.topics.add(name);
-            }
+            self.bytes += name_bytes(names.iter().filter(|name| self.topics.add(name)));
             let metadata = Arc::new(ShareGroupMemberMetadataValue {
                 rack_id: value.rack_id.as_ref().map(Str::detached),
                 client_id: value.client_id.detached(),
@@ -181,9 +202,8 @@ impl ShareGroup {
             });
             self.membership.set_member(member_id, Member { metadata, ..old.clone() });
         }
-        for name in &old.metadata.subscribed_topic_names {
-            self.topics.remove(name);
-        }
+        self.bytes -=
+            name_bytes(old.metadata.subscribed_topic_names.iter().filter(|name| self.topics.remove(name)));
         self.check_due = Millis::NONE;
     }
 

@@ -15,7 +15,7 @@ use ottla_protocol::records::group::{
 };
 
 use super::changes;
-use super::group::{Member, ShareWrite, metadata_hash, raise_epoch, remove_member};
+use super::group::{Member, ShareGroup, ShareWrite, metadata_hash, raise_epoch, remove_member};
 use super::partitions::{Partitions, lists};
 use super::request::ShareReply;
 use crate::group::error::{GroupError, is_blank};
@@ -118,6 +118,23 @@ pub(crate) fn heartbeat(
         response.assignment = Some(Assignment { topic_partitions: topics.collect() });
     }
     Ok(ShareReply::Heartbeat(response, change))
+}
+
+/// Returns whether the work of a heartbeat is independent of the group's other members and partitions.
+pub(crate) fn is_routine(
+    group: &ShareGroup,
+    now: Millis,
+    context: &ClientContext,
+    request: &ShareGroupHeartbeatRequest,
+) -> bool {
+    let is_unchanged = |Member { metadata, .. }: &Member| {
+        (&metadata.client_id, &metadata.client_host) == (&context.client_id, &context.client_host)
+            && (request.rack_id.is_none() || request.rack_id == metadata.rack_id)
+    };
+    request.member_epoch > 0
+        && request.subscribed_topic_names.is_none()
+        && now < group.check_due
+        && group.membership.members.get(&request.member_id).is_none_or(is_unchanged)
 }
 
 /// Stores a member's metadata if the request changes it. Returns whether the subscription has changed.

@@ -10,8 +10,22 @@ use ottla_protocol::records::group::{
     TopicPartitionsInfo,
 };
 
+use crate::group::modern::Footprint;
+
 /// Partition indexes by topic id.
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
+
+/// The memory of the first node of [`Partitions`], of a topic in it, and of a partition.
+const MAP_BYTES: usize = 512;
+const TOPIC_BYTES: usize = 128;
+const PARTITION_BYTES: usize = 12;
+
+impl Footprint for Partitions {
+    fn bytes(&self) -> usize {
+        let topics: usize = self.values().map(|indexes| TOPIC_BYTES + PARTITION_BYTES * indexes.len()).sum();
+        if self.is_empty() { 0 } else { MAP_BYTES + topics }
+    }
+}
 
 /// The share-partitions of a group. One that is being reset is both initializing and initialized.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,6 +33,12 @@ pub(super) struct SharePartitions {
     pub initializing: Partitions,
     pub initialized: Partitions,
     pub deleting: BTreeSet<Uuid>,
+}
+
+impl Footprint for SharePartitions {
+    fn bytes(&self) -> usize {
+        self.initializing.bytes() + self.initialized.bytes() + TOPIC_BYTES * self.deleting.len()
+    }
 }
 
 impl SharePartitions {

@@ -53,10 +53,15 @@ pub(super) struct Unlogged {
     pub shutdown_requester: Option<Str>,
     /// The changelog offsets and end offsets that each member has last reported.
     pub task_offsets: OrdMap<Str, [Arc<TaskOffsets>; 2]>,
+    /// The number of offsets in `task_offsets`.
+    pub task_offset_count: usize,
 }
 
 /// Sums of changelog offsets, by subtopology and partition.
 pub(super) type TaskOffsets = BTreeMap<(Str, i32), i64>;
+
+/// The memory of an entry of [`TaskOffsets`].
+const TASK_OFFSET_BYTES: usize = 64;
 
 impl ModernGroup for StreamsGroup {
     const TYPE: GroupType = GroupType::Streams;
@@ -78,6 +83,10 @@ impl ModernGroup for StreamsGroup {
 
     fn membership(&self) -> &Membership<Member, Self::Target> {
         &self.membership
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.topology.as_ref().map_or(0, |it| it.bytes) + TASK_OFFSET_BYTES * self.unlogged.task_offset_count
     }
 
     fn replay(&mut self, key: GroupRecordKey, value: Option<GroupRecordValue>) {
@@ -209,9 +218,11 @@ impl StreamsGroup {
     }
 
     fn remove_member(&mut self, member_id: &Str) {
-        let Some(old) = self.membership.members.remove(member_id) else { return };
+        let Some(old) = self.membership.remove_member(member_id) else { return };
         self.update_indexes(member_id, &old, &Member::default());
-        self.unlogged.task_offsets.remove(member_id);
+        for offsets in self.unlogged.task_offsets.remove(member_id).into_iter().flatten() {
+            self.unlogged.task_offset_count -= offsets.len();
+        }
         if self.membership.members.is_empty() {
             self.unlogged.shutdown_requester = None;
         }

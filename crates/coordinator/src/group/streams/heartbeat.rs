@@ -11,7 +11,7 @@ use ottla_protocol::records::group::GroupRecordValue;
 
 use super::config::StreamsConfig;
 use super::configured::ConfiguredTopology;
-use super::group::{StreamsWrite, TaskOffsets};
+use super::group::{StreamsGroup, StreamsWrite, TaskOffsets};
 use super::member::{Member, MemberMetadata};
 use super::outcome::{StatusCode, StreamsHeartbeatOutcome};
 use super::task::{Task, Tasks, from_lists, to_lists};
@@ -104,6 +104,24 @@ pub(crate) fn heartbeat(
     Ok(StreamsHeartbeatOutcome { response, missing_topics: Arc::clone(&configured.missing_topics) })
 }
 
+/// Returns whether the work of a heartbeat is independent of the group's other members and tasks.
+pub(crate) fn is_routine(
+    group: &StreamsGroup,
+    context: &ClientContext,
+    request: &StreamsGroupHeartbeatRequest,
+) -> bool {
+    let is_unchanged = |Member { metadata, current }: &Member| {
+        // New tasks behind an endpoint put the endpoints of all members into the response.
+        (metadata.user_endpoint.is_none() || current.is_reconciled_to(group.membership.target_epoch))
+            && membership::updated_metadata(metadata, context, request) == **metadata
+    };
+    request.member_epoch > 0
+        && request.topology.is_none()
+        && request.endpoint_information_epoch == group.unlogged.endpoint_epoch
+        && group.unlogged.configured.is_some()
+        && group.membership.members.get(&request.member_id).is_none_or(is_unchanged)
+}
+
 /// Returns the tasks that the member runs, unless they are unchanged since its last heartbeat.
 fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     Some(from_lists([
@@ -190,9 +208,11 @@ fn store_task_offsets(
     };
     for (at, reported) in [&request.task_offsets, &request.task_end_offsets].into_iter().enumerate() {
         if let Some(reported) = reported {
-            let stored =
-                write.unlogged().unlogged.task_offsets.entry(request.member_id.detached()).or_default();
-            stored[at] = Arc::new(reported.iter().filter_map(entry).collect::<TaskOffsets>());
+            let offsets: TaskOffsets = reported.iter().filter_map(entry).collect();
+            let unlogged = &mut write.unlogged().unlogged;
+            let stored = &mut unlogged.task_offsets.entry(request.member_id.detached()).or_default()[at];
+            unlogged.task_offset_count = unlogged.task_offset_count + offsets.len() - stored.len();
+            *stored = Arc::new(offsets);
         }
     }
 }

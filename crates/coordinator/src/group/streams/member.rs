@@ -9,7 +9,7 @@ use ottla_protocol::records::group::{
 };
 
 use super::task::{Role, Task, tasks_of, to_lists};
-use crate::group::modern::STATIC_LEAVE_EPOCH;
+use crate::group::modern::{Footprint, STATIC_LEAVE_EPOCH, name_bytes};
 
 /// A member's record. The client tags are sorted by key.
 pub(super) type MemberMetadata = StreamsGroupMemberMetadataValue;
@@ -28,6 +28,18 @@ impl Default for Member {
     fn default() -> Self {
         let metadata = MemberMetadata { topology_epoch: -1, ..Default::default() };
         Self { metadata: Arc::new(metadata), current: Arc::default() }
+    }
+}
+
+impl Footprint for Member {
+    fn bytes(&self) -> usize {
+        let metadata = &self.metadata;
+        let texts = ([&metadata.instance_id, &metadata.rack_id].into_iter().flatten())
+            .chain([&metadata.client_id, &metadata.client_host, &metadata.process_id])
+            .chain(metadata.user_endpoint.iter().map(|endpoint| &endpoint.host))
+            .chain(metadata.client_tags.iter().flat_map(|tag| [&tag.key, &tag.value]));
+        // A task is also in the group's two indexes.
+        name_bytes(texts) + 3 * self.current.held().map(Task::bytes).sum::<usize>()
     }
 }
 

@@ -6,6 +6,8 @@ use ottla_protocol::Str;
 use ottla_protocol::api::{streams_group_describe, streams_group_heartbeat};
 use ottla_protocol::records::group as records;
 
+use crate::group::modern::Footprint;
+
 /// The most tasks of a topology. The assignment of a single member must fit into one batch.
 pub(super) const TASKS_MAX: usize = 100_000;
 
@@ -40,6 +42,21 @@ impl Task {
 }
 
 pub(crate) type Tasks = BTreeSet<Task>;
+
+/// The memory of a task in one set or index, besides its subtopology id.
+const TASK_BYTES: usize = 80;
+
+impl Footprint for Task {
+    fn bytes(&self) -> usize {
+        TASK_BYTES + self.subtopology.len()
+    }
+}
+
+impl Footprint for Tasks {
+    fn bytes(&self) -> usize {
+        self.iter().map(Task::bytes).sum()
+    }
+}
 
 /// The partitions of one subtopology, for which each message has a type of its own.
 pub(super) trait TaskIds {

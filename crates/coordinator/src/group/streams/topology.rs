@@ -9,6 +9,7 @@ use ottla_protocol::records::group::{
     Subtopology, TopicConfig,
 };
 
+use crate::group::modern::{NAME_BYTES, name_bytes};
 use crate::partitioning::java_hash;
 
 /// A topology, with indexes.
@@ -23,6 +24,8 @@ pub(super) struct Topology {
     pub readers: BTreeMap<Str, Str>,
     /// The source, repartition and changelog topics.
     pub topics: BTreeSet<Str>,
+    /// The estimated memory of the topology and of its configured form.
+    pub bytes: usize,
 }
 
 impl Topology {
@@ -37,7 +40,8 @@ impl Topology {
             topics.extend(subtopology.source_topics.iter().cloned());
             topics.extend(internal_topics(subtopology).map(|topic| topic.name.clone()));
         }
-        Self { epoch: value.epoch, subtopologies, positions, readers, topics }
+        let bytes = subtopologies.iter().map(subtopology_bytes).sum();
+        Self { epoch: value.epoch, subtopologies, positions, readers, topics, bytes }
     }
 
     pub fn get(&self, id: &str) -> Option<&Subtopology> {
@@ -55,6 +59,21 @@ impl Topology {
             && self.positions.len() == value.subtopologies.len()
             && value.subtopologies.iter().all(|it| self.get(&it.subtopology_id) == Some(it))
     }
+}
+
+fn subtopology_bytes(subtopology: &Subtopology) -> usize {
+    let configs = internal_topics(subtopology).flat_map(|topic| &topic.topic_configs);
+    let names =
+        [&subtopology.source_topics, &subtopology.source_topic_regex, &subtopology.repartition_sink_topics];
+    let names = (names.into_iter().flatten().chain([&subtopology.subtopology_id]))
+        .chain(internal_topics(subtopology).map(|topic| &topic.name))
+        .chain(configs.flat_map(|config| [&config.key, &config.value]));
+    let copartitioned = subtopology.copartition_groups.iter().map(|group| {
+        let lists = [&group.source_topics, &group.source_topic_regex, &group.repartition_source_topics];
+        NAME_BYTES + lists.map(|indexes| size_of_val(&indexes[..])).iter().sum::<usize>()
+    });
+    // The configured topology has the names again.
+    size_of::<Subtopology>() + 2 * name_bytes(names) + copartitioned.sum::<usize>()
 }
 
 /// Returns the topics that a subtopology reads.

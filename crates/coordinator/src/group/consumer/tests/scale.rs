@@ -36,6 +36,8 @@ fn joining_a_stable_group_of_1000_members_moves_only_the_new_share() {
     let written = [(); 3].map(|()| round(&mut fixture, &mut members));
     assert_eq!((written, members[1_000].2.len()), ([1_000, 9 + 1, 0], 9));
 
+    assert!((2 << 20..4 << 20).contains(&fixture.config.memory.bytes()));
+
     // A heartbeat that changes nothing does not even copy the group.
     let before: *const ConsumerGroup = fixture.group().unwrap();
     fixture.heartbeat(heartbeat("m7", members[7].1, None));
