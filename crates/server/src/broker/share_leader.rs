@@ -18,7 +18,6 @@ mod turn;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use ottla_delivery::MemberId;
 use ottla_model::{ErrorCode, LeaderEpoch};
@@ -36,11 +35,12 @@ pub use group::PartitionKey;
 use led_partition::Services;
 pub use led_partition::{LedPartition, PendingAcknowledgement, WaitingFetch};
 use persister::Persister;
+use session::PartitionBudget;
 pub use session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};
 pub use turn::{Delivery, Turn};
 
-/// The most share-partitions that a broker has loaded at once.
-const PARTITIONS_MAX: usize = 100_000;
+/// The memory of a loaded share-partition with its task.
+const PARTITION_BYTES: usize = 2048;
 
 /// The share sessions and share-partitions of this broker.
 pub struct ShareLeader {
@@ -48,8 +48,9 @@ pub struct ShareLeader {
     services: Arc<Services>,
     /// `group.share.max.share.sessions`
     sessions_max: usize,
-    /// The sum of the partitions of all sessions.
-    session_partitions: Arc<AtomicUsize>,
+    /// The most share-partitions that are loaded at once.
+    partitions_max: usize,
+    session_partitions: Arc<PartitionBudget>,
     table: Arc<Mutex<Table>>,
 }
 
@@ -89,11 +90,13 @@ impl ShareLeader {
             dead_letters: DeadLetterWriter::new(broker.clone(), network.clone(), partitions.clone()),
             partitions,
         };
+        let bytes_max = broker.config.resources.share_partitions_bytes();
         Self {
             broker,
             services: Arc::new(services),
             sessions_max: sessions_max.unwrap_or(0) as usize,
-            session_partitions: Arc::default(),
+            partitions_max: bytes_max / PARTITION_BYTES,
+            session_partitions: PartitionBudget::new(bytes_max),
             table: Arc::default(),
         }
     }
@@ -182,7 +185,7 @@ impl ShareLeader {
                 return Ok(current.clone());
             }
             Some(_) => {}
-            None if *partition_count >= PARTITIONS_MAX => return Err(ErrorCode::UnknownServerError),
+            None if *partition_count >= self.partitions_max => return Err(ErrorCode::UnknownServerError),
             None => *partition_count += 1,
         }
         let partition = LedPartition::new(entry.group.clone(), key, self.services.clone());

@@ -18,8 +18,20 @@ pub const FINAL_EPOCH: i32 = -1;
 
 /// The most partitions of one session.
 const PARTITIONS_MAX: usize = 100_000;
-/// The most partitions of all sessions together.
-const ALL_PARTITIONS_MAX: usize = 1_000_000;
+/// The memory of a session's partition while a fetch waits for it.
+const PARTITION_BYTES: usize = 256;
+
+/// The sum of the partitions of all sessions, and its limit.
+pub(super) struct PartitionBudget {
+    count: AtomicUsize,
+    count_max: usize,
+}
+
+impl PartitionBudget {
+    pub fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { count: AtomicUsize::new(0), count_max: bytes_max / PARTITION_BYTES })
+    }
+}
 
 /// One member's session on this broker.
 pub struct ShareSession {
@@ -27,8 +39,7 @@ pub struct ShareSession {
     pub(super) group: Arc<Group>,
     /// The connection whose end closes the session.
     pub(super) connection_id: u64,
-    /// The sum of the partitions of all sessions.
-    all_partitions: Arc<AtomicUsize>,
+    all_partitions: Arc<PartitionBudget>,
     state: Mutex<State>,
 }
 
@@ -47,7 +58,7 @@ impl ShareSession {
         group: Arc<Group>,
         member_id: MemberId,
         connection_id: u64,
-        all_partitions: Arc<AtomicUsize>,
+        all_partitions: Arc<PartitionBudget>,
     ) -> Arc<Self> {
         let state = Mutex::new(State { next_epoch: INITIAL_EPOCH + 1, ..State::default() });
         Arc::new(Self { member_id, group, connection_id, all_partitions, state })
@@ -83,11 +94,11 @@ impl ShareSession {
         forgotten.for_each(|key| _ = state.partitions.remove(&key));
         let count = state.partitions.len();
         if count <= before {
-            self.all_partitions.fetch_sub(before - count, Ordering::Relaxed);
+            self.all_partitions.count.fetch_sub(before - count, Ordering::Relaxed);
             return Ok(());
         }
-        let all = self.all_partitions.fetch_add(count - before, Ordering::Relaxed) + (count - before);
-        let fits = count <= PARTITIONS_MAX && all <= ALL_PARTITIONS_MAX;
+        let all = self.all_partitions.count.fetch_add(count - before, Ordering::Relaxed) + (count - before);
+        let fits = count <= PARTITIONS_MAX && all <= self.all_partitions.count_max;
         fits.then_some(()).ok_or(ErrorCode::ShareSessionLimitReached)
     }
 
@@ -125,6 +136,6 @@ impl ShareSession {
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
-        self.all_partitions.fetch_sub(std::mem::take(&mut state.partitions).len(), Ordering::Relaxed);
+        self.all_partitions.count.fetch_sub(std::mem::take(&mut state.partitions).len(), Ordering::Relaxed);
     }
 }

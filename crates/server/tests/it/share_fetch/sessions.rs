@@ -131,6 +131,50 @@ async fn session_with_too_many_partitions_is_rejected_and_a_large_one_is_served(
     node.running.stop().await;
 }
 
+/// Allows 16,384 partitions in all sessions, and 2,048 loaded share-partitions.
+const LITTLE_MEMORY: &str = "memory.limit.bytes=67108864\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_of_all_sessions_are_limited_and_returned_when_a_session_ends() {
+    let node = TestNode::start(&format!("{CONFIGS}{LITTLE_MEMORY}")).await;
+    let topic = Topic { partitions: 8_192, ..Topic::create(&node.running, 1).await };
+    let mut members = Vec::new();
+    for id in ["a", "b"] {
+        members.push(topic.member(&node.running, id).await);
+        assert_eq!(error(members.last_mut().unwrap().poll().await.error_code), None);
+    }
+    let mut small = Topic { partitions: 1, ..topic }.member(&node.running, "c").await;
+    assert_eq!(error(small.poll().await.error_code), ShareSessionLimitReached);
+    members[0].request.share_session_epoch = -1;
+    members[0].poll().await;
+    small.request.share_session_epoch = 0;
+    assert_eq!(error(small.poll().await.error_code), None);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn loaded_share_partitions_are_limited_and_returned_when_a_group_has_no_session() {
+    let node = TestNode::start(&format!("{CONFIGS}{LITTLE_MEMORY}")).await;
+    // Without a share coordinator, the share-partitions keep loading for as long as their group has a session.
+    let mut topic = Topic::create(&node.running, 32).await;
+    for partition in 0..32 {
+        topic.produce_to(partition, 0..1, 1, Millis(1)).await;
+    }
+    let mut member = topic.member(&node.running, "a").await;
+    let mut fetch = async |group: i32, epoch| {
+        (member.request.group_id, member.request.share_session_epoch) =
+            (Some(format!("g{group}").into()), epoch);
+        errors(&member.poll().await).into_iter().map(|(_, error)| error).collect::<Vec<_>>()
+    };
+    for group in 0..64 {
+        assert_eq!(fetch(group, 0).await, [None; 32]);
+    }
+    assert_eq!(fetch(64, 0).await, [UnknownServerError; 32]);
+    fetch(0, -1).await;
+    crate::cluster::within(async { while fetch(64, 0).await != [None; 32] {} }).await;
+    node.running.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn member_needs_read_on_the_group_and_on_the_topic() {
     let (node, mut topic) = Topic::start(1, "").await;
