@@ -96,6 +96,37 @@ async fn missing_topic_is_created_and_letters_have_only_headers_by_default() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn letter_is_retried_until_its_topic_is_available_or_no_longer_configured() {
+    // One broker is too few to create the topic automatically.
+    let configs = "errors.deadletterqueue.auto.create.topics.enable=true\ndefault.replication.factor=2\n";
+    let (node, mut topic) = Topic::start(1, "").await;
+    let node = node.restart_with(configs).await;
+    topic.client = node.client().await;
+    let mut member = topic.member(&node.running, "a").await;
+    for (first, name) in [(0, "dlq.late"), (2, "dlq.never")] {
+        topic.configure_group(&[(TOPIC_NAME, name)]).await;
+        topic.produce(first..first + 2).await;
+        member.fetch().await;
+        assert_eq!(member.acknowledge((first, first), &[REJECT]).await, ErrorCode::None);
+        // The controller handles this after the first attempt to create the topic.
+        topic.configure_group(&[COPY]).await;
+        assert_eq!(member.acknowledge((first + 1, first + 1), &[ACCEPT]).await, ErrorCode::None);
+        assert_eq!(topic.stored().await, (first, 1), "the rejected record must not be archived yet");
+        if name == "dlq.late" {
+            let mut request = create_with(name, 1, &[ENABLE]);
+            request.topics[0].replication_factor = 1;
+            assert_eq!(topic.client.send(&request, 7).await.topics[0].error_code, 0);
+        } else {
+            topic.configure_group(&[(TOPIC_NAME, "")]).await;
+        }
+        topic.await_complete(first + 2).await;
+    }
+    let letters = read(&mut topic.client, "dlq.late", 0, 1).await;
+    assert!(letters.len() == 1 && describe(&letters[0]).contains(" offset=0 "), "{letters:?}");
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn letters_respect_the_size_limit_of_their_topic() {
     let (node, mut topic) = Topic::start(1, "").await;
     topic.client.send(&create_with("dlq.a", 1, &[ENABLE, ("max.message.bytes", "1000")]), 7).await;

@@ -151,3 +151,31 @@ async fn state_and_dead_letters_on_another_broker_outlive_a_change_of_leader() {
     cluster.stop(2).await;
     cluster.stop(3).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn end_of_a_session_leaves_the_members_records_on_another_broker_acquired() {
+    let timeouts = "broker.session.timeout.ms=60000\ncontroller.quorum.fetch.timeout.ms=10000\n";
+    let mut cluster = Cluster::start(2, Voters::Static, &format!("{CONFIGS}{timeouts}")).await;
+    let mut leaders = Vec::new();
+    for (broker, name) in [(1, "t"), (2, "u")] {
+        let (node, mut client) = (cluster.node(broker), connect(cluster.node(1)).await);
+        if broker == 1 {
+            place(&mut client, create(STATE_TOPIC, 1), &[1]).await;
+        }
+        let id = place(&mut client, create(name, 1), &[broker as i32]).await;
+        Topic { id, partitions: 1, client }.initialize(1, 0).await;
+        let mut topic = Topic { id, partitions: 1, client: connect(node).await };
+        topic.produce(0..1).await;
+        let mut member = topic.member(node, "a").await;
+        assert_eq!(member.fetch().await, [(0, 0, 1)]);
+        leaders.push((member, topic.member(node, "b").await));
+    }
+    let [(mut ends, mut successor), (mut stays, mut other)] = leaders.try_into().ok().unwrap();
+    ends.request.share_session_epoch = -1;
+    ends.poll().await;
+    assert_eq!(successor.fetch().await, [(0, 0, 2)]);
+    assert_eq!(acquired(&other.poll().await), []);
+    assert_eq!(stays.acknowledge((0, 0), &[ACCEPT]).await, ErrorCode::None);
+    cluster.stop(2).await;
+    cluster.stop(1).await;
+}
