@@ -233,9 +233,11 @@ impl Admin {
             Error::check(group.error_code, group.error_message.as_deref())
         };
         let response = match self.request(coordinator(id), request, check).await {
-            // If the group exists, it uses the classic protocol.
-            Err(error) if error.is_unsupported() || error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                return self.describe_classic_group(id).await;
+            Err(error) if error.is_unsupported() => return self.describe_classic_group(id).await,
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                // The first message is the right one for a group of a third type: it is not a consumer group.
+                let classic = self.describe_classic_group(id).await;
+                return classic.map_err(|second| if second.code() == error.code() { error } else { second });
             }
             response => response?,
         };
