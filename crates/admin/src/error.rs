@@ -1,5 +1,6 @@
 //! The errors of this crate.
 
+use ottla_client::admin::GroupType;
 use ottla_model::{ErrorCode, TopicPartition};
 
 use crate::reassign::Replica;
@@ -35,6 +36,22 @@ pub enum Error {
     /// The named group does not exist.
     #[error("group {0} does not exist: {code}", code = ErrorCode::GroupIdNotFound)]
     UnknownGroup(String),
+    /// The named group has no member with this member id or instance id.
+    #[error("group {group} has no member {member}: {code}", code = ErrorCode::UnknownMemberId)]
+    UnknownMember {
+        /// The group id.
+        group: String,
+        /// The name that the caller gave.
+        member: String,
+    },
+    /// The members of this share or streams group cannot be removed.
+    #[error(
+        "group {0} is a {1} group, whose members cannot be removed; stop them, or wait for their sessions to expire"
+    )]
+    MembersNotRemovable(String, GroupType),
+    /// The caller selected some partitions of this topic, but a share group's offsets are deleted by topic.
+    #[error("the offsets of a share group are deleted for whole topics; name {0} without partitions")]
+    WholeTopicsOnly(String),
     /// The offsets of a group cannot be reset because it has members.
     #[error("group {group} is {state}; stop its members first: {code}", code = ErrorCode::NonEmptyGroup)]
     GroupActive {

@@ -1,14 +1,18 @@
-//! Group selection, and group descriptions with committed offsets and lag.
+//! Groups of all types: selection, descriptions with offsets and lag, and the removal of offsets and members.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::admin::{Committed, GroupDescription, GroupListing, GroupMember, OffsetSpec};
-use ottla_client::{Admin, CoordinatorKey};
-use ottla_model::TopicPartition;
+use ottla_client::Admin;
+use ottla_client::admin::{
+    Committed, GroupDescription, GroupListing, GroupMember, GroupType, MemberName, OffsetSpec, ShareOffset,
+    StreamsGroupDescription,
+};
+use ottla_model::{ErrorCode, TopicPartition};
 
 use crate::offsets::{self, Leaderless};
 use crate::pattern::{self, Glob};
+use crate::selection::{self, Selection};
 use crate::{Error, Result};
 
 /// The group types that consumers use.
@@ -24,6 +28,16 @@ pub async fn list(admin: &Admin, globs: &[Glob]) -> Result<Vec<GroupListing>> {
     Ok(groups)
 }
 
+/// Returns the listing of one group, or `None` if it does not exist.
+pub async fn find(admin: &Admin, id: &str) -> Result<Option<GroupListing>> {
+    Ok(admin.list_groups().await?.into_iter().find(|group| group.id == id))
+}
+
+/// Returns the type of a group. A type that the client does not know is treated as classic.
+pub fn type_of(listed: &GroupListing) -> GroupType {
+    listed.group_type().unwrap_or(GroupType::Classic)
+}
+
 /// Returns whether a group is a consumer group in one of the states and of one of the types. An empty list allows all.
 pub fn is_consumer_group(group: &GroupListing, states: &[&str], types: &[&str]) -> bool {
     let is_in = |words: &[&str], word: &str| words.iter().any(|one| one.eq_ignore_ascii_case(word));
@@ -35,26 +49,58 @@ pub fn is_consumer_group(group: &GroupListing, states: &[&str], types: &[&str]) 
         && (states.is_empty() || is_in(states, &group.state))
 }
 
-/// Describes a listed group of any type. Share and streams groups are described without members, because the client
-/// cannot request those.
-pub async fn describe(admin: &Admin, listed: &GroupListing) -> Result<GroupDescription> {
-    if !matches!(listed.kind.as_str(), "share" | "streams") {
-        return Ok(admin.describe_group(&listed.id).await?);
+/// The description of a group of any type.
+#[derive(Clone, Debug)]
+pub struct GroupView {
+    /// The group type.
+    pub kind: GroupType,
+    /// The state and the members. A member of a streams group has the input partitions of its active tasks.
+    pub group: GroupDescription,
+    /// The topology and the tasks of a streams group. Its members are in the same order as those of `group`.
+    pub streams: Option<StreamsGroupDescription>,
+}
+
+impl GroupView {
+    /// Describes a group. `Classic` and `Consumer` both cover either type, because a group can change between them.
+    pub async fn fetch(admin: &Admin, id: &str, kind: GroupType) -> Result<Self> {
+        let (group, streams) = match kind {
+            GroupType::Share => (admin.describe_share_group(id).await?, None),
+            GroupType::Streams => {
+                let streams = admin.describe_streams_group(id).await?;
+                let (mut group, metadata) = (streams.to_group(), admin.metadata().await?);
+                // A task reads nothing from an input that has fewer partitions than the others.
+                let exists = |of: &TopicPartition| metadata.partition(&of.topic, of.partition).is_some();
+                for member in &mut group.members {
+                    member.partitions.retain(exists);
+                    member.target.retain(exists);
+                }
+                (group, Some(streams))
+            }
+            _ => (admin.describe_group(id).await?, None),
+        };
+        Ok(Self { kind, group, streams })
     }
-    Ok(GroupDescription {
-        id: listed.id.clone(),
-        coordinator: admin.client().coordinator(&CoordinatorKey::Group(listed.id.as_str().into())).await?,
-        state: listed.state.clone(),
-        assignor: String::new(),
-        epoch: None,
-        assignment_epoch: None,
-        members: Vec::new(),
-    })
+
+    /// Returns the partitions that are assigned to a member or have an offset, sorted.
+    pub async fn lag(&self, admin: &Admin) -> Result<Vec<PartitionLag<'_>>> {
+        if self.kind == GroupType::Share {
+            return share_lag(admin, &self.group).await;
+        }
+        let mut rows = lag(admin, &self.group).await?;
+        rows.sort_by(|a, b| a.partition.cmp(&b.partition));
+        rows.dedup_by(|a, b| a.partition == b.partition);
+        Ok(rows)
+    }
+}
+
+/// Describes a listed group of any type.
+pub async fn describe(admin: &Admin, listed: &GroupListing) -> Result<GroupDescription> {
+    Ok(GroupView::fetch(admin, &listed.id, type_of(listed)).await?.group)
 }
 
 /// Returns whether groups of this type commit offsets. Share groups acknowledge single records instead.
 pub fn commits_offsets(listed: &GroupListing) -> bool {
-    listed.kind != "share"
+    type_of(listed) != GroupType::Share
 }
 
 /// A group's progress in one partition.
@@ -62,23 +108,25 @@ pub fn commits_offsets(listed: &GroupListing) -> bool {
 pub struct PartitionLag<'a> {
     /// The partition.
     pub partition: TopicPartition,
-    /// The member to which the partition is assigned.
+    /// The member to which the partition is assigned. `None` also if several members of a share group have it.
     pub owner: Option<&'a GroupMember>,
-    /// The committed offset.
+    /// The committed offset, or the start offset of a share group.
     pub committed: Option<Committed>,
     /// The end offset; `None` if the partition has no leader or was deleted.
     pub end: Option<i64>,
+    lag: Option<i64>,
 }
 
 impl PartitionLag<'_> {
-    /// Returns the end offset minus the committed offset. It is negative if the commit is past the end.
+    /// Returns the end offset minus the committed offset, which is negative if the commit is past the end. The lag of a
+    /// share group also leaves out the records after its start offset whose delivery is complete.
     pub fn lag(&self) -> Option<i64> {
-        Some(self.end? - self.committed.as_ref()?.offset.0)
+        self.lag
     }
 }
 
 /// Returns the partitions that are assigned to a member or have a committed offset. They are grouped by member, with
-/// the largest assignment first and the unassigned partitions last.
+/// the largest assignment first and the unassigned partitions last. [`GroupView::lag`] also covers share groups.
 pub async fn lag<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<PartitionLag<'a>>> {
     let committed = admin.committed_offsets(&group.id).await?;
     let mut members: Vec<_> = group.members.iter().collect();
@@ -94,13 +142,120 @@ pub async fn lag<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<P
     rows.extend(unassigned);
     let partitions: Vec<_> = rows.iter().map(|(partition, _)| (*partition).clone()).collect();
     let ends = offsets::lookup(admin, &partitions, OffsetSpec::Latest, Leaderless::Skip).await?;
-    let rows = rows.into_iter().map(|(partition, owner)| PartitionLag {
-        partition: partition.clone(),
-        owner,
-        committed: committed.get(partition).cloned(),
-        end: ends[partition].map(|end| end.offset.0),
+    let rows = rows.into_iter().map(|(partition, owner)| {
+        let (committed, end) = (committed.get(partition).cloned(), ends[partition].map(|end| end.offset.0));
+        let lag = end.zip(committed.as_ref()).map(|(end, committed)| end - committed.offset.0);
+        PartitionLag { partition: partition.clone(), owner, committed, end, lag }
     });
     Ok(rows.collect())
+}
+
+async fn share_lag<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<PartitionLag<'a>>> {
+    let offsets = share_offsets(admin, &group.id).await?;
+    let mut owners: BTreeMap<_, _> = offsets.keys().map(|partition| (partition, Vec::new())).collect();
+    for member in &group.members {
+        member.partitions.iter().for_each(|partition| owners.entry(partition).or_default().push(member));
+    }
+    let partitions: Vec<_> = owners.keys().copied().cloned().collect();
+    let ends = offsets::lookup(admin, &partitions, OffsetSpec::Latest, Leaderless::Skip).await?;
+    let rows = owners.into_iter().map(|(partition, owners)| {
+        let offset = offsets.get(partition).copied().flatten();
+        PartitionLag {
+            partition: partition.clone(),
+            owner: owners.first().copied().filter(|_| owners.len() == 1),
+            committed: offset.and_then(|offset| {
+                Some(Committed { leader_epoch: offset.leader_epoch, ..offset.start?.into() })
+            }),
+            end: ends[partition].map(|end| end.offset.0),
+            lag: offset.and_then(|offset| offset.lag),
+        }
+    });
+    Ok(rows.collect())
+}
+
+/// Returns the offsets of a share group, with `None` for a partition that is unavailable.
+async fn share_offsets(admin: &Admin, group: &str) -> Result<BTreeMap<TopicPartition, Option<ShareOffset>>> {
+    let offsets = match admin.share_offsets(group).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+        offsets => offsets?,
+    };
+    let known = offsets.into_iter().map(|(partition, offset)| match offset {
+        Err(error) if !error.is_retriable() => Err(Error::Partition(partition, error)),
+        offset => Ok((partition, offset.ok())),
+    });
+    known.collect()
+}
+
+/// Returns the committed offsets of a group, or the start offsets of a share group. The entry is `None` if a share
+/// group has state for the partition but no known start offset.
+pub async fn offsets(
+    admin: &Admin,
+    group: &str,
+    kind: GroupType,
+) -> Result<BTreeMap<TopicPartition, Option<i64>>> {
+    Ok(if kind == GroupType::Share {
+        let offsets = share_offsets(admin, group).await?.into_iter();
+        offsets.map(|(of, offset)| (of, offset.and_then(|offset| Some(offset.start?.0)))).collect()
+    } else {
+        let offsets = admin.committed_offsets(group).await?.into_iter();
+        offsets.map(|(of, committed)| (of, Some(committed.offset.0))).collect()
+    })
+}
+
+/// The offsets that a group of any type is about to lose, which the caller can show before deleting them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetDeletion {
+    /// The group id.
+    pub group: String,
+    /// The group type.
+    pub kind: GroupType,
+    /// The selected partitions, sorted.
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl OffsetDeletion {
+    /// Resolves the selections and changes nothing. Those for a share group must be whole topics.
+    pub async fn new(admin: &Admin, group: &str, topics: &[Selection]) -> Result<Self> {
+        let kind = find(admin, group).await?.as_ref().map_or(GroupType::Classic, type_of);
+        if kind == GroupType::Share
+            && let Some(part) = topics.iter().find(|topic| topic.partitions.is_some())
+        {
+            return Err(Error::WholeTopicsOnly(part.topic.clone()));
+        }
+        let partitions = selection::partitions(&*selection::metadata_for(admin, topics).await?, topics)?;
+        Ok(Self { group: group.into(), kind, partitions })
+    }
+
+    /// Deletes the offsets. Returns an outcome for each partition, or for each topic of a share group.
+    pub async fn apply(&self, admin: &Admin) -> Result<Vec<(String, ottla_client::Result<()>)>> {
+        if self.kind == GroupType::Share {
+            let topics: Vec<_> = self.partitions.iter().map(|partition| &*partition.topic).collect();
+            return Ok(admin.delete_share_offsets(&self.group, &topics).await?.into_iter().collect());
+        }
+        let deleted = admin.delete_offsets(&self.group, &self.partitions).await?;
+        Ok(deleted.into_iter().map(|(partition, outcome)| (partition.to_string(), outcome)).collect())
+    }
+}
+
+/// Returns the members that have these member ids or instance ids, for [`Admin::remove_members`]; all members if there
+/// are no names.
+pub async fn removable_members(admin: &Admin, group: &str, names: &[String]) -> Result<Vec<MemberName>> {
+    let kind = type_of(&find(admin, group).await?.ok_or_else(|| Error::UnknownGroup(group.into()))?);
+    if matches!(kind, GroupType::Share | GroupType::Streams) {
+        return Err(Error::MembersNotRemovable(group.into(), kind));
+    }
+    let members = admin.describe_group(group).await?.members;
+    let is_named =
+        |member: &GroupMember, name: &String| member.id == *name || member.instance_id.as_ref() == Some(name);
+    if let Some(name) = names.iter().find(|name| !members.iter().any(|member| is_named(member, name))) {
+        return Err(Error::UnknownMember { group: group.into(), member: name.clone() });
+    }
+    let chosen = members
+        .into_iter()
+        .filter(|member| names.is_empty() || names.iter().any(|name| is_named(member, name)));
+    Ok(chosen
+        .map(|member| member.instance_id.map_or(MemberName::Id(member.id), MemberName::Instance))
+        .collect())
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub mod reassign;
 pub mod reset;
 pub mod selection;
 pub mod start;
+pub mod streams;
 pub mod topics;
 pub mod transactions;
 

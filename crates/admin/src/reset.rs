@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Admin;
-use ottla_client::admin::OffsetSpec;
+use ottla_client::admin::{GroupType, OffsetSpec};
 use ottla_model::{ErrorCode, Millis, Offset, TopicPartition};
 
 use crate::offsets::{self, Leaderless};
-use crate::{Error, Result};
+use crate::{Error, Result, groups};
 
 /// The offsets to reset to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum ResetTo {
 /// The reset of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reset {
-    /// The offset that is committed now.
+    /// The offset that is committed now, or the start offset of a share group.
     pub old: Option<i64>,
     /// The offset to commit.
     pub new: i64,
@@ -45,13 +45,14 @@ pub struct Reset {
 pub struct ResetPlan {
     /// The group id.
     pub group: String,
+    /// The group type. A group that does not exist is created as a share group, or else as a classic group.
+    pub kind: GroupType,
     /// The reset of each partition.
     pub partitions: BTreeMap<TopicPartition, Reset>,
 }
 
 impl ResetPlan {
-    /// Computes the new offsets and changes nothing. With [`Leaderless::Skip`], a partition without a leader fails at
-    /// once with [`Error::NoLeader`].
+    /// Computes the plan like [`Self::of_type`], for a group that commits offsets.
     pub async fn new(
         admin: &Admin,
         group: &str,
@@ -59,7 +60,20 @@ impl ResetPlan {
         to: &ResetTo,
         leaderless: Leaderless,
     ) -> Result<Self> {
-        let committed = admin.committed_offsets(group).await?;
+        Self::of_type(admin, GroupType::Classic, group, partitions, to, leaderless).await
+    }
+
+    /// Computes the new offsets and changes nothing. With [`Leaderless::Skip`], a partition without a leader fails at
+    /// once with [`Error::NoLeader`].
+    pub async fn of_type(
+        admin: &Admin,
+        kind: GroupType,
+        group: &str,
+        partitions: &[TopicPartition],
+        to: &ResetTo,
+        leaderless: Leaderless,
+    ) -> Result<Self> {
+        let committed = groups::offsets(admin, group, kind).await?;
         let mut ranges = BTreeMap::new();
         for (partition, range) in offsets::ranges(admin, partitions, leaderless).await? {
             let (Some(start), Some(end)) = range else { return Err(Error::NoLeader(vec![partition])) };
@@ -72,10 +86,10 @@ impl ResetPlan {
             }
             _ => BTreeMap::new(),
         };
-        let mut plan = Self { group: group.into(), partitions: BTreeMap::new() };
+        let mut plan = Self { group: group.into(), kind, partitions: BTreeMap::new() };
         for partition in partitions {
             let (start, end) = ranges[partition];
-            let old = committed.get(partition).map(|committed| committed.offset.0);
+            let old = committed.get(partition).copied().flatten();
             let requested = match to {
                 ResetTo::Earliest => Some(start),
                 ResetTo::Latest => Some(end),
@@ -98,10 +112,15 @@ impl ResetPlan {
         Ok(plan)
     }
 
-    /// Commits the new offsets.
+    /// Commits the new offsets. A share group also loses the delivery counts of these partitions.
     pub async fn commit(&self, admin: &Admin) -> Result<()> {
-        let offsets = self.partitions.iter().map(|(of, reset)| (of.clone(), Offset(reset.new).into()));
-        Ok(admin.commit_offsets(&self.group, &offsets.collect()).await?)
+        let offsets = self.partitions.iter().map(|(of, reset)| (of.clone(), Offset(reset.new)));
+        if self.kind != GroupType::Share {
+            let offsets = offsets.map(|(of, offset)| (of, offset.into())).collect();
+            return Ok(admin.commit_offsets(&self.group, &offsets).await?);
+        }
+        let mut results = admin.alter_share_offsets(&self.group, &offsets.collect()).await?.into_iter();
+        results.try_for_each(|(of, result)| result.map_err(|error| Error::Partition(of, error)))
     }
 }
 
@@ -118,12 +137,7 @@ pub enum StateFrom {
 /// does not exist is inactive: committing offsets creates it.
 pub async fn require_inactive(admin: &Admin, group: &str, source: StateFrom) -> Result<()> {
     let state = match source {
-        StateFrom::Listing => admin
-            .list_groups()
-            .await?
-            .into_iter()
-            .find(|listed| listed.id == group)
-            .map(|listed| listed.state),
+        StateFrom::Listing => groups::find(admin, group).await?.map(|listed| listed.state),
         StateFrom::Description => match admin.describe_group(group).await {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
             described => Some(described?.state),

@@ -111,7 +111,12 @@ fn code_of_admin(error: &AdminError) -> u8 {
     use AdminError::*;
     match error {
         Client(error) | Partition(_, error) | LogDirMove(_, error) => code_of(error),
-        PartitionOutOfRange(..) | UnknownBroker(_) | InvalidBrokerId(_) | TooFewBrokers { .. } | File(_) => 2,
+        PartitionOutOfRange(..)
+        | WholeTopicsOnly(_)
+        | UnknownBroker(_)
+        | InvalidBrokerId(_)
+        | TooFewBrokers { .. }
+        | File(_) => 2,
         _ => 1,
     }
 }

@@ -1,13 +1,14 @@
-//! `ottla groups`: lists, describes and deletes groups, and resets or deletes their offsets.
+//! `ottla groups`: lists, describes and deletes groups of all types, changes their offsets and removes members.
 
 mod describe;
 mod reset;
 
 use anyhow::Result;
-use ottla_admin::groups;
+use ottla_admin::groups::{self, OffsetDeletion};
 use ottla_admin::pattern::Glob;
-use ottla_admin::selection::{self, Selection};
+use ottla_admin::selection::Selection;
 use ottla_client::Admin;
+use ottla_client::admin::{GroupFilter, GroupType, MemberName};
 
 use self::reset::Reset;
 use crate::confirm::Consent;
@@ -27,8 +28,11 @@ pub enum Action {
         /// Only groups in this state, such as Stable or Empty
         #[arg(long)]
         state: Option<String>,
+        /// Only groups of these types: classic, consumer, share, streams
+        #[arg(long = "type", value_name = "TYPES", value_delimiter = ',')]
+        types: Vec<GroupType>,
     },
-    /// Describe groups with their committed offsets, lag and assignments
+    /// Describe groups with their offsets, lag and assignments
     Describe {
         /// Group ids, or patterns with * and ? [default: all groups]
         groups: Vec<Glob>,
@@ -36,7 +40,7 @@ pub enum Action {
         #[arg(long)]
         members: bool,
     },
-    /// Delete groups that have no members, with their committed offsets
+    /// Delete groups that have no members, with their offsets
     Delete {
         /// Group ids, or patterns with * and ?
         #[arg(required = true)]
@@ -44,9 +48,9 @@ pub enum Action {
         #[command(flatten)]
         consent: Consent,
     },
-    /// Reset the committed offsets of a group that has no members
+    /// Reset the offsets of a group that has no members
     Reset(Reset),
-    /// Delete the committed offsets of a group for some partitions
+    /// Delete the offsets of a group for some partitions, or of a share group for whole topics
     DeleteOffsets {
         group: String,
         /// Topics with optional partitions: orders, orders:0,3-5
@@ -55,24 +59,41 @@ pub enum Action {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Remove members from a classic or consumer group, without waiting for their sessions to expire
+    RemoveMembers {
+        group: String,
+        /// Member ids or instance ids
+        #[arg(required_unless_present = "all")]
+        members: Vec<String>,
+        /// Remove all members
+        #[arg(long, conflicts_with = "members")]
+        all: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
 }
 
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
-        Action::List { groups, state } => list(&admin, &groups, state.as_deref(), format).await,
+        Action::List { groups, state, types } => {
+            list(&admin, &groups, &GroupFilter { states: Vec::from_iter(state), types }, format).await
+        }
         Action::Describe { groups, members } => describe::run(&admin, &groups, members, format).await,
         Action::Delete { groups, consent } => delete(&admin, &groups, &consent, format).await,
         Action::Reset(reset) => reset::run(&admin, &reset, format).await,
         Action::DeleteOffsets { group, topics, consent } => {
             delete_offsets(&admin, &group, &topics, &consent, format).await
         }
+        Action::RemoveMembers { group, members, consent, .. } => {
+            remove_members(&admin, &group, &members, &consent, format).await
+        }
     })
 }
 
-async fn list(admin: &Admin, patterns: &[Glob], state: Option<&str>, format: Format) -> Result<()> {
+async fn list(admin: &Admin, patterns: &[Glob], filter: &GroupFilter, format: Format) -> Result<()> {
     let mut table = Table::new(&["group", "type", "protocol", "state"]);
     for group in groups::list(admin, patterns).await? {
-        if state.is_none_or(|state| group.state.eq_ignore_ascii_case(state)) {
+        if filter.matches(&group) {
             table.row([group.id, group.kind, group.protocol, group.state].map(Into::into));
         }
     }
@@ -98,12 +119,31 @@ async fn delete_offsets(
     consent: &Consent,
     format: Format,
 ) -> Result<()> {
-    let metadata = selection::metadata_for(admin, topics).await?;
-    let partitions = selection::partitions(&metadata, topics)?;
-    consent.confirm(&format!("delete the offsets of {group} for {} partitions", partitions.len()))?;
+    let deletion = OffsetDeletion::new(admin, group, topics).await?;
+    consent
+        .confirm(&format!("delete the offsets of {group} for {} partitions", deletion.partitions.len()))?;
     let mut outcomes = Outcomes::new();
-    for (partition, deleted) in admin.delete_offsets(group, &partitions).await? {
-        outcomes.add(&partition.to_string(), "deleted", deleted);
+    for (name, deleted) in deletion.apply(admin).await? {
+        outcomes.add(&name, "deleted", deleted);
+    }
+    outcomes.print(format)
+}
+
+async fn remove_members(
+    admin: &Admin,
+    group: &str,
+    names: &[String],
+    consent: &Consent,
+    format: Format,
+) -> Result<()> {
+    let members = groups::removable_members(admin, group, names).await?;
+    if !members.is_empty() {
+        consent.confirm(&format!("remove {} members from {group}", members.len()))?;
+    }
+    let mut outcomes = Outcomes::new();
+    for (member, removed) in members.iter().zip(admin.remove_members(group, &members).await?) {
+        let (MemberName::Id(name) | MemberName::Instance(name)) = member;
+        outcomes.add(name, "removed", removed);
     }
     outcomes.print(format)
 }

@@ -80,7 +80,7 @@ enum Command {
     Dump(dump::Args),
     /// List, describe, create, delete and configure topics
     Topics(topics::Args),
-    /// List, describe and delete groups, and reset their offsets
+    /// List, describe and delete groups of all types, and reset their offsets
     Groups(groups::Args),
     /// List, describe and abort transactions, and find hanging ones
     Transactions(transactions::Args),

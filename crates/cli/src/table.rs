@@ -29,8 +29,14 @@ impl Table {
 
     /// Adds a row with one value per column.
     pub fn row<const N: usize>(&mut self, values: [Value; N]) {
-        assert_eq!(N, self.columns.len(), "a row needs one value for each of the columns {:?}", self.columns);
-        self.rows.push(values.into());
+        self.push(values.into());
+    }
+
+    /// Adds a row like [`Self::row`], to a table whose columns are chosen at run time.
+    pub fn push(&mut self, values: Vec<Value>) {
+        let columns = self.columns;
+        assert_eq!(values.len(), columns.len(), "a row needs one value for each of the columns {columns:?}");
+        self.rows.push(values);
     }
 
     /// Adds a line with the sums of these columns. It appears only in table output, and only below several rows.

@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-use ottla_admin::groups;
+use ottla_admin::groups::{self, GroupView};
 use ottla_admin::pattern::Glob;
 use ottla_client::Admin;
-use ottla_client::admin::{GroupDescription, GroupListing, GroupMember};
+use ottla_client::admin::{GroupDescription, GroupListing, GroupMember, TaskId};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
@@ -16,6 +16,18 @@ use crate::table::{Format, Table, print_json};
 const PARTITION: &[&str] =
     &["topic", "partition", "committed_offset", "log_end_offset", "lag", "member_id", "client_id", "host"];
 const MEMBER: &[&str] = &["member_id", "instance_id", "client_id", "host", "partitions", "assignment"];
+const STREAMS_MEMBER: &[&str] = &[
+    "member_id",
+    "instance_id",
+    "client_id",
+    "host",
+    "partitions",
+    "assignment",
+    "process_id",
+    "endpoint",
+    "active_tasks",
+    "standby_tasks",
+];
 
 pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format) -> Result<()> {
     let (mut described, mut failures) = (Vec::new(), Failures::default());
@@ -61,14 +73,10 @@ struct Described {
 
 impl Described {
     async fn fetch(admin: &Admin, listed: &GroupListing) -> Result<Self> {
-        let group = groups::describe(admin, listed).await?;
-        let mut rows =
-            if groups::commits_offsets(listed) { groups::lag(admin, &group).await? } else { Vec::new() };
-        rows.sort_by(|a, b| a.partition.cmp(&b.partition));
-        rows.dedup_by(|a, b| a.partition == b.partition);
+        let view = GroupView::fetch(admin, &listed.id, groups::type_of(listed)).await?;
         let mut partitions = Table::new(PARTITION);
         let mut total = None;
-        for row in rows {
+        for row in view.lag(admin).await? {
             let lag = row.lag().map(|lag| lag.max(0));
             total = lag.map(|lag| lag + total.unwrap_or(0)).or(total);
             let word = |field: fn(&GroupMember) -> &str| row.owner.map(field).into();
@@ -84,8 +92,8 @@ impl Described {
             ]);
         }
         partitions.total(&["committed_offset", "log_end_offset", "lag"]);
-        let members = members(&group);
-        Ok(Self { group, kind: listed.kind.clone(), lag: total, partitions, members })
+        let members = members(&view);
+        Ok(Self { group: view.group, kind: listed.kind.clone(), lag: total, partitions, members })
     }
 
     fn to_json(&self) -> Value {
@@ -102,19 +110,25 @@ impl Described {
     }
 }
 
-fn members(group: &GroupDescription) -> Table {
-    let mut table = Table::new(MEMBER);
-    for member in &group.members {
+fn members(view: &GroupView) -> Table {
+    let mut table = Table::new(if view.streams.is_some() { STREAMS_MEMBER } else { MEMBER });
+    for (at, member) in view.group.members.iter().enumerate() {
         let mut assignment: Vec<_> = member.partitions.iter().map(TopicPartition::to_string).collect();
         assignment.sort();
-        table.row([
+        let mut cells: Vec<Value> = vec![
             member.id.as_str().into(),
             member.instance_id.clone().into(),
             member.client_id.as_str().into(),
             member.host.as_str().into(),
             member.partitions.len().into(),
             assignment.into(),
-        ]);
+        ];
+        if let Some(member) = view.streams.as_ref().map(|streams| &streams.members[at]) {
+            let tasks = |tasks: &[TaskId]| tasks.iter().map(TaskId::to_string).collect();
+            cells.extend([member.process_id.as_str().into(), member.endpoint.clone().into()]);
+            cells.extend::<[Value; 2]>([tasks(&member.tasks.active), tasks(&member.tasks.standby)]);
+        }
+        table.push(cells);
     }
     table.total(&["partitions"]);
     table

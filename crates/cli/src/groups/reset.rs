@@ -1,10 +1,12 @@
 //! `ottla groups reset`: shows the new offsets of a group and commits them.
 
 use anyhow::Result;
+use ottla_admin::groups;
 use ottla_admin::offsets::Leaderless;
 use ottla_admin::reset::{self, ResetPlan, ResetTo, StateFrom};
 use ottla_admin::selection::{self, Selection};
 use ottla_client::Admin;
+use ottla_client::admin::GroupType;
 use ottla_model::Millis;
 
 use crate::confirm::Consent;
@@ -16,11 +18,14 @@ use crate::utc::Timestamp;
 #[derive(clap::Args)]
 pub struct Reset {
     group: String,
-    /// Topics with optional partitions: orders, orders:0,3-5 [default: all partitions with a committed offset]
+    /// Topics with optional partitions: orders, orders:0,3-5 [default: all partitions with an offset]
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
     #[command(flatten)]
     to: To,
+    /// Create the group as a share group if it does not exist
+    #[arg(long)]
+    share: bool,
     /// Print the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
@@ -57,10 +62,18 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
         // Clap requires exactly one of the options.
         _ => ResetTo::Latest,
     };
+    let kind = match groups::find(admin, &args.group).await?.as_ref().map(groups::type_of) {
+        Some(kind) if args.share && kind != GroupType::Share => {
+            return usage(format!("--share: group {} exists, and is a {kind} group", args.group));
+        }
+        Some(kind) => kind,
+        None if args.share => GroupType::Share,
+        None => GroupType::Classic,
+    };
     reset::require_inactive(admin, &args.group, StateFrom::Listing).await?;
     let metadata = selection::metadata_for(admin, &args.topics).await?;
     let partitions = if args.topics.is_empty() {
-        let committed = admin.committed_offsets(&args.group).await?.into_keys();
+        let committed = groups::offsets(admin, &args.group, kind).await?.into_keys();
         committed.filter(|of| metadata.partition(&of.topic, of.partition).is_some()).collect()
     } else {
         selection::partitions(&metadata, &args.topics)?
@@ -68,7 +81,7 @@ pub async fn run(admin: &Admin, args: &Reset, format: Format) -> Result<()> {
     if partitions.is_empty() {
         return usage(format!("group {} has no committed offsets; name the topics to reset", args.group));
     }
-    let plan = ResetPlan::new(admin, &args.group, &partitions, &to, Leaderless::Skip).await?;
+    let plan = ResetPlan::of_type(admin, kind, &args.group, &partitions, &to, Leaderless::Skip).await?;
     let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset"]);
     for (of, reset) in &plan.partitions {
         table.row([(&*of.topic).into(), of.partition.into(), reset.old.into(), reset.new.into()]);

@@ -1,0 +1,53 @@
+//! The topics of a streams group.
+
+use std::collections::BTreeSet;
+
+use ottla_client::admin::StreamsGroupDescription;
+
+/// Returns the application's own topics that the group reads.
+pub fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
+    group.subtopologies.iter().flat_map(|part| &part.source_topics).map(String::as_str).collect()
+}
+
+/// Returns the repartition and changelog topics, except for inputs that also serve as changelogs.
+pub fn internal_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
+    let inputs = input_topics(group);
+    let parts = group.subtopologies.iter();
+    let topics = parts.flat_map(|part| part.repartition_source_topics.iter().chain(&part.changelog_topics));
+    topics.map(String::as_str).filter(|topic| !inputs.contains(topic)).collect()
+}
+
+/// Returns whether Kafka Streams gives this name to an internal topic of the group. A member can declare any topic as
+/// internal, so only these are safe to delete with the group.
+pub fn has_internal_name(group: &str, topic: &str) -> bool {
+    const SUFFIXES: &[&str] =
+        &["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    const JOINS: &[&str] =
+        &["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"];
+    let numbered = topic.strip_suffix("-topic").and_then(|rest| rest.rsplit_once('-'));
+    let is_of_join = numbered.is_some_and(|(name, number)| {
+        number.parse::<u64>().is_ok() && JOINS.iter().any(|join| name.ends_with(join))
+    });
+    topic.strip_prefix(group).is_some_and(|rest| rest.starts_with('-'))
+        && (is_of_join || SUFFIXES.iter().any(|suffix| topic.ends_with(suffix)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn internal_names_have_the_group_id_and_a_known_suffix() {
+        for (topic, expected) in [
+            ("app-counts-changelog", true),
+            ("app-by-word-repartition", true),
+            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic", true),
+            ("app-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-x-topic", false),
+            ("app2-counts-changelog", false),
+            ("other-counts-changelog", false),
+            ("app-orders", false),
+        ] {
+            assert_eq!(has_internal_name("app", topic), expected, "{topic}");
+        }
+    }
+}
