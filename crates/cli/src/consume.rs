@@ -1,20 +1,18 @@
 //! `ottla consume`: prints the records of topics until it is stopped or reaches a limit.
 //!
 //! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
-//! records that were printed.
+//! records that were printed, and a member of a share group acknowledges them.
 
 mod envelope;
 mod format;
+mod output;
+mod share;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, BufWriter, Write};
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
@@ -23,20 +21,14 @@ use ottla_client::config::CONSUMER;
 use ottla_client::consumer::{OffsetSpec, Rebalance, RebalanceListener};
 use ottla_client::{Admin, Consumer, Records};
 use ottla_model::{Offset, TopicPartition};
-use rustix::event::{self, PollFd, PollFlags, Timespec};
-use rustix::fs::{FileType, fstat};
 
 use self::format::Template;
 pub use self::format::escape;
+use self::output::{Output, POLL};
 use crate::connect::{self, Options};
-use crate::exit::{Reported, usage};
+use crate::exit::usage;
 use crate::interrupt::Interrupt;
-use crate::progress;
 use crate::select;
-use crate::table::Format;
-
-/// How long a poll may wait before the end condition is checked again.
-const POLL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -52,6 +44,12 @@ pub struct Args {
     /// Read as a member of this group, and commit the records that were printed
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
+    /// Join --group as a share group, whose members take records from the same partitions
+    #[arg(long, requires = "group")]
+    share: bool,
+    /// With --share, how to acknowledge the records that were printed [default: accept]
+    #[arg(long, value_enum, requires = "share")]
+    ack: Option<share::Ack>,
     /// Stop at the current end of the partitions
     #[arg(short = 'e', long)]
     until_end: bool,
@@ -73,8 +71,24 @@ pub struct Args {
     to: Option<PathBuf>,
 }
 
+impl Args {
+    /// Returns the topics for a group to subscribe to.
+    fn whole_topics(&self) -> Result<impl Iterator<Item = &str>> {
+        if let Some(part) = self.topics.iter().find(|topic| topic.partitions.is_some()) {
+            return usage(format!(
+                "the group assigns the partitions of {}; with --group, name the topic without partitions",
+                part.topic
+            ));
+        }
+        Ok(self.topics.iter().map(|topic| topic.topic.as_str()))
+    }
+}
+
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
+        if let (true, Some(group)) = (args.share, &args.group) {
+            return share::run(&args, group).await;
+        }
         let reset = match (&args.group, args.offset) {
             // Report records that retention deletes while we read, instead of skipping them.
             (None, _) => "none",
@@ -100,7 +114,8 @@ pub fn run(args: Args) -> Result<()> {
         }
         let admin = args.connection.admin_with(&config).await?;
         let consumer = Consumer::with_client(admin.client().clone(), &config)?;
-        Reading::begin(&args, &admin, consumer).await?.run().await
+        let (reading, total) = Reading::begin(&args, &admin, consumer).await?;
+        reading.run(Output::open(&args, total)?).await
     })
 }
 
@@ -116,14 +131,6 @@ struct Reading {
     /// The end offset of each partition when it was assigned; empty without `--until-end`.
     ends: BTreeMap<TopicPartition, Offset>,
     until_end: bool,
-    left: u64,
-    printed: u64,
-    template: Option<Template>,
-    null: String,
-    out: Box<dyn Write>,
-    /// Whether the output is stdout, which its reader may close.
-    to_stdout: bool,
-    progress: Option<indicatif::ProgressBar>,
 }
 
 /// Tracks whether the group has completed an assignment, which may be empty for this member.
@@ -144,21 +151,16 @@ impl RebalanceListener for Assigned {
 }
 
 impl Reading {
-    async fn begin(args: &Args, admin: &Admin, mut consumer: Consumer) -> Result<Self> {
+    /// Assigns or subscribes the consumer. Also returns the number of records to print, if it is known.
+    async fn begin(args: &Args, admin: &Admin, mut consumer: Consumer) -> Result<(Self, Option<u64>)> {
         let metadata = selection::metadata_for(admin, &args.topics).await?;
         let wanted = selection::partitions(&metadata, &args.topics)?;
         let mut ends = BTreeMap::new();
         let mut total = args.count;
         let assigned = Arc::new(AtomicBool::new(args.group.is_none()));
         if args.group.is_some() {
-            if let Some(part) = args.topics.iter().find(|topic| topic.partitions.is_some()) {
-                return usage(format!(
-                    "the group assigns the partitions of {}; with --group, name the topic without partitions",
-                    part.topic
-                ));
-            }
             consumer.set_listener(Assigned(Arc::clone(&assigned)));
-            consumer.subscribe(args.topics.iter().map(|topic| &topic.topic))?;
+            consumer.subscribe(args.whole_topics()?)?;
         } else {
             consumer.assign(wanted.iter().cloned())?;
             if args.until_end {
@@ -173,59 +175,23 @@ impl Reading {
                 total = Some(total.unwrap_or(u64::MAX).min(there));
             }
         }
-        // Show progress only when writing to a file. Output on a terminal, also through a pipe, would garble it.
-        let (out, unseen): (Box<dyn Write>, bool) = match &args.to {
-            Some(file) => {
-                let file = File::create(file).with_context(|| format!("create {}", file.display()))?;
-                (Box::new(BufWriter::new(file)), true)
-            }
-            None => (Box::new(BufWriter::new(io::stdout())), is_file(io::stdout())),
-        };
-        let template = match (args.connection.output, &args.format) {
-            (Format::Json, _) => None,
-            (Format::Table, Some(template)) => Some(template.clone()),
-            (Format::Table, None) => Some(Template::default()),
-        };
-        Ok(Self {
-            admin: admin.clone(),
-            consumer,
-            wanted,
-            group: args.group.clone(),
-            assigned,
-            ends,
-            until_end: args.until_end,
-            left: args.count.unwrap_or(u64::MAX),
-            printed: 0,
-            template,
-            null: args.null.clone(),
-            out,
-            to_stdout: args.to.is_none(),
-            progress: unseen.then(|| progress::bar("records", total)),
-        })
+        let (admin, group, until_end) = (admin.clone(), args.group.clone(), args.until_end);
+        Ok((Self { admin, consumer, wanted, group, assigned, ends, until_end }, total))
     }
 
-    async fn run(mut self) -> Result<()> {
-        let read = self.read().await;
-        self.progress = None;
+    async fn run(mut self, output: Output) -> Result<()> {
+        let read = self.read(output).await;
         // Even after an error, commit what was printed and leave the group.
         let closed = self.consumer.close().await;
         read?;
         Ok(closed?)
     }
 
-    async fn read(&mut self) -> Result<()> {
+    async fn read(&mut self, mut output: Output) -> Result<()> {
         let mut interrupt = Interrupt::listen().context("install signal handlers")?;
-        while self.left > 0 && !self.is_at_end().await? {
-            let records = tokio::select! {
-                biased;
-                () = interrupt.received() => match self.until_end || self.left < u64::MAX - self.printed {
-                    // Some of the requested records were not printed.
-                    true => return Err(Reported(interrupt.status().unwrap_or(130)).into()),
-                    false => break,
-                },
-                records = self.consumer.poll(POLL) => records?,
-            };
-            if let Err(error) = self.print(&records) {
+        while !output.is_full() && !self.is_at_end().await? {
+            let Some(records) = output.next(&mut interrupt, self.consumer.poll(POLL)).await? else { break };
+            if let Err(error) = self.print(&records, &mut output) {
                 // It is unknown how many of these records were written, so none is committed.
                 for batch in records.batches().iter().rev() {
                     if let Some(first) = batch.iter().next() {
@@ -234,19 +200,16 @@ impl Reading {
                 }
                 return Err(error);
             }
-            if records.is_empty() && self.to_stdout && is_abandoned(io::stdout()) {
-                break;
-            }
         }
         Ok(())
     }
 
-    fn print(&mut self, records: &Records) -> Result<()> {
+    fn print(&mut self, records: &Records, output: &mut Output) -> Result<()> {
         let mut left_off = BTreeSet::new();
         for batch in records.batches() {
             let end = self.ends.get(batch.partition()).copied();
             for record in batch {
-                if self.left == 0 || end.is_some_and(|end| record.offset() >= end) {
+                if output.is_full() || end.is_some_and(|end| record.offset() >= end) {
                     // Rewind so that this record and later batches are not committed, and pause so that they are not
                     // fetched again while other partitions are read.
                     if left_off.insert(batch.partition()) {
@@ -255,19 +218,10 @@ impl Reading {
                     }
                     break;
                 }
-                match &self.template {
-                    Some(template) => template.write(&record, &self.null, &mut self.out)?,
-                    None => envelope::write(&record, &mut self.out)?,
-                }
-                self.left -= 1;
-                self.printed += 1;
+                output.write(&record)?;
             }
         }
-        self.out.flush()?;
-        if let Some(progress) = &self.progress {
-            progress.set_position(self.printed);
-        }
-        Ok(())
+        output.flush()
     }
 
     async fn is_at_end(&mut self) -> Result<bool> {
@@ -302,16 +256,4 @@ impl Reading {
         let is_there = |place: &&TopicPartition| metadata.partition(&place.topic, place.partition).is_some();
         Ok(self.wanted.iter().filter(is_there).all(|place| given.contains(place)))
     }
-}
-
-/// Returns whether the output is a regular file.
-fn is_file(out: impl AsFd) -> bool {
-    fstat(out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile)
-}
-
-/// Returns whether the output is a pipe whose reader has closed it.
-fn is_abandoned(out: impl AsFd) -> bool {
-    let mut fds = [PollFd::new(&out, PollFlags::empty())];
-    let ready = event::poll(&mut fds, Some(&Timespec::default()));
-    ready.is_ok() && fds[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }

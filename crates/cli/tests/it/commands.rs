@@ -62,7 +62,7 @@ pub fn terminate(child: Child) -> Output {
 }
 
 /// Starts a command and checks its first line. It keeps running while the returned reader is open.
-fn start(bootstrap: &str, words: &str, expected: &str) -> (Child, BufReader<ChildStdout>) {
+pub fn start(bootstrap: &str, words: &str, expected: &str) -> (Child, BufReader<ChildStdout>) {
     let mut child = command(bootstrap, words).spawn().expect("start a command");
     let mut out = BufReader::new(child.stdout.take().expect("a pipe"));
     let mut line = String::new();

@@ -6,6 +6,7 @@ mod damage;
 mod dev;
 mod dump;
 mod format;
+mod groups;
 mod input;
 mod node;
 mod released;

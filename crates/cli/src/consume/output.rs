@@ -1,0 +1,118 @@
+//! The destination of `ottla consume`: formats records, counts them against `--count` and shows the progress.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use ottla_client::{RecordRef, Records};
+use rustix::event::{self, PollFd, PollFlags, Timespec};
+use rustix::fs::{FileType, fstat};
+
+use super::format::Template;
+use super::{Args, envelope};
+use crate::exit::Reported;
+use crate::interrupt::Interrupt;
+use crate::progress;
+use crate::table::Format;
+
+/// How long a poll may wait before the end condition is checked again.
+pub const POLL: Duration = Duration::from_millis(200);
+
+/// Stdout or the file of `--to`.
+pub struct Output {
+    count: Option<u64>,
+    /// Whether the user has requested an end, so that a signal leaves the output incomplete.
+    is_bounded: bool,
+    printed: u64,
+    template: Option<Template>,
+    null: String,
+    out: Box<dyn Write>,
+    /// Whether the output is stdout, which its reader may close.
+    to_stdout: bool,
+    progress: Option<indicatif::ProgressBar>,
+}
+
+impl Output {
+    /// Opens the output. `total` is the expected number of records.
+    pub fn open(args: &Args, total: Option<u64>) -> Result<Self> {
+        // Show progress only when writing to a file. Output on a terminal, also through a pipe, would garble it.
+        let (out, unseen): (Box<dyn Write>, bool) = match &args.to {
+            Some(file) => {
+                let file = File::create(file).with_context(|| format!("create {}", file.display()))?;
+                (Box::new(BufWriter::new(file)), true)
+            }
+            None => (Box::new(BufWriter::new(io::stdout())), is_file(io::stdout())),
+        };
+        let template = match (args.connection.output, &args.format) {
+            (Format::Json, _) => None,
+            (Format::Table, template) => Some(template.clone().unwrap_or_default()),
+        };
+        Ok(Self {
+            count: args.count,
+            is_bounded: args.until_end || args.count.is_some(),
+            printed: 0,
+            template,
+            null: args.null.clone(),
+            out,
+            to_stdout: args.to.is_none(),
+            progress: unseen.then(|| progress::bar("records", total)),
+        })
+    }
+
+    /// Returns whether `--count` records have been written.
+    pub fn is_full(&self) -> bool {
+        self.count == Some(self.printed)
+    }
+
+    /// Waits for the records of a poll. Returns `None` after a signal, or if the reader of stdout has closed it.
+    pub async fn next(
+        &self,
+        interrupt: &mut Interrupt,
+        poll: impl Future<Output = ottla_client::Result<Records>>,
+    ) -> Result<Option<Records>> {
+        let records = tokio::select! {
+            biased;
+            () = interrupt.received() => return match self.is_bounded {
+                // Some of the requested records were not printed.
+                true => Err(Reported(interrupt.status().unwrap_or(130)).into()),
+                false => Ok(None),
+            },
+            records = poll => records?,
+        };
+        let has_no_reader = records.is_empty() && self.to_stdout && is_abandoned(io::stdout());
+        Ok((!has_no_reader).then_some(records))
+    }
+
+    /// Writes a record to the buffer.
+    pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
+        match &self.template {
+            Some(template) => template.write(record, &self.null, &mut self.out)?,
+            None => envelope::write(record, &mut self.out)?,
+        }
+        self.printed += 1;
+        Ok(())
+    }
+
+    /// Writes the buffer, and updates the progress.
+    pub fn flush(&mut self) -> Result<()> {
+        self.out.flush()?;
+        if let Some(progress) = &self.progress {
+            progress.set_position(self.printed);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the output is a regular file.
+fn is_file(out: impl AsFd) -> bool {
+    fstat(out).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile)
+}
+
+/// Returns whether the output is a pipe whose reader has closed it.
+fn is_abandoned(out: impl AsFd) -> bool {
+    let mut fds = [PollFd::new(&out, PollFlags::empty())];
+    let ready = event::poll(&mut fds, Some(&Timespec::default()));
+    ready.is_ok() && fds[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
