@@ -1,7 +1,7 @@
 //! Apache Kafka's own script names: `kafka-topics` and the like, with their options, outputs and exit codes.
 //!
 //! The name by which the binary is invoked (a link `kafka-topics` or `kafka-topics.sh`) or its first argument (`ottla
-//! kafka-topics …`) selects the script. Each script has one file, and prints what Apache Kafka's tool prints.
+//! kafka-topics …`) selects the script. Each script has one module, and prints what Apache Kafka's tool prints.
 
 mod acls;
 mod configs;
@@ -33,7 +33,7 @@ struct Script {
     /// The message for a call without arguments.
     bare: &'static str,
     /// Its own options, in addition to [`COMMON`].
-    options: &'static str,
+    options: &'static [&'static str],
     /// The prefix of the error for an unknown option.
     complaint: &'static str,
     run: fn(&Options) -> Outcome,
@@ -42,22 +42,49 @@ struct Script {
 const SCRIPTS: &[Script] = &[
     Script {
         bare: "Create, delete, describe, or change a topic.",
-        ..Script::new("kafka-topics", TOPICS, topics::OPTIONS, topics::run)
+        ..Script::new("kafka-topics", TOPICS, &[topics::OPTIONS], topics::run)
     },
-    Script::new("kafka-consumer-groups", GROUPS, groups::OPTIONS, groups::run),
-    Script::new("kafka-console-producer", PRODUCER, console::producer::OPTIONS, console::producer::run),
-    Script::new("kafka-console-consumer", CONSUMER, console::consumer::OPTIONS, console::consumer::run),
+    Script {
+        bare: groups::list::NO_BOOTSTRAP,
+        ..Script::new("kafka-groups", GROUPS, &[groups::list::OPTIONS], groups::list::run)
+    },
+    Script::new(
+        "kafka-consumer-groups",
+        CONSUMER_GROUPS,
+        &[groups::consumer::OPTIONS, groups::OFFSET_OPTIONS],
+        groups::consumer::run,
+    ),
+    Script::new("kafka-share-groups", SHARE_GROUPS, &[groups::share::OPTIONS], groups::share::run),
+    Script::new(
+        "kafka-streams-groups",
+        STREAMS_GROUPS,
+        &[groups::streams::OPTIONS, groups::OFFSET_OPTIONS],
+        groups::streams::run,
+    ),
+    Script::new("kafka-console-producer", PRODUCER, &[console::producer::OPTIONS], console::producer::run),
+    Script::new(
+        "kafka-console-consumer",
+        CONSUMER,
+        &[console::consumer::OPTIONS, console::printing::OPTIONS],
+        console::consumer::run,
+    ),
+    Script::new(
+        "kafka-console-share-consumer",
+        SHARE_CONSUMER,
+        &[console::share_consumer::OPTIONS, console::printing::OPTIONS],
+        console::share_consumer::run,
+    ),
     Script {
         complaint: "Error occurred: ",
-        ..Script::new("kafka-get-offsets", OFFSETS, get_offsets::OPTIONS, get_offsets::run)
+        ..Script::new("kafka-get-offsets", OFFSETS, &[get_offsets::OPTIONS], get_offsets::run)
     },
-    Script::new("kafka-configs", CONFIGS, configs::OPTIONS, configs::run),
-    Script::new("kafka-acls", ACLS, acls::OPTIONS, acls::run),
-    Script::new("kafka-delegation-tokens", TOKENS, delegation_tokens::OPTIONS, delegation_tokens::run),
+    Script::new("kafka-configs", CONFIGS, &[configs::OPTIONS], configs::run),
+    Script::new("kafka-acls", ACLS, &[acls::OPTIONS], acls::run),
+    Script::new("kafka-delegation-tokens", TOKENS, &[delegation_tokens::OPTIONS], delegation_tokens::run),
     Script::new(
         "kafka-reassign-partitions",
         REASSIGN,
-        reassign_partitions::OPTIONS,
+        &[reassign_partitions::OPTIONS],
         reassign_partitions::run,
     ),
 ];
@@ -75,9 +102,13 @@ const OTHERS: &[(&str, Words)] = &[
 /// The Apache Kafka version whose options, output and exit codes the scripts reproduce.
 const VERSION: &str = "4.3.1";
 
-const GROUPS: &str = "This tool helps to list all consumer groups, describe a consumer group, delete consumer group \
-                      info, or reset consumer group offsets.";
-
+const GROUPS: &str = "This tool helps to list groups of all types.";
+const CONSUMER_GROUPS: &str = "This tool helps to list all consumer groups, describe a consumer group, delete \
+                               consumer group info, or reset consumer group offsets.";
+const SHARE_GROUPS: &str = "This tool helps to list, describe, reset and delete share groups.";
+const STREAMS_GROUPS: &str = "This tool helps to list, or describe streams groups.";
+const SHARE_CONSUMER: &str =
+    "This tool helps to read data from Kafka topics using share groups and outputs it to standard output.";
 const TOPICS: &str = "This tool helps to create, delete, describe, or change a topic.";
 const PRODUCER: &str = "This tool helps to read data from standard input and publish it to Kafka.";
 const CONSUMER: &str = "This tool helps to read data from Kafka topics and outputs it to standard output.";
@@ -148,14 +179,14 @@ impl Script {
     const fn new(
         name: &'static str,
         about: &'static str,
-        options: &'static str,
+        options: &'static [&'static str],
         run: fn(&Options) -> Outcome,
     ) -> Self {
         Self { name, about, bare: about, options, complaint: "", run }
     }
 
     fn run(&self, arguments: &[String]) -> ExitCode {
-        let table = Table::new(&[self.options, COMMON]);
+        let table = Table::new(&[self.options, &[COMMON]].concat());
         let outcome = match Options::parse(&table, arguments) {
             Err(wrong) => Err(Exit::Failed(format!("{}{wrong}", self.complaint))),
             // Apache Kafka's tools treat both as usage errors, with status 1.

@@ -1,11 +1,13 @@
-//! The options that the console producer and consumer share: client configs and `name=value` properties.
+//! The options that the console producer and consumers share: client configs and `name=value` properties.
 
 mod formatter;
 mod internal;
 mod reader;
 
 pub mod consumer;
+pub mod printing;
 pub mod producer;
+pub mod share_consumer;
 
 use std::collections::BTreeMap;
 

@@ -36,6 +36,7 @@ pub fn cause(error: ottla_admin::Error) -> Result<Error, ottla_admin::Error> {
 pub fn class(code: ErrorCode) -> String {
     let name = match code {
         ErrorCode::RequestTimedOut => "Timeout".to_owned(),
+        ErrorCode::NonEmptyGroup => "GroupNotEmpty".to_owned(),
         ErrorCode::MessageTooLarge => "RecordTooLarge".to_owned(),
         ErrorCode::DelegationTokenAuthDisabled => "DelegationTokenDisabled".to_owned(),
         ErrorCode::DelegationTokenRequestNotAllowed => "UnsupportedByAuthentication".to_owned(),
@@ -99,8 +100,13 @@ pub fn double(value: f64) -> String {
 }
 
 /// Sorts items into the iteration order of a Java `HashMap` that is sized for them.
-pub fn hash_order<T>(mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
-    let mut buckets = items.len().max(1).next_power_of_two();
+pub fn hash_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+    hash_order_with(1, items, key)
+}
+
+/// Sorts items into the iteration order of a Java `HashMap` with this initial capacity, which is 16 by default.
+pub fn hash_order_with<T>(capacity: usize, mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+    let mut buckets = items.len().max(capacity).next_power_of_two();
     if items.len() * 4 > buckets * 3 {
         buckets *= 2;
     }

@@ -78,6 +78,13 @@ fn share_group_is_described_reset_and_deleted() {
     assert_eq!((&group["type"], &group["lag"]), (&json!("share"), &json!(2)));
     assert_eq!(group["partitions"][0]["committed_offset"], 3);
 
+    let records = prints(
+        &bootstrap,
+        "kafka-console-consumer --bootstrap-server {bootstrap} --topic __consumer_offsets --partition 0 \
+         --offset earliest --max-messages 1 --formatter ShareGroupMessageFormatter",
+    );
+    assert!(records.contains(r#""data":{"groupId":"q"}"#), "{records}");
+
     let (member, _out) = start(&bootstrap, "consume t -g q --share", "3\n");
     let group = first(&bootstrap, "groups describe q");
     assert_eq!(group["members"][0]["assignment"], json!(["t-0"]));

@@ -1,4 +1,4 @@
-//! The formatters of `kafka-console-consumer`.
+//! The formatters of the console consumers.
 
 use std::io::{Result, Write};
 
@@ -105,10 +105,11 @@ impl Columns {
         if self.offset {
             columns.push(format!("Offset:{}", record.offset().0).into());
         }
-        // Apache's console consumer passes neither on.
         if self.delivery {
-            columns.push(b"Delivery:NOT_PRESENT".to_vec());
+            let count = record.delivery_count().map_or("NOT_PRESENT".into(), |count| count.to_string());
+            columns.push(format!("Delivery:{count}").into());
         }
+        // Apache Kafka's console consumers do not pass the epoch to their formatter.
         if self.epoch {
             columns.push(b"Epoch:NOT_PRESENT".to_vec());
         }

@@ -36,6 +36,9 @@ impl Internal {
             "GroupMetadataMessageFormatter" => {
                 of(GroupRecordKey::SCHEMAS, GroupRecordValue::SCHEMAS, &[2], "type")
             }
+            "ShareGroupMessageFormatter" => {
+                of(GroupRecordKey::SCHEMAS, GroupRecordValue::SCHEMAS, &[10, 11, 12, 13, 14, 15], "type")
+            }
             "TransactionLogMessageFormatter" => {
                 of(TransactionRecordKey::SCHEMAS, TransactionRecordValue::SCHEMAS, &[0], "type")
             }

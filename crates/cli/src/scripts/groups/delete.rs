@@ -2,42 +2,81 @@
 
 use std::collections::BTreeMap;
 
+use ottla_client::admin::GroupType;
 use ottla_client::blocking::block_on;
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_client::{Admin, Error};
 
 use super::super::options::Options;
 use super::super::{java, table};
-use super::{Done, group_ids, print_error, selection};
+use super::{Done, list, print_error, selection};
 
-pub fn groups(admin: &Admin, options: &Options) -> Done {
-    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    for group in group_ids(admin, options)? {
-        match block_on(admin.delete_group(&group)) {
-            Ok(()) => deleted.push(format!("'{group}'")),
-            Err(error) => failed.push((group, error)),
-        }
+/// The groups that were not deleted, each with the text of a Java exception.
+pub type Failed = Vec<(String, String)>;
+
+/// Divides the chosen share or streams groups into those that can be deleted and the others.
+pub fn empty_groups(admin: &Admin, options: &Options, kind: GroupType) -> Done<(Vec<String>, Failed)> {
+    let listed = list::listed(admin, kind, &[])?;
+    let (mut empty, mut failed) = (Vec::new(), Failed::new());
+    let mut chosen = list::chosen(admin, options, kind)?;
+    chosen.sort();
+    chosen.dedup();
+    for id in chosen {
+        let reason = match listed.iter().find(|group| group.id == id) {
+            Some(group) if group.state == "Empty" => {
+                empty.push(id);
+                continue;
+            }
+            Some(group) => {
+                let message = format!("{} group '{id}' is not EMPTY.", list::capitalised(&group.kind));
+                java::exception(&Error::broker(ErrorCode::NonEmptyGroup, Some(message)))
+            }
+            None => {
+                let missing = if kind == GroupType::Streams { "does not exist or " } else { "" };
+                format!("java.lang.IllegalArgumentException: Group '{id}' {missing}is not a {kind} group.")
+            }
+        };
+        failed.push((id, reason));
     }
-    if failed.is_empty() {
-        println!("Deletion of requested consumer groups ({}) was successful.", deleted.join(", "));
-        return Ok(());
-    }
-    print_error("Deletion of some consumer groups failed:");
-    for (group, error) in failed {
-        println!("* Group '{group}' could not be deleted due to: {}", java::exception(&error));
-    }
-    if !deleted.is_empty() {
-        println!("\nThese consumer groups were deleted successfully: {}", deleted.join(", "));
-    }
-    Ok(())
+    Ok((empty, failed))
 }
 
-pub fn offsets(admin: &Admin, options: &Options) -> Done {
+/// Deletes groups. Returns those that were deleted, and adds the others to `failed`.
+pub fn each(admin: &Admin, mut groups: Vec<String>, failed: &mut Failed) -> Vec<String> {
+    groups.retain(|group| {
+        let deleted = block_on(admin.delete_group(group));
+        deleted.map_err(|error| failed.push((group.clone(), java::exception(&error)))).is_ok()
+    });
+    groups
+}
+
+/// Returns group ids as `'a', 'b'`.
+pub fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
+    groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
+}
+
+/// Prints the outcome of `--delete` for groups of this type.
+pub fn print_groups(kind: &str, deleted: &[String], failed: &Failed) {
+    if failed.is_empty() {
+        return println!("Deletion of requested {kind} groups ({}) was successful.", quoted(deleted));
+    }
+    print_error(&format!("Deletion of some {kind} groups failed:"));
+    for (group, error) in failed {
+        println!("* Group '{group}' could not be deleted due to: {error}");
+    }
+    if !deleted.is_empty() {
+        let end = if kind == "streams" { "." } else { "" };
+        println!("\nThese {kind} groups were deleted successfully: {}{end}", quoted(deleted));
+    }
+}
+
+/// Deletes the committed offsets of the partitions that the values of `option` select.
+pub fn named_offsets(admin: &Admin, options: &Options, option: &str) -> Done {
     let group = options.value("group")?.unwrap_or_default();
     let metadata = block_on(admin.metadata())?;
     let mut outcomes = BTreeMap::<TopicPartition, Option<Error>>::new();
     let mut partitions = Vec::new();
-    for argument in options.values("topic") {
+    for argument in options.values(option) {
         match selection(argument)?.expand(&metadata) {
             Ok(selected) => partitions.extend(selected),
             Err(_) => {
@@ -48,6 +87,17 @@ pub fn offsets(admin: &Admin, options: &Options) -> Done {
             }
         }
     }
+    offsets(admin, group, partitions, outcomes);
+    Ok(())
+}
+
+/// Deletes committed offsets, and prints their outcomes together with earlier ones.
+pub fn offsets(
+    admin: &Admin,
+    group: &str,
+    partitions: Vec<TopicPartition>,
+    mut outcomes: BTreeMap<TopicPartition, Option<Error>>,
+) {
     match block_on(admin.delete_offsets(group, &partitions)) {
         Ok(results) => {
             match results.values().find_map(|result| result.as_ref().err()?.code()) {
@@ -75,5 +125,4 @@ pub fn offsets(admin: &Admin, options: &Options) -> Done {
         print!("\n{}", table::line(&[&**topic, &partition, &status], &widths));
     }
     println!();
-    Ok(())
 }

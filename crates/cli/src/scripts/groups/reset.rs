@@ -1,11 +1,12 @@
-//! `--reset-offsets`: resets the offsets of groups that have no members.
+//! `--reset-offsets`: plans and prints the new offsets of groups that have no members.
 
 use std::collections::BTreeMap;
 
 use ottla_admin::offsets::Leaderless;
-use ottla_admin::reset::{self, Reset, ResetPlan, ResetTo, StateFrom};
+use ottla_admin::reset::{Reset, ResetPlan, ResetTo};
 use ottla_admin::selection::require_leaders;
 use ottla_client::Admin;
+use ottla_client::admin::GroupType;
 use ottla_client::blocking::block_on;
 use ottla_client::consumer::ResetPolicy;
 use ottla_client::model::{Millis, TopicPartition};
@@ -13,41 +14,55 @@ use ottla_client::model::{Millis, TopicPartition};
 use super::super::options::Options;
 use super::super::table;
 use super::plan_file::{self, InvalidRow, Plan};
-use super::{Done, Failure, RESETS, group_ids, print_error, selection};
+use super::{Done, Failure, print_error, selection};
 use crate::utc::Timestamp;
 
-pub fn reset(admin: &Admin, options: &Options) -> Done {
-    let mut plans = Vec::new();
-    for group in group_ids(admin, options)? {
-        match block_on(reset::require_inactive(admin, &group, StateFrom::Description)) {
-            Err(ottla_admin::Error::GroupActive { state, .. }) => {
-                print_error(&format!(
-                    "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
-                ));
-                plans.push((group, Plan::new()));
-                continue;
-            }
-            checked => checked?,
-        }
-        let (to, partitions) = request(admin, options, &group)?;
-        let plan = block_on(ResetPlan::new(admin, &group, &partitions, &to, Leaderless::Wait))?;
-        warn(&to, &partitions, &plan);
-        if options.has("execute") {
-            block_on(plan.commit(admin))?;
-        }
-        plans.push((group, plan.partitions.into_iter().map(|(of, reset)| (of, reset.new)).collect()));
-    }
-    match options.has("export") {
-        true => println!("{}", plan_file::format(&plans, only_group(options))),
-        false => print(&plans),
-    }
-    Ok(())
+/// The options that say to which offsets a group is reset.
+pub const RESETS: &[&str] = &[
+    "to-offset",
+    "shift-by",
+    "to-datetime",
+    "by-duration",
+    "to-earliest",
+    "to-latest",
+    "to-current",
+    "from-file",
+];
+
+/// Computes the new offsets of a group in the partitions that `scope` returns, and prints the warnings about them.
+pub fn plan(
+    admin: &Admin,
+    options: &Options,
+    kind: GroupType,
+    group: &str,
+    scope: impl FnOnce() -> Done<Vec<TopicPartition>>,
+) -> Done<ResetPlan> {
+    let (to, partitions) = request(options, group, scope)?;
+    let plan = block_on(ResetPlan::of_type(admin, kind, group, &partitions, &to, Leaderless::Wait))?;
+    warn(&to, &partitions, &plan);
+    Ok(plan)
+}
+
+/// Reduces a plan to its new offsets.
+pub fn new_offsets(plan: ResetPlan) -> Plan {
+    plan.partitions.into_iter().map(|(of, reset)| (of, reset.new)).collect()
+}
+
+/// Prints the error for a group that has members.
+pub fn print_active(group: &str, state: &str) {
+    print_error(&format!(
+        "Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
+    ));
 }
 
 /// Reads from the options to which offsets, and in which partitions, a group is reset.
-fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<TopicPartition>)> {
+fn request(
+    options: &Options,
+    group: &str,
+    scope: impl FnOnce() -> Done<Vec<TopicPartition>>,
+) -> Done<(ResetTo, Vec<TopicPartition>)> {
     let Some(reset) = RESETS.iter().find(|reset| options.has(reset)) else {
-        partitions(admin, options, group)?;
+        scope()?;
         return Err(Failure::Usage(
             "Option '[reset-offsets]' requires one of the following scenarios: [[shift-by], [from-file], \
              [to-datetime], [by-duration], [to-latest], [to-current], [to-earliest], [to-offset]]"
@@ -58,7 +73,7 @@ fn request(admin: &Admin, options: &Options, group: &str) -> Done<(ResetTo, Vec<
         "to-offset" | "shift-by" => options.number::<i64>(reset)?.unwrap_or_default(),
         _ => 0,
     };
-    let mut partitions = partitions(admin, options, group)?;
+    let mut partitions = scope()?;
     let to = match *reset {
         "to-offset" => ResetTo::Offset(number),
         "shift-by" => ResetTo::Shift(number),
@@ -109,22 +124,25 @@ fn time_of_java(text: &str) -> Option<i64> {
     Some(time + ms)
 }
 
-/// Returns the partitions that `--topic` or `--all-topics` selects. Fails unless each has a leader.
-fn partitions(admin: &Admin, options: &Options, group: &str) -> Done<Vec<TopicPartition>> {
-    let metadata = block_on(admin.metadata())?;
-    let mut partitions = Vec::new();
-    if options.has("all-topics") {
-        partitions.extend(block_on(admin.committed_offsets(group))?.into_keys());
-    } else if options.has("topic") {
-        for argument in options.values("topic") {
-            partitions.extend(selection(argument)?.expand(&metadata)?);
-        }
-    } else if !options.has("from-file") {
+/// Returns the partitions that the values of `option` select. Only `--from-file` can do without any.
+pub fn named_partitions(admin: &Admin, options: &Options, option: &str) -> Done<Vec<TopicPartition>> {
+    if !options.has(option) && !options.has("from-file") {
         return Err(Failure::Usage(
             "One of the reset scopes should be defined: --all-topics, --topic.".into(),
         ));
     }
+    let metadata = block_on(admin.metadata())?;
+    let mut partitions = Vec::new();
+    for argument in options.values(option) {
+        partitions.extend(selection(argument)?.expand(&metadata)?);
+    }
     require_leaders(&metadata, &partitions)?;
+    Ok(partitions)
+}
+
+/// Returns the partitions if each has a leader.
+pub fn with_leaders(admin: &Admin, partitions: Vec<TopicPartition>) -> Done<Vec<TopicPartition>> {
+    require_leaders(&*block_on(admin.metadata())?, &partitions)?;
     Ok(partitions)
 }
 
@@ -167,10 +185,19 @@ fn from_file(options: &Options) -> Done<BTreeMap<String, Plan>> {
     })
 }
 
-fn print(plans: &[(String, Plan)]) {
+/// Prints the plans like [`print()`], or as CSV for `--export`.
+pub fn print_or_export(options: &Options, plans: &[(String, Plan)], widths: Option<[usize; 4]>) {
+    match options.has("export") {
+        true => println!("{}", plan_file::format(plans, only_group(options))),
+        false => print(plans, widths),
+    }
+}
+
+/// Prints the plans as a table. Without `widths`, its columns fit their cells.
+pub fn print(plans: &[(String, Plan)], widths: Option<[usize; 4]>) {
+    let groups = plans.iter().map(|(group, _)| group.as_str());
     let topics = plans.iter().flat_map(|(_, plan)| plan.keys().map(|place| &*place.topic));
-    let widths =
-        [table::width(15, plans.iter().map(|(group, _)| group.as_str())), table::width(15, topics), 10];
+    let widths = widths.unwrap_or([table::width(15, groups), table::width(15, topics), 10, 0]);
     if !plans.is_empty() {
         print!("\n{}", table::line(&["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], &widths));
     }

@@ -1,4 +1,4 @@
-//! `--describe`: offsets and lag, members, or states of groups of either protocol.
+//! `kafka-consumer-groups --describe`: offsets and lag, members, or states of groups of either protocol.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,10 @@ use ottla_client::admin::{GroupDescription, GroupMember};
 use ottla_client::blocking::block_on;
 use ottla_client::model::TopicPartition;
 
-use super::super::options::Options;
-use super::super::table;
-use super::{Done, Failure, group_ids, print_error};
+use super::super::super::options::Options;
+use super::super::super::table;
+use super::super::{Done, Failure, columns, print_error};
+use super::group_ids;
 
 pub fn describe(admin: &Admin, options: &Options) -> Done {
     let mut groups = BTreeMap::new();
@@ -159,17 +160,8 @@ fn instance_id(member: &GroupMember) -> &str {
     member.instance_id.as_deref().unwrap_or_default()
 }
 
-/// `topic:0,1;other:2`
 fn assignment(partitions: &[TopicPartition]) -> String {
-    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
-    for place in partitions {
-        topics.entry(&place.topic).or_default().push(place.partition);
-    }
-    let topics = topics.into_iter().map(|(topic, mut numbers)| {
-        numbers.sort_unstable();
-        format!("{topic}:{}", table::joined(&numbers))
-    });
-    let text = topics.collect::<Vec<_>>().join(";");
+    let text = columns::assignment(partitions);
     if text.is_empty() { NONE.to_owned() } else { text }
 }
 
@@ -177,12 +169,7 @@ fn state(admin: &Admin, id: &str, group: &GroupDescription, verbose: bool) -> Do
     if !has_rows(id, group, 1)? {
         return Ok(());
     }
-    let metadata = admin.client().metadata();
-    let place = metadata
-        .broker(group.coordinator)
-        .map(|broker| format!("{}:{}", broker.host, broker.port))
-        .unwrap_or_default();
-    let coordinator = format!("{place}  ({})", group.coordinator);
+    let coordinator = columns::coordinator(admin, group, "  ");
     let assignor = if group.assignor.is_empty() { NONE } else { &group.assignor };
     let members = group.members.len().to_string();
     let (first, second) =
