@@ -3,6 +3,7 @@
 //! [`step`] describes the syntax. Apache Kafka's output is recorded for scenarios on one node, and always live for
 //! scenarios on a cluster.
 
+mod member;
 mod step;
 mod transaction;
 mod transcript;
@@ -11,7 +12,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::Cluster;
 use crate::node::{Implementation, Node};
@@ -20,6 +21,7 @@ use crate::security::pki::StoreType;
 use crate::tools::{self, Jars, Outcome};
 use crate::wire::Access;
 use crate::{artifacts, mask, recording, scripts, wire};
+pub use member::CONFIGS as GROUP_CONFIGS;
 use step::Step;
 use transaction::Kind;
 use transcript::StepOutput;
@@ -254,6 +256,15 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     if let ("transaction" | "hanging", [id, topic]) = (command.as_str(), arguments) {
         let kind = if command == "hanging" { Kind::Hanging } else { Kind::Coordinated };
         transaction::open(side.bootstrap.parse().context("this step needs a single node")?, kind, id, topic)?;
+        return Ok(StepOutput::default());
+    }
+    if let ("join" | "leave", [kind, group, topic @ ..]) = (command.as_str(), arguments) {
+        let address = side.bootstrap.parse().context("this step needs a single node")?;
+        match (command.as_str(), topic) {
+            ("join", [topic]) => member::join(address, kind, group, topic)?,
+            ("leave", []) => member::leave(address, kind, group)?,
+            _ => bail!("expected `join TYPE GROUP TOPIC` or `leave TYPE GROUP`"),
+        }
         return Ok(StepOutput::default());
     }
     if command == "copy" {

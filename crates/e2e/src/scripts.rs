@@ -18,8 +18,12 @@ use crate::{artifacts, process};
 const SCRIPTS: &[&str] = &[
     "kafka-topics",
     "kafka-consumer-groups",
+    "kafka-groups",
+    "kafka-share-groups",
+    "kafka-streams-groups",
     "kafka-console-producer",
     "kafka-console-consumer",
+    "kafka-console-share-consumer",
     "kafka-get-offsets",
     "kafka-configs",
     "kafka-metadata-quorum",

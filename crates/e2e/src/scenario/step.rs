@@ -31,6 +31,7 @@
 //! `{home}/meta`; `coordinators` creates `__consumer_offsets` and waits until it is loaded; `transaction ID TOPIC`
 //! leaves a transaction open in partition 0, and `hanging ID TOPIC` one that its coordinator does not know. In a
 //! cluster, `stop 3`, `start 3` and `kill 3` act on a node, and `sync` waits until all replicas are in the ISR.
+//! `join TYPE GROUP TOPIC` adds an idle member to a `consumer`, `share` or `streams` group, until `leave TYPE GROUP`.
 
 use anyhow::{Context, Result, bail};
 

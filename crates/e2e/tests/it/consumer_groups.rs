@@ -67,6 +67,8 @@ fn ottla_client_on_apache() -> Result<()> {
         client_scenarios::explicit_acknowledgements_decide_what_is_delivered_again,
         client_scenarios::only_record_limit_splits_a_batch_between_members,
         client_scenarios::transaction_markers_are_acknowledged_as_gaps,
+        client_scenarios::admin_removes_a_static_member_of_a_consumer_group,
+        client_scenarios::admin_describes_a_share_group_and_changes_its_offsets,
     ] {
         scenario(&ClientConfig::new(&node.bootstrap()));
     }

@@ -8,6 +8,8 @@ use ottla_e2e::tier::Need::{
 pub const NEEDS: &[(&str, Need)] = &[
     ("tools::three_*", ApacheKafka),
     ("tools::three_*", Root),
+    ("tools::share_groups", Time),
+    ("tools::streams_groups", Time),
     ("scripts::reassign", ApacheKafka),
     ("scripts::reassign", Root),
     ("commands::partitions_move", Root),

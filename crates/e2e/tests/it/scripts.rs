@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Implementation, Node};
-use ottla_e2e::scenario::{Scenario, Side, Tools};
+use ottla_e2e::scenario::{GROUP_CONFIGS, Scenario, Side, Tools};
 use ottla_e2e::security::{ADMIN, Protocol, Security};
 use ottla_e2e::{mask, scripts, tier, tools};
 
@@ -19,6 +19,9 @@ pub const TESTS: &[Named] = &[
     ("topics_use", || compare("scripts-topics")),
     ("groups", || compare("groups")),
     ("groups_use", || compare("scripts-groups")),
+    ("group_types", || compare_with_configs("scripts-group-types", GROUP_CONFIGS)),
+    ("share_groups", || compare_with_configs("share-groups", GROUP_CONFIGS)),
+    ("streams_groups", || compare_with_configs("streams-groups", GROUP_CONFIGS)),
     ("console", || compare("console")),
     ("console_use", || compare("scripts-console")),
     ("offsets", || compare("scripts-offsets")),

@@ -5,7 +5,7 @@
 use anyhow::Result;
 use ottla_e2e::cluster::{Cluster, Shape, Voters};
 use ottla_e2e::node::{Implementation, Node};
-use ottla_e2e::scenario::{Scenario, Tools};
+use ottla_e2e::scenario::{GROUP_CONFIGS, Scenario, Tools};
 
 use crate::Named;
 
@@ -16,6 +16,8 @@ pub const TESTS: &[Named] = &[
     ("configs", || compare("configs")),
     ("controllers", || compare("controllers")),
     ("groups", || compare("groups")),
+    ("share_groups", || compare_groups("share-groups")),
+    ("streams_groups", || compare_groups("streams-groups")),
     ("offsets", || compare("offsets")),
     ("transactions", || compare("transactions")),
     ("dump", || compare("dump")),
@@ -27,6 +29,10 @@ pub const TESTS: &[Named] = &[
 
 fn compare(name: &str) -> Result<()> {
     compare_on(name, |implementation| Node::start(implementation, ""))
+}
+
+fn compare_groups(name: &str) -> Result<()> {
+    compare_on(name, |implementation| Node::start(implementation, GROUP_CONFIGS))
 }
 
 /// kafka-metadata-shell is published up to 4.3.1 and knows no later metadata version.
