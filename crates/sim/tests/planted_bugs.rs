@@ -6,8 +6,8 @@ use ottla_sim::{Failure, PlantedBug, cluster, run};
 
 /// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
-/// The same limit for the workload of transactions, whose seeds are cheaper.
-const TRANSACTION_SEEDS_MAX: u64 = 30;
+/// The same limit for the workloads of transactions and groups, whose seeds are cheaper.
+const SHORT_SEEDS_MAX: u64 = 30;
 /// The symptoms of lost acknowledged records: for producers, for consumers, for groups and in the logs.
 const LOST: &[&str] = &[
     "OUT_OF_ORDER_SEQUENCE_NUMBER",
@@ -95,8 +95,32 @@ fn find_in_transactions(planted_bug: PlantedBug) {
         PlantedBug::ForgetPendingOffsets => (1, &["the stable offset"]),
         _ => (0, &[]),
     };
-    let found = is_found(planted_bug, seed..seed + TRANSACTION_SEEDS_MAX, symptoms, |seed| {
+    let found = is_found(planted_bug, seed..seed + SHORT_SEEDS_MAX, symptoms, |seed| {
         cluster::transactions::run(seed, 20, Some(planted_bug))
+    });
+    assert!(found, "the simulator does not find {planted_bug:?}");
+}
+
+#[test]
+fn simulator_finds_every_planted_bug_of_groups() {
+    std::thread::scope(|scope| {
+        for planted_bug in PlantedBug::OF_GROUPS {
+            scope.spawn(move || find_in_groups(planted_bug));
+        }
+    });
+}
+
+fn find_in_groups(planted_bug: PlantedBug) {
+    let symptoms: &[&str] = match planted_bug {
+        PlantedBug::AssumeRevoked => &["has two owners", "neither revoked it nor been removed"],
+        PlantedBug::SkipMemberEpoch => &["a stale commit"],
+        PlantedBug::ForgetStateBatches => &["confirmed Accept"],
+        PlantedBug::ArchiveReleased => &["without an acceptance or rejection"],
+        PlantedBug::SkipDeadLetters => &["without a dead letter"],
+        _ => &[],
+    };
+    let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
+        cluster::groups::run(seed, 10, Some(planted_bug))
     });
     assert!(found, "the simulator does not find {planted_bug:?}");
 }

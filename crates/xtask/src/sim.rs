@@ -27,6 +27,7 @@ pub fn run_fresh_seeds() -> Result<()> {
         "--world=quorum --seeds=60",
         "--world=cluster --seeds=4 --seconds=60",
         "--world=transactions --seeds=6 --seconds=20",
+        "--world=groups --seeds=1 --seconds=15",
     ];
     for selection in selections {
         let arguments = format!("{selection} --from={first}");

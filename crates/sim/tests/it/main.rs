@@ -1,6 +1,7 @@
 //! A few fixed seeds must pass, do real work, and give the same trace every time.
 
 mod cluster;
+mod groups;
 mod transactions;
 
 use ottla_sim::{Report, run};
