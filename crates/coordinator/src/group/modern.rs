@@ -21,7 +21,7 @@ use ottla_protocol::Str;
 use ottla_protocol::records::group::{GroupRecordKey, GroupRecordValue};
 
 pub(crate) use cluster::Cluster;
-pub(crate) use counts::Counts;
+pub(crate) use counts::{Counts, remove_entry};
 pub(crate) use membership::{Membership, check_member_epoch};
 pub use memory::GroupMemory;
 pub(crate) use memory::{Charge, Footprint, NAME_BYTES, Size, name_bytes};

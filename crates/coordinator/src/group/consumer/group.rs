@@ -20,7 +20,7 @@ use crate::group::classic::ClassicGroup;
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
 use crate::group::modern::{
-    Committer, Counts, Footprint, Membership, ModernGroup, StaticMembers, Write, name_bytes,
+    Committer, Counts, Footprint, Membership, ModernGroup, StaticMembers, Write, name_bytes, remove_entry,
 };
 use crate::group::timers::TimerKind;
 
@@ -272,7 +272,7 @@ impl ConsumerGroup {
                 self.subscription_bytes += name_bytes(value.topics.iter().chain([regex]));
                 self.resolved.insert(regex.detached(), Arc::new(value))
             }
-            None => self.resolved.remove(regex),
+            None => remove_entry(&mut self.resolved, regex),
         };
         let Some(old) = old else { return };
         self.subscription_bytes -= name_bytes(old.topics.iter().chain([regex]));

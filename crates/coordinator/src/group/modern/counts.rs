@@ -33,7 +33,7 @@ impl<K: Ord + Clone> Counts<K> {
                 *count -= 1;
                 false
             }
-            _ => self.0.remove(key).is_some(),
+            _ => remove_entry(&mut self.0, key).is_some(),
         }
     }
 
@@ -73,4 +73,13 @@ impl<K: Ord + Clone> Counts<K> {
     pub fn is_clone_of(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }
+}
+
+/// Removes an entry, and frees the map's last node with its last entry. Empty groups are kept for days.
+pub(crate) fn remove_entry<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: &K) -> Option<V> {
+    let removed = map.remove(key);
+    if removed.is_some() && map.is_empty() {
+        *map = OrdMap::new();
+    }
+    removed
 }

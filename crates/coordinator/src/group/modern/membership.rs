@@ -5,7 +5,7 @@ use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::records::group::GroupRecordKey;
 
-use super::Footprint;
+use super::{Footprint, remove_entry};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
 
@@ -76,7 +76,8 @@ impl<M: Clone + Footprint, A: Clone + Footprint> Membership<M, A> {
     }
 
     pub fn remove_member(&mut self, member_id: &Str) -> Option<M> {
-        self.members.remove(member_id).inspect(|old| self.entry_bytes -= member_bytes(member_id, old))
+        remove_entry(&mut self.members, member_id)
+            .inspect(|old| self.entry_bytes -= member_bytes(member_id, old))
     }
 
     /// Returns whether the target assignment was computed less than `interval_ms` ago.
@@ -102,7 +103,7 @@ impl<M: Clone + Footprint, A: Clone + Footprint> Membership<M, A> {
         self.entry_bytes += target.bytes();
         let old = match target {
             Some(target) => set(&mut self.targets, member_id, target),
-            None => self.targets.remove(member_id),
+            None => remove_entry(&mut self.targets, member_id),
         };
         self.entry_bytes -= old.bytes();
     }

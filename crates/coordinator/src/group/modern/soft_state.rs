@@ -43,7 +43,7 @@ impl SoftState {
             }
             (None, Some(timer)) => {
                 timers.clear(timer, key);
-                self.timers.remove(&id);
+                self.remove_timer(&id);
             }
             (None, None) => {}
         }
@@ -60,9 +60,17 @@ impl SoftState {
         let has_fired =
             self.timers.get_mut(id).is_some_and(|timer| timers.fired(timer, now, timer_key(group, id)));
         if has_fired {
-            self.timers.remove(id);
+            self.remove_timer(id);
         }
         has_fired
+    }
+
+    /// Removes a timer, and frees the map's last node with the last one.
+    fn remove_timer(&mut self, id: &(Str, TimerKind)) {
+        self.timers.remove(id);
+        if self.timers.is_empty() {
+            self.timers = BTreeMap::new();
+        }
     }
 
     /// Cancels the timers for which `keep` returns false.

@@ -4,6 +4,7 @@ use imbl::OrdMap;
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 
+use super::remove_entry;
 use crate::group::error::GroupError;
 
 /// The member epoch of a static member that has left and will return.
@@ -22,7 +23,7 @@ impl StaticMembers {
     /// Follows a change of a member's instance id. In a compacted log, another member may have taken `old` already.
     pub fn replace(&mut self, member_id: &Str, old: Option<&Str>, new: Option<&Str>) {
         if let Some(instance_id) = old.filter(|id| self.get(id) == Some(member_id)) {
-            self.0.remove(instance_id);
+            remove_entry(&mut self.0, instance_id);
         }
         if let Some(instance_id) = new {
             self.0.insert(instance_id.clone(), member_id.detached());

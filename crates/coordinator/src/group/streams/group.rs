@@ -20,7 +20,7 @@ use super::topology::Topology;
 use super::{membership, target};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::{Committer, Counts, Membership, ModernGroup, StaticMembers, Write};
+use crate::group::modern::{Committer, Counts, Membership, ModernGroup, StaticMembers, Write, remove_entry};
 use crate::group::timers::TimerKind;
 
 /// A change of a streams group.
@@ -220,7 +220,7 @@ impl StreamsGroup {
     fn remove_member(&mut self, member_id: &Str) {
         let Some(old) = self.membership.remove_member(member_id) else { return };
         self.update_indexes(member_id, &old, &Member::default());
-        for offsets in self.unlogged.task_offsets.remove(member_id).into_iter().flatten() {
+        for offsets in remove_entry(&mut self.unlogged.task_offsets, member_id).into_iter().flatten() {
             self.unlogged.task_offset_count -= offsets.len();
         }
         if self.membership.members.is_empty() {
