@@ -11,6 +11,8 @@ pub mod ottla_member;
 pub mod streams;
 mod subscriptions;
 
+use std::time::Duration;
+
 use anyhow::Result;
 use ottla_client::ClientConfig;
 use ottla_e2e::node::{Implementation, Node};
@@ -46,6 +48,9 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 auto.create.topics.enable=false
 auto.leader.rebalance.enable=false
 ";
+
+/// How long a group may take to reach a state, which includes the start of a JVM on a busy machine.
+const LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs a test on a new node with [`PROPERTIES`] and further lines of server.properties.
 fn on_one_node(extra: &str, test: fn(&Observer) -> Result<()>) -> Result<()> {

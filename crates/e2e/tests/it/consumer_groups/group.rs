@@ -13,8 +13,8 @@ use ottla_e2e::cluster::TIMEOUT;
 use ottla_e2e::{artifacts, process};
 
 use super::ledger::{Ledger, Tally};
-use super::ottla_member;
-use crate::transactions::observer::{Isolation, OFFSETS_TOPIC, Observer, eventually};
+use super::{LIMIT, ottla_member};
+use crate::transactions::observer::{Isolation, OFFSETS_TOPIC, Observer, eventually_within};
 use crate::transactions::program::{self, Program};
 
 /// A client library.
@@ -176,60 +176,61 @@ impl Group {
         })
     }
 
-    /// Waits until every member has committed again and every partition has advanced. Then checks that the coordinator
-    /// has all the acknowledged commits.
+    /// Waits until every member has committed again and every partition has advanced.
     pub fn await_progress(&self) -> Result<()> {
         let commits: Vec<_> = self.members.keys().map(|name| (name, self.tally(name).commits)).collect();
-        let before = self.ledger().committed.clone();
-        let acknowledged = self.await_that(|| {
+        let before: Vec<_> = self.partitions.iter().map(|it| (it, self.ledger().last_commit(it))).collect();
+        self.await_that(|| {
             for (name, before) in &commits {
                 ensure!(self.tally(name).commits > *before, "member {name} commits nothing");
             }
-            let now = self.ledger().committed.clone();
-            let stuck = self.partitions.iter().find(|it| now.get(*it) <= before.get(*it));
-            ensure!(stuck.is_none(), "the committed offset of {stuck:?} does not advance");
-            Ok(now)
-        })?;
-        // The offsets of a transaction become visible after its commit has been acknowledged.
-        self.await_that(|| {
-            let fetched = self.committed_offsets()?;
-            let is_kept =
-                acknowledged.iter().all(|(partition, offset)| fetched.get(partition) >= Some(offset));
-            ensure!(is_kept, "the coordinator has {fetched:?} after it acknowledged {acknowledged:?}");
+            for (partition, before) in &before {
+                ensure!(
+                    self.ledger().last_commit(partition) > *before,
+                    "{partition} stays at offset {before}"
+                );
+            }
             Ok(())
         })
     }
 
-    /// Waits until the records with the values `0..fed` are read and committed. Then checks that no commit in the
-    /// coordinator's log goes back, which includes those whose response was lost. All brokers must be running.
+    /// Waits until the records with the values `0..fed` are read and committed. Then checks the coordinator's log: it
+    /// has every acknowledged commit, and no commit in it goes back. All brokers must be running.
     pub fn audit(&self, fed: usize) -> Result<()> {
-        let ends = self.await_that(|| {
+        let acknowledged = self.await_that(|| {
             let fetched = self.committed_offsets()?;
-            let Ledger { values, read, .. } = &*self.ledger();
+            let Ledger { values, read, commits, .. } = &*self.ledger();
             ensure!(values.iter().copied().eq(0..fed), "{} of {fed} records were read", values.len());
             ensure!(fetched == *read, "the committed offsets are {fetched:?} instead of {read:?}");
-            Ok(fetched)
+            Ok(commits.clone())
         })?;
-        // An offset's key starts with the record type 1 and the group id, and its value with a version and the offset.
-        let prefix = [&[0, 1][..], &(self.id.len() as u16).to_be_bytes(), self.id.as_bytes()].concat();
-        let mut logged: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+        let mut logged: BTreeMap<_, Vec<i64>> =
+            self.partitions.iter().map(|partition| (self.offset_key(partition), Vec::new())).collect();
         self.observer.scan(OFFSETS_TOPIC, Isolation::Committed, |record| {
-            if let Some(key) = record.key().filter(|key| key.starts_with(&prefix)) {
+            if let Some(offsets) = record.key().and_then(|key| logged.get_mut(key)) {
+                // The offset follows the version of the value.
                 let offset =
                     record.value().and_then(|value| value.get(2..10)).context("an offset was deleted")?;
-                let offset = i64::from_be_bytes(offset.try_into()?);
-                let before = logged.insert(key.into(), offset).unwrap_or(0);
-                ensure!(
-                    before <= offset,
-                    "the commit {} goes back from {before} to {offset}",
-                    key.escape_ascii()
-                );
+                offsets.push(i64::from_be_bytes(offset.try_into()?));
             }
             Ok(())
         })?;
-        let total: i64 = logged.values().sum();
-        ensure!(total == ends.values().sum::<i64>(), "{OFFSETS_TOPIC} has {logged:?} instead of {ends:?}");
+        for (partition, acknowledged) in acknowledged {
+            let logged = &logged[&self.offset_key(&partition)];
+            let regression = logged.windows(2).find(|pair| pair[0] > pair[1]);
+            ensure!(regression.is_none(), "the commits of {partition} go back: {regression:?}");
+            let lost = acknowledged.iter().find(|offset| logged.binary_search(offset).is_err());
+            ensure!(lost.is_none(), "an acknowledged commit of {partition} is not in the log: {lost:?}");
+        }
         Ok(())
+    }
+
+    /// Returns the key of a partition's commits in `__consumer_offsets`.
+    fn offset_key(&self, partition: &TopicPartition) -> Vec<u8> {
+        const RECORD_TYPE: [u8; 2] = [0, 1];
+        let string = |text: &str| [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat();
+        [&RECORD_TYPE[..], &string(&self.id), &string(&partition.topic), &partition.partition.to_be_bytes()]
+            .concat()
     }
 
     fn committed_offsets(&self) -> Result<BTreeMap<TopicPartition, i64>> {
@@ -239,7 +240,7 @@ impl Group {
 
     /// Polls until `check` succeeds or the ledger has a violation. An error includes the members' events and logs.
     fn await_that<T>(&self, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-        let outcome = eventually(|| {
+        let outcome = eventually_within(LIMIT, || {
             let checked = check();
             match &self.ledger().violation {
                 Some(violation) => Ok(Err(anyhow!("{violation}"))),
@@ -249,7 +250,9 @@ impl Group {
         let outcome = outcome
             .flatten()
             .map_err(|error| anyhow!("{error:#}\n--- the last events:\n{}", self.ledger().history()));
-        self.members.values().fold(outcome, |outcome, (_, member)| member.explained(outcome))
+        self.members.iter().fold(outcome, |outcome, (name, (_, member))| {
+            member.explained(outcome.map_err(|error| anyhow!("{error:#}\n--- member {name}")))
+        })
     }
 
     fn ledger(&self) -> MutexGuard<'_, Ledger> {

@@ -1,4 +1,4 @@
-//! Checks the events of a group's members, which `clients/groups/README.md` describes, in the order of their occurrence.
+//! Checks the events of a group's members, which `clients/groups/README.md` describes, in the order they occurred.
 //!
 //! A partition has at most one owner, and only the owner reads it. No record is skipped. After an acknowledged commit,
 //! no earlier record is read and no lower offset is committed. The test adds the event `killed`.
@@ -27,8 +27,8 @@ pub struct Ledger {
     pub tallies: BTreeMap<String, Tally>,
     /// The offset after the last record that any member has read.
     pub read: BTreeMap<TopicPartition, i64>,
-    /// The last acknowledged commits.
-    pub committed: BTreeMap<TopicPartition, i64>,
+    /// The offsets of all acknowledged commits.
+    pub commits: BTreeMap<TopicPartition, Vec<i64>>,
     pub values: BTreeSet<usize>,
     /// The first violation. Later events are ignored.
     pub violation: Option<String>,
@@ -41,6 +41,11 @@ impl Ledger {
         if self.violation.is_none() {
             self.violation = self.apply(line).err().map(|error| format!("`{line}`: {error:#}"));
         }
+    }
+
+    /// Returns the offset of a partition's last acknowledged commit, or 0.
+    pub fn last_commit(&self, partition: &TopicPartition) -> i64 {
+        self.commits.get(partition).and_then(|offsets| offsets.last()).copied().unwrap_or(0)
     }
 
     /// Returns the last events, for an error message.
@@ -59,9 +64,10 @@ impl Ledger {
             }
             ("committed", [partition, offset]) => {
                 tally.commits += 1;
-                let offset = offset.parse()?;
-                let before = self.committed.insert(parse(partition)?, offset).unwrap_or(0);
+                let (partition, offset) = (parse(partition)?, offset.parse()?);
+                let before = self.last_commit(&partition);
                 ensure!(before <= offset, "the commit goes back from {before}");
+                self.commits.entry(partition).or_default().push(offset);
                 return Ok(());
             }
             ("assigned", partitions) => {
@@ -86,7 +92,7 @@ impl Ledger {
     fn apply_read(&mut self, name: &str, partition: TopicPartition, offset: i64) -> Result<()> {
         let owner = self.owners.get(&partition);
         ensure!(owner.is_some_and(|owner| owner == name), "the owner is {owner:?}");
-        let committed = self.committed.get(&partition).copied().unwrap_or(0);
+        let committed = self.last_commit(&partition);
         ensure!(offset >= committed, "offset {committed} is already committed");
         let end = self.read.entry(partition).or_default();
         ensure!(offset <= *end, "offset {end} was skipped");

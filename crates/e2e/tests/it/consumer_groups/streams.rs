@@ -15,9 +15,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::LIMIT;
 use crate::transactions::feeder::{self, Feeder};
 use crate::transactions::frameworks::{self, WORDS, word};
-use crate::transactions::observer::{Isolation, Observer, eventually};
+use crate::transactions::observer::{Isolation, Observer, eventually, eventually_within};
 use crate::transactions::program::{self, Program};
 
 const APPLICATION: &str = "count";
@@ -68,7 +69,7 @@ impl Instance {
 
 /// Waits until a streams group is stable with this number of members.
 pub fn await_stable(observer: &Observer, application_id: &str, members: usize) -> Result<DescribedGroup> {
-    eventually(|| describe_stable(observer, application_id, members))
+    eventually_within(LIMIT, || describe_stable(observer, application_id, members))
 }
 
 fn describe_stable(observer: &Observer, application_id: &str, members: usize) -> Result<DescribedGroup> {

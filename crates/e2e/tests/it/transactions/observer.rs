@@ -196,8 +196,13 @@ impl Observer {
 }
 
 /// Polls until `check` succeeds, and returns its last error after [`TIMEOUT`].
-pub fn eventually<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
+pub fn eventually<T>(check: impl FnMut() -> Result<T>) -> Result<T> {
+    eventually_within(TIMEOUT, check)
+}
+
+/// Like [`eventually`], with another time limit.
+pub fn eventually_within<T>(limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + limit;
     loop {
         match check() {
             Err(_) if Instant::now() < deadline => pause(),
