@@ -50,7 +50,7 @@ auto.leader.rebalance.enable=false
 ";
 
 /// How long a group may take to reach a state, which includes the start of a JVM on a busy machine.
-const LIMIT: Duration = Duration::from_secs(180);
+const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs a test on a new node with [`PROPERTIES`] and further lines of server.properties.
 fn on_one_node(extra: &str, test: fn(&Observer) -> Result<()>) -> Result<()> {

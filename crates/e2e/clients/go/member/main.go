@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 type member struct {
@@ -79,6 +80,17 @@ func (m *member) pollAndCommit(client *kgo.Client) {
 	clear(m.pending)
 }
 
+// followCoordinator sends a commit without offsets every second. franz-go 1.22 keeps sending ConsumerGroupHeartbeat to
+// a coordinator that refuses connections, until another request looks for the new one. A member without partitions
+// would send no such request.
+func followCoordinator(ctx context.Context, client *kgo.Client, group string) {
+	for range time.Tick(time.Second) {
+		request := kmsg.NewPtrOffsetCommitRequest()
+		request.Group = group
+		_, _ = request.RequestWith(ctx, client)
+	}
+}
+
 func main() {
 	if len(os.Args) != 6 {
 		log.Fatal("expected BOOTSTRAP GROUP TOPIC NAME PROTOCOL")
@@ -114,6 +126,9 @@ func main() {
 		defer end()
 		_, _ = io.Copy(io.Discard, os.Stdin)
 	}()
+	if os.Args[5] == "consumer" {
+		go followCoordinator(input, client, os.Args[2])
+	}
 	for input.Err() == nil {
 		m.pollAndCommit(client)
 	}
