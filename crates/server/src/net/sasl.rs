@@ -162,9 +162,13 @@ impl Login<'_> {
                     (Cause::Probe, Some(cause)) => {
                         Failure::new(Cause::Credentials, format_args!("{mechanism}: {cause}"))
                     }
-                    (Cause::Probe, None) => {
-                        Failure::new(Cause::Abandoned, format_args!("the client left its {mechanism} login"))
-                    }
+                    (Cause::Probe, None) => Failure::new(
+                        Cause::Abandoned,
+                        format_args!(
+                            "the client disconnected during its {mechanism} login: it has exited, or has rejected \
+                             the broker's response"
+                        ),
+                    ),
                     _ => failure,
                 })?;
             let node = &self.listener.node;
