@@ -20,6 +20,8 @@ const CONFIGS: &str = "num.partitions=4\n\
                        default.replication.factor=3\n\
                        offsets.topic.num.partitions=3\n\
                        transaction.state.log.num.partitions=3\n\
+                       share.coordinator.state.topic.num.partitions=3\n\
+                       group.share.min.record.lock.duration.ms=1000\n\
                        group.initial.rebalance.delay.ms=3000\n\
                        broker.rack=RACK{id}\n\
                        replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";

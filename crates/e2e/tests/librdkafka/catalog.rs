@@ -22,7 +22,7 @@ const DIVIDED: [(&str, &str, &str); 2] = [
 ];
 
 /// The starts of the names of the tests that run on the secured cluster, with their login. The first match applies.
-const SECURED: [(&str, Login); 12] = [
+const SECURED: [(&str, Login); 13] = [
     ("0081_admin/CreateAcls", Login::Plaintext),
     ("0081_admin/DeleteAcls", Login::Plaintext),
     ("0081_admin/DescribeAcls", Login::Plaintext),
@@ -34,14 +34,24 @@ const SECURED: [(&str, Login); 12] = [
     ("0119_consumer_auth", Login::Plaintext),
     ("0135_sasl_credentials", Login::Scram),
     ("0142_reauthentication/oauthbearer", Login::OAuth),
+    ("0142_reauthentication/share_oauthbearer", Login::OAuth),
     ("0142_reauthentication", Login::Scram),
 ];
 
-/// The tests that no other may run beside. The first two limit the time of single requests, and the third makes a
-/// broker compact all topics for a while. The last gets another error code if a broker's TLS response arrives while the
-/// client is preempted in its first `SSL_connect`.
-const EXCLUSIVE: [&str; 4] =
-    ["0001_multiobj", "0055_producer_latency", "0081_admin/IncrementalAlterConfigs", "0097_ssl_verify"];
+/// The tests that no other may run beside.
+const EXCLUSIVE: [&str; 5] = [
+    // These limit the time of single requests.
+    "0001_multiobj",
+    "0055_producer_latency",
+    // With `group.protocol=consumer`, librdkafka loses a subscription that follows an unsubscription during a
+    // revocation. That happens if the test is preempted between two calls for as long as a heartbeat takes.
+    "0045_subscribe_many_updates",
+    // This makes a broker compact all topics for a while.
+    "0081_admin/IncrementalAlterConfigs",
+    // This gets another error code if a broker's TLS response arrives while the client is preempted in its first
+    // `SSL_connect`.
+    "0097_ssl_verify",
+];
 
 /// The work of one process. The runner selects tests by their number and scenario, which a few tests share.
 pub struct Job {

@@ -31,7 +31,10 @@ enum Mode {
 /// Runs a job in quick mode. If that mode leaves nothing of one of its tests, runs the job again completely.
 pub fn run(job: &Job, checkout: &Checkout, brokers: &Brokers, logs: &Path) -> Result<Results> {
     let (started, log) = (Instant::now(), logs.join(format!("{}.log", job.name)));
-    let mut results = run_in(Mode::Quick, job, checkout, brokers, &log)?;
+    // Quick mode leaves only the set-up of most share consumer tests, which their output does not show.
+    let is_share_test = job.tests.iter().any(|name| name.contains("_share_consumer_"));
+    let mode = if is_share_test { Mode::Complete } else { Mode::Quick };
+    let mut results = run_in(mode, job, checkout, brokers, &log)?;
     if results.values().any(|outcome| *outcome == Outcome::Empty) {
         results = run_in(Mode::Complete, job, checkout, brokers, &log)?;
     }
