@@ -136,7 +136,7 @@ impl Walk {
             _ if self.threads[at].is_some() => self.run_thread(at),
             _ => {
                 let member_id = format!("{}{at}-{}", PROCESSES[at], self.fixture.tickets).into();
-                let instance_id = (at % 3 == 0).then(|| at.to_string().into());
+                let instance_id = (at.is_multiple_of(3)).then(|| at.to_string().into());
                 self.threads[at] = Some(Thread { member_id, instance_id, ..Default::default() });
                 self.run_thread(at);
             }
