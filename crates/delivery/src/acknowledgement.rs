@@ -42,13 +42,16 @@ impl From<ErrorCode> for AcknowledgeError {
 impl Acknowledgements {
     /// Converts the batches of a request. Each has a first and a last offset, and one type for all or one per offset.
     ///
-    /// Errors: INVALID_REQUEST.
+    /// Errors: INVALID_REQUEST, and as in Kafka INVALID_RECORD_STATE if a batch begins with the previous one's last offset.
     pub fn parse<'a>(
         batches: impl IntoIterator<Item = (i64, i64, &'a [i8])>,
         renewals: Renewals,
     ) -> Result<Self, AcknowledgeError> {
         let (mut ranges, mut next) = (Vec::new(), Offset::NONE);
         for (first, last, types) in batches {
+            if !ranges.is_empty() && first == next.0 - 1 && first <= last {
+                return Err(ErrorCode::InvalidRecordState.into());
+            }
             let is_ordered = next.0 <= first && first <= last && last < i64::MAX;
             if !is_ordered || (types.len() != 1 && types.len() as u64 != last.abs_diff(first) + 1) {
                 return Err(ErrorCode::InvalidRequest.into());

@@ -28,6 +28,8 @@ pub struct SharePartition {
     state_epoch: i32,
     leader_epoch: LeaderEpoch,
     window: Window,
+    /// The end of the last batch that a member has received. A limit on records can end the window before it.
+    sent_end: Offset,
     /// When the next write starts, if the stored state is out of date.
     write_due: Option<Millis>,
     is_writing: bool,
@@ -109,6 +111,7 @@ impl SharePartition {
             state_epoch,
             leader_epoch,
             window,
+            sent_end: Offset::NONE,
             write_due: None,
             is_writing: false,
             is_dead_lettering: false,
@@ -181,6 +184,7 @@ impl SharePartition {
         let mut acquired: Vec<Acquired> = Vec::new();
         if offsets.start < end {
             self.window.extend(end, RecordState::default());
+            self.sent_end = self.sent_end.max(read.batches.end);
         }
         self.window.edit([(offsets.start..end, ())], |offsets, state, ()| {
             if state.status != Status::Available {
@@ -306,6 +310,8 @@ impl SharePartition {
             return Err(invalid_state(
                 "Batch record not found. The request batch offsets are not found in the cache.",
             ));
+        } else if self.window.end() < offsets.end && offsets.end <= self.sent_end {
+            return Err(invalid_state("The offset cannot be acknowledged. The offset is not acquired."));
         } else if offsets.start >= self.window.end() {
             return Err(past_end(
                 "Batch record not found. The first offset in request is past acquired records.",

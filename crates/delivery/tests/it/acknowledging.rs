@@ -16,7 +16,7 @@ fn malformed_acknowledgements_are_invalid_requests() {
         &[(0, 0, &[5])],
         &[(0, 0, &[-1])],
         &[(0, 1, &[ACCEPT, RENEW])],
-        &[(0, 4, &[ACCEPT]), (4, 5, &[ACCEPT])],
+        &[(0, 4, &[ACCEPT]), (3, 5, &[ACCEPT])],
         &[(5, 6, &[ACCEPT]), (0, 1, &[ACCEPT])],
         &[(-1, i64::MAX, &[ACCEPT, ACCEPT])],
     ];
@@ -24,6 +24,11 @@ fn malformed_acknowledgements_are_invalid_requests() {
         let parsed = Acknowledgements::parse(batches.iter().copied(), Renewals::Undeclared);
         assert_eq!(parsed, Err(InvalidRequest.into()), "{batches:?}");
     }
+    let sharing_an_offset = [(0, 4, &[ACCEPT][..]), (4, 5, &[ACCEPT])];
+    assert_eq!(
+        Acknowledgements::parse(sharing_an_offset, Renewals::Undeclared),
+        Err(InvalidRecordState.into())
+    );
 }
 
 #[test]

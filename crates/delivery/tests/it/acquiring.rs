@@ -1,6 +1,7 @@
 //! Which records a fetch acquires.
 
 use ottla_delivery::{ACQUIRED_MAX, AcquireMode, StoredStatus};
+use ottla_model::ErrorCode::{InvalidRecordState, InvalidRequest};
 
 use crate::leader::{ACCEPT, GAP, Leader, RELEASE, batches_of};
 
@@ -10,6 +11,8 @@ fn batch_optimized_mode_completes_the_batch_and_record_limit_mode_does_not() {
     assert_eq!(leader.fetch("a", 15), [(0, 19, 1)]);
     leader.mode = AcquireMode::RecordLimit;
     assert_eq!(leader.fetch("b", 15), [(20, 34, 1)]);
+    let mut code = |offset| leader.stage("b", offset, offset, &[ACCEPT]).map_err(|it| it.code);
+    assert_eq!([code(39), code(40)], [Err(InvalidRecordState), Err(InvalidRequest)]);
     assert_eq!(leader.fetch("a", 2), [(35, 36, 1)]);
     assert_eq!(leader.fetch("b", 500), [(37, 49, 1)]);
     assert_eq!(leader.fetch("b", 500), []);
