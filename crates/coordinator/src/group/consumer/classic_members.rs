@@ -58,6 +58,21 @@ pub(crate) fn classic_join(
     let member = membership::admit(write, &member_id, instance_id);
     let metadata = embedded::member_metadata(&member.metadata, instance_id, &join.state, &subscription);
     let has_subscription_changed = membership::update_member(write, &member_id, &member.metadata, &metadata)?;
+    let joined = |generation_id, protocol| JoinGroupResponse {
+        member_id: member_id.clone(),
+        generation_id,
+        protocol_type: Some(CONSUMER_PROTOCOL_TYPE.into()),
+        protocol_name: Some(protocol),
+        ..Default::default()
+    };
+    // If the target assignment is outdated, the members of the classic group compute the next one.
+    let is_outdated = write.group().membership.target_epoch < write.group().membership.epoch;
+    if replaces_consumer
+        && is_outdated
+        && let Some(protocol) = migration::downgrade(write, &[])
+    {
+        return Ok(joined(member.current.epoch, protocol));
+    }
     target::update(write);
     let owned = embedded::owned(&write.cluster.image, &subscription);
     let current = reconcile::reconcile(write, &member_id, Some(&owned), has_subscription_changed)?;
@@ -65,13 +80,7 @@ pub(crate) fn classic_join(
     write.set_timer(TimerKind::Session, &member_id, join.state.session_timeout_ms);
     write.set_timer(TimerKind::Sync, &member_id, join.state.rebalance_timeout_ms);
     let selected_protocol = if replaces_consumer { migration::downgrade(write, &[]) } else { None };
-    Ok(JoinGroupResponse {
-        member_id,
-        generation_id: current.epoch,
-        protocol_type: Some(CONSUMER_PROTOCOL_TYPE.into()),
-        protocol_name: selected_protocol.or_else(|| Some(protocols[0].name.clone())),
-        ..Default::default()
-    })
+    Ok(joined(current.epoch, selected_protocol.unwrap_or_else(|| protocols[0].name.clone())))
 }
 
 /// Handles SyncGroup. The response has `REBALANCE_IN_PROGRESS` if there is a newer target assignment.
