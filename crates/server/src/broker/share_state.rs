@@ -1,6 +1,6 @@
 //! Sets up the coordinator runtime for share state, and serves the five state APIs from this broker's coordinators.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ use super::internal_topics::SHARE_GROUP_STATE;
 
 /// The share coordinators of this broker.
 ///
-/// A response has one result for each partition of its request, in the same order. As in Apache Kafka, it has none if
-/// the group id is empty or a topic has no partitions.
+/// A response has one result for each distinct partition of its request: that of its last entry. As in Apache Kafka, it
+/// has none if the group id is empty, or, except in an initialization, if a topic has no partitions.
 pub struct ShareState {
     pub coordinators: Arc<CoordinatorRuntime<ShareCoordinator>>,
     image: SharedImage,
@@ -122,22 +122,18 @@ impl ShareState {
         &self,
         request: InitializeShareGroupStateRequest,
     ) -> InitializeShareGroupStateResponse {
-        let operations = operations!(request.topics, entry => {
+        let mut operations = operations!(request.topics, entry => {
             Operation::Initialize { state_epoch: entry.state_epoch, start_offset: entry.start_offset }
         });
+        operations.retain(|(_, operations)| !operations.is_empty());
         let outcomes = self.run(&request.group_id, "initialize share group state", operations).await;
         InitializeShareGroupStateResponse { results: results!(outcomes, initialize::InitializeStateResult) }
     }
 
-    /// Reads a partition only once if the request repeats it, because its state may be large.
     pub async fn read(&self, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse {
         let operations =
             operations!(request.topics, entry => Operation::Read { leader_epoch: entry.leader_epoch });
-        let mut outcomes = self.run(&request.group_id, "read share group state", operations).await;
-        let mut seen = BTreeSet::new();
-        for (topic_id, outcomes) in &mut outcomes {
-            outcomes.retain(|outcome| seen.insert((*topic_id, outcome.partition)));
-        }
+        let outcomes = self.run(&request.group_id, "read share group state", operations).await;
         ReadShareGroupStateResponse { results: results!(outcomes, read::ReadStateResult, full_state) }
     }
 
@@ -169,18 +165,18 @@ impl ShareState {
         if group_id.is_empty() || operations.iter().any(|(_, operations)| operations.is_empty()) {
             return Vec::new();
         }
-        let (mut topics, mut pending) = (Vec::with_capacity(operations.len()), Vec::new());
+        let mut pending = BTreeMap::new();
         for (topic_id, operations) in operations {
             for (partition, operation) in operations {
                 let key = SharePartitionKey { topic_id, partition, group_id: group_id.clone() };
                 let text = key.to_string();
                 let response =
                     self.coordinators.submit(&text, ClientContext::default(), Request { key, operation });
-                pending.push((topics.len(), partition, response));
+                pending.insert((topic_id, partition), response);
             }
-            topics.push((topic_id, Vec::new()));
         }
-        for (topic, partition, response) in pending {
+        let mut topics: Vec<(Uuid, Vec<Outcome>)> = Vec::new();
+        for ((topic_id, partition), response) in pending {
             let mut outcome = Outcome { partition, error_code: 0, error_message: None, state: None };
             match response.await {
                 Ok(Ok(state)) => outcome.state = state,
@@ -194,7 +190,10 @@ impl ShareState {
                         (code.code(), Some(format!("Unable to {action}: {cause}").into()))
                 }
             }
-            topics[topic].1.push(outcome);
+            match topics.last_mut() {
+                Some((last, outcomes)) if *last == topic_id => outcomes.push(outcome),
+                _ => topics.push((topic_id, vec![outcome])),
+            }
         }
         topics
     }

@@ -241,6 +241,34 @@ async fn group_keeps_its_state_across_a_restart_and_loses_it_when_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_topics_are_merged_and_each_entry_of_a_group_is_described() {
+    let (node, mut client, topic_id) = start("").await;
+    alter(&mut client).await.unwrap();
+    let topics = [1, 0, 1].map(|partition| read::ReadStateData {
+        topic_id,
+        partitions: vec![read::PartitionData { partition, leader_epoch: 0 }],
+    });
+    let request = ReadShareGroupStateRequest { group_id: "g".into(), topics: topics.into() };
+    let [topic] = &client.send(&request, 0).await.results[..] else { panic!("the topic is repeated") };
+    let errors: Vec<_> = topic.partitions.iter().map(|it| (it.partition, error(it.error_code))).collect();
+    assert_eq!(errors, [(0, ErrorCode::None), (1, InvalidRequest)]);
+
+    let groups = [Some("t"), Some("missing"), None, None].map(|name| {
+        let topic = |name: &str| DescribeShareGroupOffsetsRequestTopic {
+            topic_name: name.into(),
+            partitions: vec![0],
+        };
+        DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: name.map(|it| vec![topic(it)]) }
+    });
+    let described = client.send(&DescribeShareGroupOffsetsRequest { groups: groups.into() }, 1).await.groups;
+    assert_eq!(
+        described.iter().map(|it| &*it.topics[0].topic_name).collect::<Vec<_>>(),
+        ["t", "missing", "t"]
+    );
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_is_pruned_below_the_last_snapshot_and_emptied_when_the_topic_is_deleted() {
     let configs = "share.coordinator.state.topic.prune.interval.ms=10\n\
         share.coordinator.cold.partition.snapshot.interval.ms=10\nshare.coordinator.state.topic.compression.codec=3\n";

@@ -48,7 +48,7 @@ async fn alter(
         )
     });
     let (mut requested, mut offsets) = (Vec::new(), StartOffsets::new());
-    for (name, partitions) in repeats::merge(topics, repeats::keep_last) {
+    for (name, partitions) in repeats::merge_with_empty(topics, repeats::keep_last) {
         let allowed = Access::new(broker, context).check(Operation::Read, ResourceType::Topic, &name);
         let topic_id = allowed.and_then(|()| image.topics.id(&name).ok_or(unknown));
         if let Ok(topic_id) = topic_id {

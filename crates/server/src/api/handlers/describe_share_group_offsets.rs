@@ -38,8 +38,12 @@ pub async fn handle(
     context: &RequestContext,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
+    // All offsets of a group are returned only once, so that a small request cannot multiply a large result.
     let mut seen = HashSet::new();
-    let requested = request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone()));
+    let requested = request
+        .groups
+        .into_iter()
+        .filter(|group| group.topics.is_some() || seen.insert(group.group_id.clone()));
     let describe_group = |group: RequestGroup| async move {
         let group_id = group.group_id.clone();
         if let Err(code) = groups::check_share_group(broker, context, Operation::Describe, &group_id) {

@@ -21,6 +21,16 @@ pub fn merge<K: Clone + Eq + Hash, T, P: IntoIterator<Item = (i32, T)>>(
     topics: impl IntoIterator<Item = (K, P)>,
     on_repeat: impl Fn(&mut T, T),
 ) -> Vec<Topic<T, K>> {
+    let mut merged = merge_with_empty(topics, on_repeat);
+    merged.retain(|(_, partitions)| !partitions.is_empty());
+    merged
+}
+
+/// Like [`merge`], but keeps topics without partitions.
+pub fn merge_with_empty<K: Clone + Eq + Hash, T, P: IntoIterator<Item = (i32, T)>>(
+    topics: impl IntoIterator<Item = (K, P)>,
+    on_repeat: impl Fn(&mut T, T),
+) -> Vec<Topic<T, K>> {
     let mut merged: Vec<Topic<T, K>> = Vec::new();
     let mut topic_positions: HashMap<K, usize> = HashMap::new();
     let mut positions: HashMap<(usize, i32), usize> = HashMap::new();
@@ -40,7 +50,6 @@ pub fn merge<K: Clone + Eq + Hash, T, P: IntoIterator<Item = (i32, T)>>(
             }
         }
     }
-    merged.retain(|(_, partitions)| !partitions.is_empty());
     merged
 }
 

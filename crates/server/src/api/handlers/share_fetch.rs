@@ -205,6 +205,10 @@ impl Fetch {
                 }
             }));
         }
+        if self.max_bytes == 0 || self.acquisition.records_max == 0 {
+            // The member only acknowledges, and as in Kafka learns only of errors.
+            self.targets.retain(|target| target.turn.is_err());
+        }
         while self.has_room() && !session.is_closed() {
             let is_last = self.min_bytes == 0 || Instant::now() >= deadline;
             {

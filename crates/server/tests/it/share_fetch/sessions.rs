@@ -116,6 +116,16 @@ async fn failing_partitions_are_reported_in_every_response_until_they_are_forgot
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn fetch_of_no_records_lists_only_the_failing_partitions() {
+    let (node, topic) = Topic::start(1, "").await;
+    let mut member = topic.member(&node.running, "a").await;
+    member.request.topics[0].partitions.push(FetchPartition { partition_index: 7, ..Default::default() });
+    member.request.max_records = 0;
+    assert_eq!(errors(&member.call().await), [(7, UnknownTopicOrPartition)]);
+    node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn session_with_too_many_partitions_is_rejected_and_a_large_one_is_served() {
     let (node, mut topic) = Topic::start(1, "").await;
     topic.produce(0..1).await;
