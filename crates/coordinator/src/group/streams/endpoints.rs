@@ -1,5 +1,7 @@
 //! The partitions behind each member's endpoint, with which clients route interactive queries.
 
+use std::collections::BTreeSet;
+
 use ottla_metadata::MetadataImage;
 use ottla_protocol::Str;
 use ottla_protocol::api::streams_group_heartbeat::{
@@ -38,7 +40,8 @@ pub(super) fn partitions_by_endpoint(
 fn input_partitions(tasks: &[TaskIds], topology: &Topology, image: &MetadataImage) -> Vec<TopicPartition> {
     let mut topics = Vec::new();
     for TaskIds { subtopology_id, partitions } in tasks {
-        for topic in topology.get(subtopology_id).into_iter().flat_map(inputs) {
+        let mut seen = BTreeSet::new();
+        for topic in topology.get(subtopology_id).into_iter().flat_map(inputs).filter(|it| seen.insert(*it)) {
             let count = image.topics.by_name(topic).map_or(0, |topic| topic.partitions.len() as i32);
             let partitions =
                 partitions[..partitions.partition_point(|partition| *partition < count)].to_vec();
