@@ -10,6 +10,7 @@ mod membership;
 mod memory;
 mod soft_state;
 mod static_members;
+mod subscription;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -27,6 +28,7 @@ pub use memory::GroupMemory;
 pub(crate) use memory::{Charge, Footprint, NAME_BYTES, Size, name_bytes};
 pub(crate) use soft_state::SoftState;
 pub(crate) use static_members::{STATIC_LEAVE_EPOCH, StaticMembers};
+pub(crate) use subscription::check_subscription_size;
 pub(crate) use write::{Changes, FollowUp, Write};
 
 use crate::group::classic::ClassicGroup;

@@ -266,7 +266,7 @@ api_table! {
     AllocateProducerIds: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::allocate_producer_ids::handle);
     ConsumerGroupHeartbeat: filtered, inline(250_000, 16 * MIB), local(consumer_group_heartbeat::handle), none;
-    ConsumerGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(consumer_group_describe::handle), none;
+    ConsumerGroupDescribe: filtered, offloaded(250_000, 16 * MIB), local(consumer_group_describe::handle), none;
     ControllerRegistration: [ClusterAction Cluster], inline(1_000, MIB),
         none, local(decisions::register_controller::handle);
     AssignReplicasToDirs: [ClusterAction Cluster], offloaded(500_000, 32 * MIB),
@@ -276,7 +276,7 @@ api_table! {
     DescribeTopicPartitions: filtered, offloaded(250_000, 32 * MIB),
         local(describe_topic_partitions::handle), none;
     ShareGroupHeartbeat: filtered, inline(100_000, 16 * MIB), local(share_group_heartbeat::handle), none;
-    ShareGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(share_group_describe::handle), none;
+    ShareGroupDescribe: filtered, offloaded(250_000, 16 * MIB), local(share_group_describe::handle), none;
     ShareFetch: filtered, inline(500_000, 32 * MIB), local(share_fetch::handle), none;
     ShareAcknowledge: filtered, inline(500_000, 32 * MIB), local(share_acknowledge::handle), none;
     AddRaftVoter: [Alter Cluster], offloaded(1_000, MIB),
@@ -294,7 +294,7 @@ api_table! {
     ReadShareGroupStateSummary: [ClusterAction Cluster], offloaded(100_000, 16 * MIB),
         local(share_state::read_summary), none;
     StreamsGroupHeartbeat: filtered, inline(250_000, 16 * MIB), local(streams_group_heartbeat::handle), none;
-    StreamsGroupDescribe: filtered, offloaded(250_000, 32 * MIB), local(streams_group_describe::handle), none;
+    StreamsGroupDescribe: filtered, offloaded(250_000, 16 * MIB), local(streams_group_describe::handle), none;
     DescribeShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),
         local(describe_share_group_offsets::handle), none;
     AlterShareGroupOffsets: filtered, offloaded(100_000, 32 * MIB),

@@ -7,7 +7,7 @@ use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest
 use super::member::LEAVE_EPOCH;
 use super::re2;
 use crate::group::error::{GroupError, is_blank};
-use crate::group::modern::STATIC_LEAVE_EPOCH;
+use crate::group::modern::{STATIC_LEAVE_EPOCH, check_subscription_size};
 
 /// From this version on, the client generates its member id.
 const CLIENT_MEMBER_ID_SINCE: i16 = 1;
@@ -82,7 +82,7 @@ impl ConsumerConfig {
     /// Runs the checks of a heartbeat that do not depend on the group. They come before the coordinator lookup, so a
     /// regular expression is not compiled under the coordinator's lock.
     ///
-    /// Errors: `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR`, `INVALID_REGULAR_EXPRESSION`.
+    /// Errors: `INVALID_REQUEST`, `UNSUPPORTED_ASSIGNOR`, `INVALID_REGULAR_EXPRESSION`, `GROUP_MAX_SIZE_REACHED`.
     pub fn validate(&self, request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), GroupError> {
         if let Some(message) = invalid_field(request, version) {
             return Err(GroupError::new(ErrorCode::InvalidRequest, message));
@@ -106,7 +106,7 @@ impl ConsumerConfig {
                 format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}.");
             return Err(GroupError::new(ErrorCode::InvalidRegularExpression, message));
         }
-        Ok(())
+        check_subscription_size(request.subscribed_topic_names.as_deref())
     }
 }
 

@@ -20,7 +20,7 @@ use super::partitions::{Partitions, lists};
 use super::request::ShareReply;
 use crate::group::error::{GroupError, is_blank};
 use crate::group::group_type::{GroupType, Key};
-use crate::group::modern::check_member_epoch;
+use crate::group::modern::{check_member_epoch, check_subscription_size};
 use crate::group::timers::TimerKind;
 use crate::machine::ClientContext;
 
@@ -33,7 +33,7 @@ const TOPICS_MAX: usize = 100_000;
 
 /// Runs the checks of a heartbeat that do not depend on the group, and so come before the coordinator lookup.
 ///
-/// Errors: `INVALID_REQUEST`.
+/// Errors: `INVALID_REQUEST`, `GROUP_MAX_SIZE_REACHED`.
 pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
     let message = if is_blank(&request.member_id) {
         "MemberId can't be empty."
@@ -46,7 +46,7 @@ pub fn validate_share_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<
     } else if request.member_epoch < LEAVE_EPOCH {
         "MemberEpoch is invalid."
     } else {
-        return Ok(());
+        return check_subscription_size(request.subscribed_topic_names.as_deref());
     };
     Err(GroupError::new(ErrorCode::InvalidRequest, message))
 }
