@@ -7,6 +7,7 @@ mod confined;
 mod crowd;
 mod frames;
 mod limits;
+mod members;
 mod oversized;
 
 use std::time::Duration;

@@ -8,8 +8,8 @@ use ottla_protocol::api::create_acls::{AclCreation, CreateAclsRequest};
 use ottla_protocol::api::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 use ottla_protocol::api::describe_acls::DescribeAclsRequest;
 
-use super::confined::{Confined, ONE_REQUEST};
-use super::limits::{call, no_violations};
+use super::confined::{Confined, ONE_REQUEST, call};
+use super::limits::no_violations;
 
 const CONFIG: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS";
 /// The most records of one request.

@@ -13,6 +13,7 @@ use ottla_e2e::node::{Implementation, Node, READY_LIMIT};
 use ottla_e2e::tier::{self, Need};
 use ottla_e2e::wire::{self, Body, Connection, Header, request};
 use ottla_e2e::{artifacts, cluster, process};
+use ottla_protocol::{Request, decode_response};
 
 /// A generous timeout that only a hang reaches.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,7 +46,10 @@ impl Confined {
     /// Like [`Self::start`], with extra lines of server.properties.
     pub fn start_with(extra: &str) -> Result<Self> {
         tier::require(Need::ReleaseBuild)?;
-        let config = format!("num.request.threads=8\noffsets.topic.num.partitions=1\n{extra}");
+        let config = format!(
+            "num.request.threads=8\noffsets.topic.num.partitions=1\n\
+             share.coordinator.state.topic.num.partitions=1\n{extra}"
+        );
         let node = Node::formatted(Implementation::Ottla, &config, &[])?;
         let mut command = process::bound("prlimit");
         command.args(["--as=4294967296", "--nofile=1024", "--"]).arg(artifacts::ottla_binary()?);
@@ -141,4 +145,20 @@ fn longest_delay(address: SocketAddr, stopped: &mpsc::Receiver<()>) -> Result<Du
             return Ok(longest);
         }
     }
+}
+
+/// Returns the header and body of a request.
+pub fn encode<R: Request>(body: &R, version: i16) -> Result<Vec<u8>> {
+    let header = if R::KEY.is_flexible(version) { Header::Flexible } else { Header::Plain };
+    Ok(request(R::KEY as i16, version, 5, header, Body(body.encode_to_bytes(version)?.into())))
+}
+
+/// Sends a request on a new connection.
+pub fn call<R: Request>(address: SocketAddr, body: &R, version: i16) -> Result<R::Response> {
+    call_on(&mut Connection::open(address, TIMEOUT)?, body, version)
+}
+
+pub fn call_on<R: Request>(connection: &mut Connection, body: &R, version: i16) -> Result<R::Response> {
+    let response = connection.call(&encode(body, version)?)?;
+    Ok(decode_response::<R>(response.context("the node closed the connection")?.into(), version)?.1)
 }

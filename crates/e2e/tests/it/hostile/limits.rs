@@ -3,14 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::io::Read;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use ottla_e2e::artifacts;
 use ottla_e2e::batch::{Batch, record, zigzag};
-use ottla_e2e::wire::{Body, Connection, Header, framed, request};
+use ottla_e2e::wire::{Body, Connection, framed};
 use ottla_model::{ErrorCode, Millis, Uuid};
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
 use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Feature};
@@ -27,15 +26,31 @@ use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupRequestProtocol
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
-use ottla_protocol::{ApiKey, Records, Request, Tree, decode_any_response, decode_response};
+use ottla_protocol::{ApiKey, Records, Tree, decode_any_response};
 use ottla_record::{BatchBuilder, Codec, Compression};
 
-use super::confined::{Bounds, Confined, ONE_REQUEST, TIMEOUT};
-use super::oversized::{self, Fill, KNOWN, KNOWN_BROKER, Known, Shape};
+use super::confined::{Bounds, Confined, ONE_REQUEST, TIMEOUT, call, encode};
+use super::members;
+use super::oversized::{self, Fill, KNOWN, KNOWN_BROKER, KNOWN_PARTITIONS, Known, Shape};
 
 /// The default of `socket.request.max.bytes`, less room for the header.
 const BODY_BYTES_MAX: usize = (100 << 20) - 100;
 const WARNING: &str = "a client reached a limit";
+
+/// The arrays that a group or a session limits to fewer entries than the request does, with the most that are served.
+const FURTHER_LIMITS: [(ApiKey, &str, usize); 11] = [
+    (ApiKey::ConsumerGroupHeartbeat, "SubscribedTopicNames", 100_000),
+    (ApiKey::ShareFetch, "Topics", 99_999),
+    (ApiKey::ShareFetch, "Partitions", 99_999),
+    (ApiKey::WriteShareGroupState, "StateBatches", 40_000),
+    (ApiKey::StreamsGroupHeartbeat, "Subtopologies", 1_000),
+    (ApiKey::StreamsGroupHeartbeat, "SourceTopics", 20_000),
+    (ApiKey::StreamsGroupHeartbeat, "StateChangelogTopics", 19_999),
+    (ApiKey::StreamsGroupHeartbeat, "RepartitionSinkTopics", 19_999),
+    (ApiKey::StreamsGroupHeartbeat, "RepartitionSourceTopics", 19_999),
+    (ApiKey::StreamsGroupHeartbeat, "ClientTags", 100),
+    (ApiKey::StreamsGroupHeartbeat, "TaskOffsets", 100_000),
+];
 
 /// Sends each API that the node advertises every array at its limit and beyond it. `E2E_APIS=Fetch,Metadata` selects
 /// APIs.
@@ -64,6 +79,7 @@ fn one_api(key: ApiKey) -> Result<Vec<String>> {
     if key.name().contains("Txn") || key.name().contains("Transactions") {
         known.producer_id = init_transactions(&confined)?;
     }
+    members::create_known_group(confined.node.address(), key)?;
     let is_on_broker = confined.connect()?.offered()?.contains_key(&(key as i16));
     let address = if is_on_broker { confined.node.address() } else { confined.node.controller() };
     let versions = key.stable_versions();
@@ -75,7 +91,10 @@ fn one_api(key: ApiKey) -> Result<Vec<String>> {
             shapes.extend(paths.map(|path| Shape { key, version, path, fill, known }));
         }
     }
-    let send = |confined: &mut Confined, shape: &Shape, len: usize| {
+    let mut send = |confined: &mut Confined, shape: &Shape, len: usize| {
+        known.requests += 1;
+        let mut shape = Shape { known, path: shape.path.clone(), ..*shape };
+        let _session = members::prepare(address, &mut shape)?;
         let name =
             format!("{key:?} v{}, {len} of {:?}, {:?}", shape.version, shape.path.join("."), shape.fill);
         let request = shape.request(len);
@@ -88,6 +107,11 @@ fn one_api(key: ApiKey) -> Result<Vec<String>> {
             let is_rejected =
                 response.is_none() || confined.node.logged().contains("the request has at least");
             ensure!(!is_rejected, "{:?} is rejected at the limit:\n{}", shape.path, confined.node.log_tail());
+        }
+        let further =
+            FURTHER_LIMITS.iter().filter(|(api, field, _)| *api == key && shape.path.last() == Some(field));
+        for (.., len) in further {
+            send(&mut confined, shape, shape.len_within(entries_max, bytes_max)?.min(*len))?;
         }
     }
     let mut beyond = Vec::new();
@@ -125,7 +149,7 @@ fn documented_limits(key: ApiKey) -> Result<(usize, usize)> {
 
 /// Creates the known topic, and registers the known broker.
 fn prepare(confined: &Confined) -> Result<Known> {
-    let created = call(confined.node.address(), &create_topics([KNOWN.to_owned()], 100), 7)?;
+    let created = call(confined.node.address(), &create_topics([KNOWN.to_owned()], KNOWN_PARTITIONS), 7)?;
     let feature =
         |name: &str| Feature { name: name.into(), min_supported_version: 0, max_supported_version: 99 };
     let registration = BrokerRegistrationRequest {
@@ -137,7 +161,11 @@ fn prepare(confined: &Confined) -> Result<Known> {
     };
     let registered = call(confined.node.controller(), &registration, 4)?;
     ensure!(created.topics[0].error_code == 0 && registered.error_code == 0, "{created:?} {registered:?}");
-    Ok(Known { topic_id: created.topics[0].topic_id, broker_epoch: registered.broker_epoch, producer_id: 0 })
+    Ok(Known {
+        topic_id: created.topics[0].topic_id,
+        broker_epoch: registered.broker_epoch,
+        ..Known::default()
+    })
 }
 
 /// Creates the known transactional id, so that requests reach a loaded coordinator. Returns its producer id.
@@ -427,16 +455,6 @@ fn create_topics(names: impl IntoIterator<Item = String>, num_partitions: i32) -
 
 fn describe_configs(resources: Vec<DescribeConfigsResource>) -> DescribeConfigsRequest {
     DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true }
-}
-
-fn encode<R: Request>(body: &R, version: i16) -> Result<Vec<u8>> {
-    let header = if R::KEY.is_flexible(version) { Header::Flexible } else { Header::Plain };
-    Ok(request(R::KEY as i16, version, 5, header, Body(body.encode_to_bytes(version)?.into())))
-}
-
-pub fn call<R: Request>(address: SocketAddr, body: &R, version: i16) -> Result<R::Response> {
-    let response = Connection::open(address, TIMEOUT)?.call(&encode(body, version)?)?;
-    Ok(decode_response::<R>(response.context("the node closed the connection")?.into(), version)?.1)
 }
 
 pub fn no_violations(violations: &[String]) -> Result<()> {

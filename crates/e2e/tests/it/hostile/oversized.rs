@@ -7,8 +7,9 @@ use ottla_model::Uuid;
 use ottla_protocol::schema::{DefaultValue, FieldSchema, StructSchema, Type};
 use ottla_protocol::{ApiKey, Decoder};
 
-/// The name of a topic, a group and a transactional id that exist.
+/// The name of a topic, a group, a member and a transactional id that exist.
 pub const KNOWN: &str = "known";
+pub const KNOWN_PARTITIONS: i32 = 100;
 /// The id of a broker that is registered.
 pub const KNOWN_BROKER: i32 = 2;
 
@@ -26,12 +27,16 @@ pub enum Fill {
 }
 
 /// What a request needs to know about the node.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Known {
     pub topic_id: Uuid,
     pub broker_epoch: i64,
     /// The producer of the known transactional id, whose epoch is 0.
     pub producer_id: i64,
+    /// The epoch of the known member in the [new group](Shape::new_group), or 0 if it has not joined.
+    pub member_epoch: i32,
+    /// The number of requests so far.
+    pub requests: u32,
 }
 
 /// A request without the length of its long part.
@@ -49,9 +54,12 @@ pub fn paths(key: ApiKey, version: i16) -> Vec<Vec<&'static str>> {
     fn within(schema: &'static StructSchema, version: i16) -> Vec<Vec<&'static str>> {
         let mut paths = Vec::new();
         for field in present(schema, version) {
-            let Type::Array(element) = field.ty else { continue };
-            paths.push(vec![field.name]);
-            if let Type::Struct(nested) = element {
+            let mut ty = field.ty;
+            if let Type::Array(element) = ty {
+                paths.push(vec![field.name]);
+                ty = *element;
+            }
+            if let Type::Struct(nested) = ty {
                 paths.extend(
                     within(nested, version).into_iter().map(|path| [vec![field.name], path].concat()),
                 );
@@ -89,6 +97,24 @@ impl Shape {
         Ok(1 + by_bytes.min(entries_max.saturating_sub(entries) / (next_entries - entries)))
     }
 
+    /// Returns the group of a heartbeat. Each has its own, so that earlier ones do not make it fail.
+    pub fn new_group(&self) -> String {
+        format!("group-{:06}", self.known.requests)
+    }
+
+    /// Returns whether the long array is a member's partitions or tasks, which it may report only after it has joined.
+    pub fn reports_assignment(&self) -> bool {
+        self.is_heartbeat()
+            && matches!(
+                self.path[..],
+                ["TopicPartitions" | "ActiveTasks" | "StandbyTasks" | "WarmupTasks", ..]
+            )
+    }
+
+    fn is_heartbeat(&self) -> bool {
+        self.key.name().ends_with("GroupHeartbeat")
+    }
+
     fn body(&self, len: usize) -> Body {
         let mut writer =
             Writer { shape: self, is_flexible: self.key.is_flexible(self.version), len, counter: 0 };
@@ -119,7 +145,14 @@ impl Writer<'_> {
 
     fn value(&mut self, body: Body, field: &FieldSchema, ty: Type, path: Option<&[&str]>) -> Body {
         let Shape { fill, known, version, .. } = *self.shape;
+        let is_nullable = field.nullable.contains(version);
         self.counter += 1;
+        if self.shape.is_heartbeat()
+            && path.is_none()
+            && let Some(bytes) = self.heartbeat_field(field.name, ty)
+        {
+            return body.raw(bytes);
+        }
         match ty {
             Type::Bool => {
                 body.i8((field.name.starts_with("Include") || field.name.starts_with("Allow")).into())
@@ -141,10 +174,12 @@ impl Writer<'_> {
             }
             Type::Bytes | Type::Records => self.length(body, 0),
             // Null usually requests everything.
-            Type::Array(_) if path.is_none() && field.nullable.contains(version) => match self.is_flexible {
-                true => body.varint(0),
-                false => body.i32(-1),
-            },
+            Type::Array(_) if path.is_none() && is_nullable && field.name != "SubscribedTopicNames" => {
+                match self.is_flexible {
+                    true => body.varint(0),
+                    false => body.i32(-1),
+                }
+            }
             Type::Array(element) => {
                 let len = if path.is_some_and(<[_]>::is_empty) { self.len } else { 1 };
                 let body = self.length(body, len);
@@ -153,19 +188,37 @@ impl Writer<'_> {
                     _ => (0..len).fold(body, |body, _| self.value(body, field, *element, path)),
                 }
             }
-            Type::Struct(_) if matches!(field.ty, Type::Struct(_)) && field.nullable.contains(version) => {
-                body.i8(-1)
-            }
             Type::Struct(schema) => {
+                let is_needed =
+                    path.is_some() || field.name == "Topology" && !self.shape.reports_assignment();
+                let body = match matches!(field.ty, Type::Struct(_)) && is_nullable {
+                    true if !is_needed => return body.i8(-1),
+                    true => body.i8(1),
+                    false => body,
+                };
                 let body = self.fields(body, schema, path);
                 self.no_tags(body)
             }
         }
     }
 
+    /// Returns the encoding of a field that must be null or empty in a valid heartbeat.
+    fn heartbeat_field(&self, name: &str, ty: Type) -> Option<&'static [u8]> {
+        const NULL: &[u8] = &[0];
+        const EMPTY: &[u8] = &[1];
+        match (name, ty) {
+            ("InstanceId" | "ServerAssignor" | "SubscribedTopicRegex", _) => Some(NULL),
+            ("Partitions", Type::Int32) if !self.shape.reports_assignment() => Some(&[0; 4]),
+            ("SubscribedTopicNames" | "Subtopologies" | "SourceTopics" | "Partitions", _) => None,
+            (_, Type::Array(_)) => Some(EMPTY),
+            _ => None,
+        }
+    }
+
     /// Returns a value that gets the request past its first checks.
     fn number(&self, field: &FieldSchema) -> i64 {
         let is_repeated = self.shape.fill == Fill::Repeated;
+        let has_long_batch = self.shape.path.last() == Some(&"AcknowledgeTypes");
         match (field.name, field.default) {
             ("Partition" | "Partitions" | "PartitionIndex" | "PartitionIndexes" | "Index", _) => {
                 if is_repeated {
@@ -176,6 +229,13 @@ impl Writer<'_> {
             }
             ("Acks" | "ReplicationFactor" | "NumPartitions" | "BrokerIds" | "Replicas" | "Mechanism", _) => 1,
             ("SessionTimeoutMs", _) => 10_000,
+            ("RebalanceTimeoutMs", _) if self.shape.is_heartbeat() => 10_000,
+            ("MemberEpoch", _) if self.shape.is_heartbeat() => self.shape.known.member_epoch.into(),
+            ("ShareSessionEpoch" | "AcknowledgeTypes" | "MaxRecords", _) => 1,
+            ("StateEpoch", _) => 100,
+            ("FirstOffset", _) if has_long_batch => 0,
+            ("LastOffset", _) if has_long_batch => self.len as i64 - 1,
+            ("FirstOffset" | "LastOffset", _) => self.counter.into(),
             ("ResourceType", _) if is_repeated => 2,
             ("ResourceType", _) => 32,
             ("BrokerId", _) => KNOWN_BROKER.into(),
@@ -193,6 +253,14 @@ impl Writer<'_> {
             ("MemberId", _) if matches!(self.shape.key, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit) => {
                 Vec::new()
             }
+            ("GroupId", _) if self.shape.is_heartbeat() => self.shape.new_group().into(),
+            ("MemberId", _) if self.shape.is_heartbeat() => KNOWN.into(),
+            ("GroupId" | "MemberId", _)
+                if matches!(self.shape.key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) =>
+            {
+                KNOWN.into()
+            }
+            ("SubtopologyId", Fill::RepeatedId) if !self.shape.reports_assignment() => distinct(),
             ("Name" | "Topic" | "TopicName", Fill::RepeatedId) | (_, Fill::Distinct) => distinct(),
             (_, Fill::Repeated | Fill::RepeatedId) => KNOWN.into(),
             (_, Fill::LongNames) => [distinct(), vec![0xff; 9_998]].concat(),
