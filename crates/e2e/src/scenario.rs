@@ -198,10 +198,6 @@ impl Scenario {
                     output.stderr = scripts::messages(&output.stderr, &output.stdout);
                 }
             }
-            if step.offered && side.implementation == Implementation::Ottla {
-                expected.stdout = without_apis(&expected.stdout, &step.input);
-                actual.stdout = without_apis(&actual.stdout, "");
-            }
             if actual != expected {
                 let difference = recording::difference(&expected.to_string(), &actual.to_string());
                 let command = step.words.join(" ");
@@ -301,8 +297,7 @@ fn run_step(step: &Step, side: &mut Side<'_>, tools: Tools, repeat_timeout: Dura
     {
         arguments.extend(["--command-config".into(), file.display().to_string()]);
     }
-    // The input of an `offered` step is a list for the comparison.
-    let input = if step.offered { &[] } else { step.input.as_bytes() };
+    let input = step.input.as_bytes();
     let deadline = Instant::now() + repeat_timeout;
     let outcome = loop {
         let outcome = if tools == Tools::Ottla && scripts::knows(command, &arguments) {
@@ -357,15 +352,6 @@ fn masked(step: &Step, outcome: Outcome, side: &Side<'_>) -> StepOutput {
     }
     let [stdout, stderr] = texts;
     StepOutput { status: outcome.status, stdout, stderr }
-}
-
-/// Reduces the output of kafka-broker-api-versions to the APIs that the broker offers, except those listed in `names`.
-///
-/// An API that Ottla loses, or starts to offer while it is listed, is then a line that only one side has.
-fn without_apis(output: &str, names: &str) -> String {
-    let is_listed = |line: &str| names.lines().any(|name| line.trim_start().starts_with(&format!("{name}:")));
-    let offered = output.lines().filter(|line| !line.contains(": UNSUPPORTED") && !is_listed(line));
-    offered.map(|line| line.trim_end_matches(',')).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns whether a line depends on the JVM and not on the node, or shows a config that only Ottla has.

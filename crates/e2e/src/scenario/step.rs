@@ -23,7 +23,6 @@
 //! | `local` | the tool contacts no node |
 //! | `stdout` | stderr is not compared |
 //! | `status` | only the exit code is compared |
-//! | `offered` | the step's `\|` lines list the APIs that Ottla does not offer; exactly those must be missing |
 //! | `until=TEXT` | the step repeats until its output contains TEXT, and fails on a timeout |
 //! | `gone=TEXT` | the step repeats until its output no longer contains TEXT, and fails on a timeout |
 //!
@@ -48,7 +47,6 @@ pub struct Step {
     pub local: bool,
     pub stdout_only: bool,
     pub status_only: bool,
-    pub offered: bool,
     pub until: Option<String>,
     pub gone: Option<String>,
 }
@@ -64,7 +62,6 @@ impl Step {
                 "local" => self.local = true,
                 "stdout" => self.stdout_only = true,
                 "status" => self.status_only = true,
-                "offered" => self.offered = true,
                 _ => bail!("unknown modifier {modifier:?}"),
             },
         }

@@ -11,16 +11,16 @@ use crate::{Named, needs};
 pub const TESTS: &[Named] = &[
     ("until_fails_on_timeout", || fails_on_timeout("until=never-printed", "does not contain")),
     ("gone_fails_on_timeout", || fails_on_timeout("gone=Cluster", "still contains")),
-    ("offered_fails_for_missing_api_that_is_not_listed", offered_fails_for_missing_api_that_is_not_listed),
-    ("offered_fails_for_listed_api_that_is_offered", offered_fails_for_listed_api_that_is_offered),
+    ("step_fails_for_api_that_only_kafka_offers", step_fails_for_api_that_only_kafka_offers),
+    ("step_fails_for_api_that_only_ottla_offers", step_fails_for_api_that_only_ottla_offers),
     ("recording_is_rejected_after_its_scenario_changed", recording_is_rejected_after_its_scenario_changed),
     ("every_declared_need_matches_a_test", every_declared_need_matches_a_test),
 ];
 
 /// Runs a scenario of one step, whose recorded output is `output`, against the broker under test.
-fn check(modifier: &str, command: &str, input: &str, output: &str) -> Result<()> {
-    let scenario = Scenario::parse("harness", &format!("@ {modifier}\n{command}\n{input}"), Duration::ZERO)?;
-    let expected = scenario.expect(&format!("@ {modifier}\n$ {command}\n{input}{output}"))?;
+fn check(modifier: &str, command: &str, output: &str) -> Result<()> {
+    let scenario = Scenario::parse("harness", &format!("@ {modifier}\n{command}\n"), Duration::ZERO)?;
+    let expected = scenario.expect(&format!("@ {modifier}\n$ {command}\n{output}"))?;
     scenario.check(Tools::Apache, &*world::under_test()?, &expected)
 }
 
@@ -32,29 +32,29 @@ fn fails_with(outcome: Result<()>, text: &str) -> Result<()> {
 
 /// The output equals the recorded one, so only the timeout can fail the step.
 fn fails_on_timeout(modifier: &str, error: &str) -> Result<()> {
-    let check = |modifiers: &str| check(modifiers, "kafka-cluster cluster-id", "", "exit 0\n");
+    let check = |modifiers: &str| check(modifiers, "kafka-cluster cluster-id", "exit 0\n");
     check("status until=Cluster gone=never-printed")?;
     fails_with(check(&format!("status {modifier}")), error)
 }
 
-/// Runs the `offered` step of cluster.txt after `edit` has changed its list of missing APIs.
-fn check_offered(edit: impl Fn(&str) -> String) -> Result<()> {
+/// Runs the kafka-broker-api-versions step of cluster.txt after `edit` has changed its recorded output.
+fn check_api_versions(edit: impl Fn(&str) -> String) -> Result<()> {
     let recording = std::fs::read_to_string(artifacts::crate_dir().join("testdata/recorded/cluster.txt"))?;
     let (_, step) = recording.split_once("$ kafka-broker-api-versions\n").context("find the step")?;
-    let (step, _) = step.split_once("\n\n").context("find the end of the step")?;
-    let (list, output) = step.split_at(step.find("\n> ").context("find the output of the step")? + 1);
-    check("offered", "kafka-broker-api-versions", &edit(list), output)
+    let (output, _) = step.split_once("\n\n").context("find the end of the step")?;
+    check("stdout", "kafka-broker-api-versions", &edit(output))
 }
 
-/// An API that is missing from both the broker and the list is what a lost API looks like.
-fn offered_fails_for_missing_api_that_is_not_listed() -> Result<()> {
-    check_offered(str::to_owned)?;
-    let without_first = |list: &str| list.split_inclusive('\n').skip(1).collect();
-    fails_with(check_offered(without_first), "\n- > \t")
+fn step_fails_for_api_that_only_kafka_offers() -> Result<()> {
+    check_api_versions(str::to_owned)?;
+    let with_telemetry = |output: &str| output.replace("(72): UNSUPPORTED", "(72): 0 [usable: 0]");
+    fails_with(check_api_versions(with_telemetry), "\n- > \tPushTelemetry(72): 0")
 }
 
-fn offered_fails_for_listed_api_that_is_offered() -> Result<()> {
-    fails_with(check_offered(|list| format!("| Produce(0)\n{list}")), "\n+ > \tProduce(0)")
+fn step_fails_for_api_that_only_ottla_offers() -> Result<()> {
+    let without_produce =
+        |output: &str| output.replace("Produce(0): 0 to 13 [usable: 13]", "Produce(0): UNSUPPORTED");
+    fails_with(check_api_versions(without_produce), "\n+ > \tProduce(0): 0 to 13")
 }
 
 fn recording_is_rejected_after_its_scenario_changed() -> Result<()> {
