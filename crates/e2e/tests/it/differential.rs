@@ -2,8 +2,8 @@
 //!
 //! Every advertised API has a valid [sample](samples). It is sent to each listener that advertises the API, in the
 //! lowest and the highest version: unchanged, and with each of the [`mutations`] that its schema yields. Other samples
-//! list their cases, to compare a request in each state of a transaction. Every case gets its own [fixtures]. The
-//! [outcomes](outcome) must match, except in the [`allowed`] cases.
+//! list their cases, to compare a request in each state of a transaction or on each type of group. Every case gets its
+//! own [fixtures]. The [outcomes](outcome) must match, except in the [`allowed`] cases.
 //!
 //! The [`authorization`] matrix compares the same samples on a secured cluster, where their senders differ.
 //!
@@ -12,6 +12,7 @@
 //! complete responses of each broker.
 
 mod allowed;
+mod api_versions;
 mod audit;
 mod authorization;
 mod codec;
@@ -42,6 +43,7 @@ use self::session::Session;
 use crate::Named;
 
 pub const TESTS: &[Named] = &[
+    ("api_versions_equal_those_of_apache_kafka", api_versions::compare),
     ("mutated_requests_get_the_responses_of_apache_kafka", compare_all),
     ("authorization_matrix_equals_that_of_apache_kafka", authorization::compare_all),
     (
@@ -128,14 +130,14 @@ impl Suite<'_> {
         let mut report = Report::default();
         for key in self.selected(&advertised)? {
             let compared = plan(key, &advertised[&key]).and_then(|plan| {
-                let ours = run(&mut ottla, &plan, &advertised, &output, |_| false)?;
+                let ours = run(&mut ottla, &plan, &output, |_| false)?;
                 let theirs = recording::apache_output(&format!("{}/{key:?}", self.name), || {
                     let kafka = match &mut kafka {
                         Some(kafka) => kafka,
                         None => kafka.insert((self.start)(Implementation::Apache)?),
                     };
                     let is_withheld = |case: &str| allowed::breaks_kafka(key, case);
-                    Ok(outcome::to_text(&run(kafka, &plan, &advertised, &output, is_withheld)?))
+                    Ok(outcome::to_text(&run(kafka, &plan, &output, is_withheld)?))
                 })?;
                 report.compare(key, self.allowed, &plan, &outcome::from_text(&theirs)?, &ours)?;
                 Ok((self.check)(&plan, &ours))
@@ -222,7 +224,6 @@ fn series_of<'a>(key: ApiKey, listeners: &[Listener], samples: &'a [Sample]) -> 
 fn run(
     session: &mut Session,
     plan: &[Series<'_>],
-    advertised: &Advertised,
     output: &Path,
     is_withheld: impl Fn(&str) -> bool,
 ) -> Result<Outcomes> {
@@ -233,7 +234,7 @@ fn run(
             let name = format!("{} {case}", series.name);
             let outcome = match is_withheld(&name) {
                 true => Ok(json!({"Response": "not sent"})),
-                false => run_case(session, series, case, request, advertised),
+                false => run_case(session, series, case, request),
             };
             let cleaned = session.clean_up();
             let outcome = outcome.and_then(|outcome| cleaned.map(|()| outcome)).context(name.clone())?;
@@ -261,13 +262,7 @@ fn run(
 }
 
 /// Sets up the sample's fixtures and sends one request. Returns the response, and the effects that the sample reads.
-fn run_case(
-    session: &mut Session,
-    series: &Series<'_>,
-    case: &str,
-    request: &Value,
-    advertised: &Advertised,
-) -> Result<Value> {
+fn run_case(session: &mut Session, series: &Series<'_>, case: &str, request: &Value) -> Result<Value> {
     let Series { sample, listener, version, .. } = *series;
     sample.fixtures.iter().try_for_each(|set_up| set_up(session)).context("set up")?;
     let mut request = request.clone();
@@ -291,19 +286,15 @@ fn run_case(
     if sample.key == ApiKey::CreateDelegationToken {
         fixtures::remember_token(session, &response);
     }
-    // For the same reason, the transactional ids of earlier cases are still listed.
+    fixtures::await_internal_topic(session, &response)?;
+    // The transactional ids of earlier cases are still listed.
     if let (ApiKey::ListTransactions, Some(Value::Array(listed))) =
         (sample.key, response.get_mut("TransactionStates"))
     {
         let own = fixtures::TRANSACTIONS.map(|variable| &session.variables[variable]);
         listed.retain(|entry| own.contains(&&entry["TransactionalId"]));
     }
-    // Apache Kafka also advertises the APIs that Ottla does not implement yet.
-    if let Some(Value::Array(apis)) = response.get_mut("ApiKeys") {
-        let is_served = |key: ApiKey| advertised.get(&key).is_some_and(|served| served.contains(&listener));
-        apis.retain(|api| session::key_of(api).is_some_and(is_served));
-    }
-    // Ottla also describes the one config that it adds.
+    // Ottla describes the one config that it adds.
     outcome::edit_objects(&mut response, &|fields| {
         if let Some(Value::Array(configs)) = fields.get_mut("Configs") {
             configs.retain(|config| config["Name"] != "acks.durability");
@@ -313,7 +304,7 @@ fn run_case(
     let mut outcome = json!({ "Response": response });
     for (number, effect) in (1..).zip(&sample.effects) {
         if matches!(effect.key, ApiKey::DescribeAcls | ApiKey::DescribeDelegationToken) {
-            session.await_security()?;
+            session.await_listeners()?;
         } else if sample.key.is_served_on(Listener::Controller) {
             session.await_metadata()?;
         }

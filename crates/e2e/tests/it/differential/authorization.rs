@@ -63,7 +63,7 @@ fn start(implementation: Implementation, users: &BTreeMap<String, Vec<String>>) 
     let mut session = fixtures::share(Session::start_secured(implementation, names, "")?)?;
     let acls = users.iter().flat_map(|(user, acls)| acls.iter().map(move |acl| creation(user, acl)));
     session.call(ApiKey::CreateAcls, json!({"Creations": acls.collect::<Result<Value>>()?}))?;
-    session.await_security()?;
+    session.await_listeners()?;
     Ok(session)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The removal covers everything of its kind, because a mutated request may create something under another name.
 
+mod group_protocols;
 mod security;
 mod transactions;
 
@@ -12,6 +13,7 @@ use ottla_model::Uuid;
 use ottla_protocol::ApiKey::*;
 use serde_json::{Value, json};
 
+pub use self::group_protocols::*;
 pub use self::security::*;
 pub use self::transactions::*;
 use super::codec;
@@ -48,6 +50,7 @@ pub fn share(mut session: Session) -> Result<Session> {
     // A broker rejects requests for producer ids until it has received its first block.
     session.await_success(InitProducerId, json!({}))?;
     transaction_coordinator(&mut session)?;
+    share_coordinator(&mut session)?;
     Ok(session)
 }
 
@@ -83,16 +86,18 @@ fn append(session: &mut Session, topic_id: &Value, records: Value) -> Result<()>
 /// Sets `{topic}` to the name of a topic that does not exist.
 pub fn topic_name(session: &mut Session) -> Result<()> {
     session.new_name("{topic}");
-    session.defer(|session| {
-        session.await_metadata()?;
-        let listed = session.send(Metadata, &json!({"Topics": null}))?;
-        let is_shared = |topic: &Value| SHARED_TOPICS.iter().any(|(name, _)| topic["Name"] == *name);
-        let own =
-            entries(&listed["Topics"]).filter(|topic| topic["IsInternal"] == false && !is_shared(topic));
-        let topics: Value = own.map(|topic| json!({"TopicId": topic["TopicId"]})).collect();
-        session.call(DeleteTopics, json!({"Topics": topics, "TimeoutMs": TIMEOUT_MS})).map(drop)
-    });
+    session.defer(remove_topics);
     Ok(())
+}
+
+/// Deletes all topics that are neither shared nor internal.
+fn remove_topics(session: &mut Session) -> Result<()> {
+    session.await_metadata()?;
+    let listed = session.send(Metadata, &json!({"Topics": null}))?;
+    let is_shared = |topic: &Value| SHARED_TOPICS.iter().any(|(name, _)| topic["Name"] == *name);
+    let own = entries(&listed["Topics"]).filter(|topic| topic["IsInternal"] == false && !is_shared(topic));
+    let topics: Value = own.map(|topic| json!({"TopicId": topic["TopicId"]})).collect();
+    session.call(DeleteTopics, json!({"Topics": topics, "TimeoutMs": TIMEOUT_MS})).map(drop)
 }
 
 /// Creates `{topic}` with the id `{topic_id}` and two partitions on `replicas`.
@@ -133,16 +138,9 @@ pub fn group_name(session: &mut Session) -> Result<()> {
     session.new_name("{group}");
     session.defer(|session| {
         for group in entries(&session.call(ListGroups, json!({}))?["Groups"]) {
-            let id = &group["GroupId"];
-            let described = session.call(DescribeGroups, json!({"Groups": [id]}))?;
-            for member in entries(&described["Groups"][0]["Members"]) {
-                // A member with a mutated timeout may expire first.
-                session.send(
-                    LeaveGroup,
-                    &json!({"GroupId": id, "Members": [{"MemberId": member["MemberId"]}]}),
-                )?;
-            }
-            session.call(DeleteGroups, json!({"GroupsNames": [id]}))?;
+            remove_members(session, group)?;
+            // The state of a share group may still be being initialized.
+            session.await_success(DeleteGroups, json!({"GroupsNames": [group["GroupId"]]}))?;
         }
         Ok(())
     });

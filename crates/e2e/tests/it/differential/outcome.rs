@@ -41,6 +41,7 @@ const NAMES: &[&str] = &[
     "ResourceType",
     "Topic",
     "TopicId",
+    "TopicName",
     "TransactionalId",
     "User",
 ];
@@ -62,6 +63,17 @@ const TOKEN_TIMES: &[&str] = &["ExpiryTimestamp", "IssueTimestamp", "MaxTimestam
 
 /// Lists of structs whose order has a meaning.
 const ORDERED: &[&str] = &["Synonyms"];
+
+/// Lists of names or numbers that Kafka returns in hash order, after the field that identifies their struct.
+const UNORDERED: &[(&str, &str)] = &[
+    ("Topic", "Partitions"),
+    ("TopicId", "Partitions"),
+    ("SubtopologyId", "Partitions"),
+    ("MemberId", "SubscribedTopicNames"),
+];
+
+/// Makes [`select`] keep every field.
+pub const ALL_FIELDS: &[&str] = &["*"];
 
 fn is_error_code(field: &str) -> bool {
     field.ends_with("ErrorCode")
@@ -94,6 +106,9 @@ pub fn edit_objects(value: &mut Value, edit: &impl Fn(&mut Map<String, Value>)) 
 
 /// Keeps only error codes, the `wanted` fields, and the lists of structs that contain them.
 pub fn select(mut response: Value, wanted: &[&str]) -> Value {
+    if wanted == ALL_FIELDS {
+        return response;
+    }
     edit_objects(&mut response, &|fields| {
         let has_fields = |entry: &Value| entry.as_object().is_some_and(|fields| !fields.is_empty());
         fields.retain(|name, value| {
@@ -139,19 +154,17 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
         {
             *records = batches;
         }
-        // Kafka returns the partitions of a transaction in hash order.
-        if fields.contains_key("Topic")
-            && let Some(Value::Array(partitions)) = fields.get_mut("Partitions")
-        {
-            partitions.sort_by_key(Value::as_i64);
+        for (owner, list) in UNORDERED {
+            if fields.contains_key(*owner)
+                && let Some(Value::Array(entries)) = fields.get_mut(*list)
+            {
+                entries.sort_by_key(|entry| (entry.as_i64(), entry.as_str().map(str::to_owned)));
+            }
         }
         // An InitProducerId response has an id that depends on earlier cases.
         let has_new_producer = fields.contains_key("ProducerEpoch") && fields.contains_key("ThrottleTimeMs");
         // The size of an internal topic also depends on earlier cases.
-        if fields
-            .get("Name")
-            .is_some_and(|name| name == "__consumer_offsets" || name == "__transaction_state")
-        {
+        if fields.get("Name").is_some_and(|name| name.as_str().is_some_and(|name| name.starts_with("__"))) {
             let partitions = fields.get_mut("Partitions").and_then(Value::as_array_mut).into_iter().flatten();
             partitions
                 .filter_map(|it| it.get_mut("PartitionSize"))
@@ -169,6 +182,10 @@ pub fn mask(mut outcome: Value, variables: &BTreeMap<&'static str, Value>) -> Va
                 Value::Number(_) if is_token_time => *value = from_now(value),
                 _ if is_now => *value = json!("{masked}"),
                 Value::String(text) => *value = mask_text(name, text).into(),
+                Value::Array(texts) if texts.iter().all(Value::is_string) => {
+                    *value =
+                        texts.iter().filter_map(Value::as_str).map(|text| mask_text(name, text)).collect();
+                }
                 number if is_volatile && number.as_i64() >= Some(lowest) => *value = json!("{masked}"),
                 number if name == "Port" && *number == variables["{port}"] => *value = json!("{port}"),
                 number if name == "Port" && *number == variables["{controller_port}"] => {

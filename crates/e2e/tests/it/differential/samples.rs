@@ -7,10 +7,12 @@
 
 mod cluster;
 mod configs;
+mod group_protocols;
 mod groups;
 mod partitions;
 pub mod rights;
 pub mod security;
+mod shares;
 mod transactions;
 
 use ottla_model::ErrorCode;
@@ -70,6 +72,8 @@ pub fn all() -> Vec<Sample> {
     [
         partitions::samples(),
         groups::samples(),
+        group_protocols::samples(),
+        shares::samples(),
         configs::samples(),
         cluster::samples(),
         transactions::samples(),

@@ -18,7 +18,7 @@ use super::{Advertised, codec, outcome};
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Nothing may happen in the background: no topic is created, no leader moves, no records expire, and the brokers that
-/// fixtures register are not fenced. An internal group config is set, because Kafka then describes it.
+/// fixtures register are not fenced. The heartbeat that changes a group also computes its assignment.
 const CONFIGS: &str = "auto.create.topics.enable=false\n\
                        auto.leader.rebalance.enable=false\n\
                        log.retention.ms=-1\n\
@@ -26,7 +26,14 @@ const CONFIGS: &str = "auto.create.topics.enable=false\n\
                        broker.heartbeat.interval.ms=20000\n\
                        offsets.topic.num.partitions=1\n\
                        transaction.state.log.num.partitions=1\n\
-                       group.consumer.assignor.offload.enable=false";
+                       share.coordinator.state.topic.num.partitions=1\n\
+                       group.consumer.assignor.offload.enable=false\n\
+                       group.share.assignor.offload.enable=false\n\
+                       group.streams.assignor.offload.enable=false\n\
+                       group.consumer.assignment.interval.ms=0\n\
+                       group.share.assignment.interval.ms=0\n\
+                       group.streams.assignment.interval.ms=0\n\
+                       group.streams.initial.rebalance.delay.ms=0";
 
 /// The further configs of a secured cluster. Only invalid topics are created automatically there.
 const SECURED_CONFIGS: &str = "auto.create.topics.enable=true\n\
@@ -34,7 +41,9 @@ const SECURED_CONFIGS: &str = "auto.create.topics.enable=true\n\
                                sasl.mechanism.inter.broker.protocol=PLAIN\n\
                                offsets.topic.replication.factor=1\n\
                                transaction.state.log.replication.factor=1\n\
-                               transaction.state.log.min.isr=1";
+                               transaction.state.log.min.isr=1\n\
+                               share.coordinator.state.topic.replication.factor=1\n\
+                               share.coordinator.state.topic.min.isr=1";
 
 /// The node id of the controller of a secured cluster.
 pub const CONTROLLER_ID: i32 = 9;
@@ -63,7 +72,7 @@ pub struct Session {
 
 impl Session {
     pub fn start(implementation: Implementation) -> Result<Session> {
-        Session::of(Node::start(implementation, CONFIGS)?, None)
+        Session::of(Node::start(implementation, CONFIGS)?, None).with_coordinators()
     }
 
     /// Starts a broker and a controller with an authorizer, these PLAIN users, and extra lines of server.properties.
@@ -87,10 +96,11 @@ impl Session {
         };
         let controller = start(CONTROLLER_ID, Roles::Controller, "--standalone")?;
         Session::of(start(1, Roles::Broker, "--no-initial-controllers")?, Some(controller))
+            .with_coordinators()
     }
 
-    fn of(node: Node, controller: Option<Node>) -> Result<Session> {
-        wire::await_coordinators_as(node.access(), node.address())?;
+    /// Returns a session with running nodes.
+    pub fn of(node: Node, controller: Option<Node>) -> Session {
         let variables = BTreeMap::from([
             ("{cluster}", json!(CLUSTER_ID)),
             ("{log_dir}", json!(node.data().display().to_string())),
@@ -98,7 +108,11 @@ impl Session {
             ("{controller_port}", json!(node.controller().port())),
         ]);
         let (connections, clean_ups) = (BTreeMap::new(), Vec::new());
-        Ok(Session { node, controller, user: ADMIN.to_owned(), variables, connections, clean_ups, names: 0 })
+        Session { node, controller, user: ADMIN.to_owned(), variables, connections, clean_ups, names: 0 }
+    }
+
+    fn with_coordinators(self) -> Result<Session> {
+        wire::await_coordinators_as(self.node.access(), self.node.address()).map(|()| self)
     }
 
     pub fn advertised(&mut self) -> Result<Advertised> {
@@ -249,9 +263,9 @@ impl Session {
         wire::await_applied_as(self.node.access(), &self.node.bootstrap())
     }
 
-    /// Like [`Self::await_metadata`], for ACLs and tokens. Apache Kafka reports an offset before it has applied these,
-    /// so it must also report a later one.
-    pub fn await_security(&mut self) -> Result<()> {
+    /// Like [`Self::await_metadata`], for ACLs, tokens and the coordinators. Apache Kafka reports an offset before it has
+    /// passed the change to these listeners, so it must also report a later one.
+    pub fn await_listeners(&mut self) -> Result<()> {
         self.await_metadata()?;
         if self.node.implementation() == Implementation::Ottla {
             return Ok(());
@@ -284,6 +298,6 @@ pub fn entries(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the key of an entry of an ApiVersions response.
-pub fn key_of(api: &Value) -> Option<ApiKey> {
+fn key_of(api: &Value) -> Option<ApiKey> {
     ApiKey::from_i16(api["ApiKey"].as_i64()?.try_into().ok()?)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use ottla_e2e::node::{Implementation, Node};
 use ottla_e2e::wire::{Body, Connection, Header, framed, request};
-use ottla_e2e::{recording, world};
+use ottla_e2e::world;
 
 use super::{Case, Compare, compare};
 
@@ -216,23 +216,15 @@ fn produce(length: i32, records: &[u8]) -> Vec<u8> {
     framed(&request(0, 3, 5, Header::Plain, body))
 }
 
-/// Sends every API that both implementations offer, in its lowest and highest version, with an empty body, zeros and
-/// ones.
+/// Sends every advertised API in its lowest and highest version, with an empty body, zeros and ones.
 pub fn every_api() -> Result<()> {
-    let line = |key: &i16, (low, high): &(i16, i16)| format!("key {key}: versions {low} to {high}");
-    let theirs = recording::apache_output("api-versions", || {
-        Ok(offered(Implementation::Apache)?.iter().map(|(key, range)| line(key, range) + "\n").collect())
-    })?;
-    let ours = offered(Implementation::under_test())?;
     let mut cases = Vec::new();
-    for (key, (low, high)) in
-        ours.iter().filter(|(key, range)| theirs.lines().any(|their| their == line(key, range)))
-    {
+    for (key, (low, high)) in &offered(Implementation::under_test())? {
         for version in [*low, *high] {
             // A flexible header of a request that is not flexible reads as one stray byte of its body.
             for (name, fill) in [("no body", vec![]), ("zeros", vec![0; 80]), ("ones", vec![0xff; 80])] {
                 // Keys which with a body of zeros change what others see, or wait, are left out.
-                if name == "zeros" && [0, 1, 11, 14, 71, 72, 68, 76, 78, 79, 88].contains(key) {
+                if name == "zeros" && [0, 1, 11, 14].contains(key) {
                     continue;
                 }
                 // Apache Kafka closes the connection for a DescribeAcls filter of zeros, which the differential test

@@ -14,14 +14,12 @@ fn with_state(sample: Sample) -> Sample {
     sample.effect(DescribeGroups, json!({"Groups": ["{group}"]}), &["GroupState", "MemberAssignment"])
 }
 
-fn with_offsets(sample: Sample) -> Sample {
+pub fn with_offsets(sample: Sample) -> Sample {
     let fields = &["TopicId", "PartitionIndex", "CommittedOffset", "CommittedLeaderEpoch", "Metadata"];
     sample.effect(OffsetFetch, json!({"Groups": [{"GroupId": "{group}", "Topics": null}]}), fields)
 }
 
 fn membership() -> Vec<Sample> {
-    let mut rejoin = join_group();
-    rejoin["MemberId"] = json!("{member}");
     let heartbeat = json!({
         "GroupId": "{group}", "GenerationId": 1, "MemberId": "{member}", "GroupInstanceId": "instance",
     });
@@ -34,7 +32,7 @@ fn membership() -> Vec<Sample> {
         Sample::new(FindCoordinator, &[], json!({"Key": "one", "CoordinatorKeys": ["one", "two"]})),
         Sample::new(JoinGroup, &[group_name], join_group()).label("new"),
         // In version 0, an empty member id would be a second member, which waits for the first to rejoin.
-        Sample::new(JoinGroup, &[stable_group], rejoin).label("known").highest_version(),
+        Sample::new(JoinGroup, &[stable_group], rejoin_group()).label("known").highest_version(),
         with_state(Sample::new(SyncGroup, &[joined_group], sync_group())),
         Sample::new(Heartbeat, &[stable_group], heartbeat),
         with_state(Sample::new(LeaveGroup, &[stable_group], leave)),

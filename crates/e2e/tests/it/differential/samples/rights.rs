@@ -21,6 +21,7 @@ use ottla_protocol::ApiKey::{self, *};
 use ottla_protocol::Listener::{Broker, Controller};
 use serde_json::{Value, json};
 
+use super::group_protocols::{join_with_changelog, with_created_topic};
 use super::security::{self, Cluster};
 use super::{Cases, Principal, Sample};
 use crate::differential::codec;
@@ -121,8 +122,19 @@ fn reuse(name: &str) -> Sample {
 }
 
 pub fn samples() -> Vec<Sample> {
-    [partitions(), metadata(), groups(), transactions(), topics(), configs(), cluster(), quorum(), security()]
-        .concat()
+    let of_groups = [groups(), group_protocols(), shares()].concat();
+    [
+        partitions(),
+        metadata(),
+        of_groups,
+        transactions(),
+        topics(),
+        configs(),
+        cluster(),
+        quorum(),
+        security(),
+    ]
+    .concat()
 }
 
 fn partitions() -> Vec<Sample> {
@@ -236,6 +248,77 @@ fn groups() -> Vec<Sample> {
             .needs("Delete:Group:{group} Delete:Group:unknown"),
     ];
     and_missing.into_iter().flat_map(Sample::and_missing).chain(others).collect()
+}
+
+fn group_protocols() -> Vec<Sample> {
+    const TOPICS: &str = "Describe:Topic:first Describe:Topic:second";
+    const JOIN: &str = "Read:Group:{group} Describe:Topic:first Describe:Topic:{topic}";
+    let mut samples = Vec::new();
+    for key in [ConsumerGroupHeartbeat, ShareGroupHeartbeat, StreamsGroupHeartbeat] {
+        let join = Sample { versions: None, ..reuse(&format!("{key:?}/new")) };
+        let join =
+            join.needs(&format!("Read:Group:{{group}} {TOPICS}")).with(&format!("Describe:Group:* {TOPICS}"));
+        // A streams group would create the missing topic.
+        samples.extend(join.and_missing().into_iter().take(if key == StreamsGroupHeartbeat { 1 } else { 2 }));
+        // A heartbeat that names no topics needs no right on those of the member.
+        let unchanged =
+            reuse(&format!("{key:?}/known")).edit("unchanged", |it| *it = heartbeat("{member_epoch}"));
+        samples.push(unchanged.needs("Read:Group:{group}").highest_version());
+    }
+    for key in [ConsumerGroupDescribe, ShareGroupDescribe, StreamsGroupDescribe] {
+        let request = json!({"GroupIds": ["{group}", UNKNOWN_NAME], "IncludeAuthorizedOperations": true});
+        samples.push(
+            reuse(key.name())
+                .edit("mixed", |it| *it = request)
+                .needs(&format!("Describe:Group:{{group}} Describe:Group:unknown {TOPICS}"))
+                .with("All:Group:* !Read:Group:{group} Read:Topic:*"),
+        );
+    }
+    let creation =
+        Sample::new(StreamsGroupHeartbeat, &[topic_name, member_names], join_with_changelog(json!({})));
+    samples.extend([
+        with_created_topic(creation)
+            .label("create")
+            .needs(&format!("{JOIN} Create:Topic:{{topic}}"))
+            .with(&format!("{JOIN} Create:Cluster"))
+            .highest_version(),
+        reuse("StreamsGroupTopologyDescriptionUpdate").needs("Read:Group:{group}"),
+    ]);
+    samples
+}
+
+fn shares() -> Vec<Sample> {
+    const READ: &str = "Read:Group:{group} Read:Topic:first Read:Topic:second";
+    const DESCRIBE: &str =
+        "Describe:Group:{group} Describe:Group:missing Describe:Topic:first Describe:Topic:second";
+    let and_missing = [
+        reuse("ShareFetch/open")
+            .needs("Read:Group:{group} Read:Topic:first")
+            .with("Describe:Group:{group} Read:Topic:*"),
+        reuse("ShareFetch/continued").needs(READ),
+        reuse("ShareAcknowledge").needs(READ),
+        reuse("DescribeShareGroupOffsets").needs(DESCRIBE),
+        reuse("AlterShareGroupOffsets").needs(READ),
+        reuse("DeleteShareGroupOffsets")
+            .needs("Delete:Group:{group} Read:Topic:first Read:Topic:second")
+            .with(READ),
+    ];
+    let mut others = vec![
+        reuse("DescribeShareGroupOffsets")
+            .edit("all", |it| it["Groups"][0]["Topics"] = Value::Null)
+            .needs(DESCRIBE),
+        Sample { fixtures: vec![empty_share_group], ..reuse("DeleteGroups") }
+            .label("share")
+            .needs("Delete:Group:{group}"),
+    ];
+    let of_brokers = "FindCoordinator/share InitializeShareGroupState ReadShareGroupState WriteShareGroupState \
+                      DeleteShareGroupState ReadShareGroupStateSummary";
+    others.extend(
+        of_brokers
+            .split(' ')
+            .map(|name| reuse(name).needs("ClusterAction:Cluster").with("All:Group:* All:Topic:*")),
+    );
+    [and_missing.map(Sample::and_missing).concat(), others].concat()
 }
 
 /// Returns the topics of OffsetFetch in the form of the versions with one group.
