@@ -12,6 +12,7 @@ mod disk_changes;
 mod disks;
 mod failures;
 mod faults;
+mod group_migration;
 mod groups;
 mod harness;
 mod hostile;
@@ -67,6 +68,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("transactions", transactions::TESTS),
     ("share_groups", share_groups::TESTS),
     ("consumer_groups", consumer_groups::TESTS),
+    ("group_migration", group_migration::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),

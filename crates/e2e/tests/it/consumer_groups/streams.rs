@@ -57,6 +57,12 @@ impl Instance {
         Ok(Instance { program, endpoint, responses, _state: state })
     }
 
+    /// Waits until the application has started its stream thread, after which it responds to queries.
+    pub fn await_start(&mut self) -> Result<()> {
+        let response = self.query("any");
+        self.program.explained(response.map(drop))
+    }
+
     /// Makes an interactive query for a word.
     fn query(&mut self, word: &str) -> Result<Value> {
         let input = self.program.child.stdin.as_mut().context("the instance has no stdin")?;

@@ -3,17 +3,11 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource};
-use ottla_client::blocking::{Consumer, Producer, block_on};
-use ottla_client::{Client, CoordinatorKey, Error, Record, Target};
+use anyhow::{Result, ensure};
+use ottla_client::Record;
+use ottla_client::admin::{GroupDescription, NewTopic};
+use ottla_client::blocking::{Consumer, Producer};
 use ottla_e2e::cluster::TIMEOUT;
-use ottla_e2e::wire;
-use ottla_protocol::Request;
-use ottla_protocol::api::describe_share_group_offsets::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
-};
-use ottla_protocol::api::share_group_describe::{DescribedGroup, ShareGroupDescribeRequest};
 
 use crate::transactions::observer::{Observer, eventually};
 
@@ -40,11 +34,8 @@ impl<'a> Queue<'a> {
         Ok(queue)
     }
 
-    /// Sets a config of the group, and waits until all brokers have applied it.
     pub fn configure(&self, config: &str, value: &str) -> Result<()> {
-        let group = Resource { kind: ConfigResourceType::Group, name: self.name.into() };
-        self.observer.admin.alter_configs(&group, &[(config.into(), ConfigChange::Set(value.into()))])?;
-        wire::await_applied(self.observer.bootstrap())
+        self.observer.configure_group(self.name, config, value)
     }
 
     /// Returns a producer that sends only when it is flushed.
@@ -72,19 +63,10 @@ impl<'a> Queue<'a> {
         Ok(receipts.into_iter().try_for_each(|receipt| receipt.wait().map(drop))?)
     }
 
-    /// Returns the lag of each partition that has state.
+    /// Returns the lag of each partition that has state, or -1 if it has no start offset.
     pub fn lag(&self) -> Result<Vec<i64>> {
-        let group = DescribeShareGroupOffsetsRequestGroup { group_id: self.name.into(), topics: None };
-        let mut response = self.call(DescribeShareGroupOffsetsRequest { groups: vec![group] })?;
-        let group = response.groups.pop().context("DescribeShareGroupOffsets returns no group")?;
-        Error::check(group.error_code, group.error_message.as_deref())?;
-        let mut partitions: Vec<_> = group.topics.into_iter().flat_map(|topic| topic.partitions).collect();
-        partitions.sort_by_key(|partition| partition.partition_index);
-        let lags = partitions.iter().map(|partition| {
-            Error::check(partition.error_code, partition.error_message.as_deref())?;
-            Ok(partition.lag)
-        });
-        lags.collect()
+        let offsets = self.observer.admin.share_offsets(self.name)?;
+        offsets.into_values().map(|offset| Ok(offset?.lag.unwrap_or(-1))).collect()
     }
 
     /// Waits until the partitions have these lags.
@@ -97,27 +79,17 @@ impl<'a> Queue<'a> {
     }
 
     /// Waits until the group has this many members, each with the current assignment, and describes it.
-    pub fn await_stable(&self, members: usize) -> Result<DescribedGroup> {
+    pub fn await_stable(&self, members: usize) -> Result<GroupDescription> {
         eventually(|| {
-            let request =
-                ShareGroupDescribeRequest { group_ids: vec![self.name.into()], ..Default::default() };
-            let group = self.call(request)?.groups.pop().context("ShareGroupDescribe returns no group")?;
-            Error::check(group.error_code, group.error_message.as_deref())?;
-            let assigned = group.members.iter().filter(|member| {
-                member.member_epoch == group.group_epoch && !member.assignment.topic_partitions.is_empty()
-            });
+            let group = self.observer.admin.describe_share_group(self.name)?;
+            let assigned =
+                group.members.iter().filter(|it| it.epoch == group.epoch && !it.partitions.is_empty());
             ensure!(
                 group.members.len() == members && assigned.count() == members,
                 "the group does not have {members} members with the current assignment: {group:?}"
             );
             Ok(group)
         })
-    }
-
-    /// Sends a request to the group coordinator. A new client has no stale coordinator.
-    fn call<R: Request>(&self, request: R) -> Result<R::Response> {
-        let target = Target::Coordinator(CoordinatorKey::Group(self.name.into()));
-        Ok(block_on(Client::new(self.observer.config())?.call(target, request))?)
     }
 
     fn dead_letter_topic(&self) -> String {

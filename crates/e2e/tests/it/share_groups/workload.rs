@@ -61,6 +61,10 @@ impl Workload {
         Ok(())
     }
 
+    pub fn members(&self) -> usize {
+        self.members.len()
+    }
+
     /// Closes a member.
     pub fn leave(&mut self, name: &str) -> Result<()> {
         let (stop, thread) = self.members.remove(name).with_context(|| format!("unknown member {name}"))?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ottla_client::admin::{NewTopic, TransactionFilter};
+use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource, TransactionFilter};
 use ottla_client::blocking::{Admin, Consumer, block_on};
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_client::{CallOptions, Client, ClientConfig, CoordinatorKey, Error, RecordRef, Target};
@@ -53,6 +53,13 @@ impl Observer {
                 ..NewTopic::default()
             })?;
         }
+        wire::await_applied(&self.bootstrap)
+    }
+
+    /// Sets a config of a group, and waits until every broker has applied it.
+    pub fn configure_group(&self, group: &str, config: &str, value: &str) -> Result<()> {
+        let group = Resource { kind: ConfigResourceType::Group, name: group.into() };
+        self.admin.alter_configs(&group, &[(config.into(), ConfigChange::Set(value.into()))])?;
         wire::await_applied(&self.bootstrap)
     }
 

@@ -1,0 +1,146 @@
+//! Live groups of every type that pass between Apache Kafka and Ottla: with a node's directory, or with the leadership
+//! of partitions in a mixed cluster.
+
+mod delivery_probe;
+mod live_groups;
+
+use anyhow::{Context, Result, ensure};
+use ottla_e2e::cluster::{Cluster, Shape};
+use ottla_e2e::node::{Implementation, Node};
+
+use self::delivery_probe::DeliveryProbe;
+use self::live_groups::LiveGroups;
+use crate::leaders::move_leader;
+use crate::share_groups::STATE_TOPIC;
+use crate::takeover::End;
+use crate::transactions::observer::{OFFSETS_TOPIC, Observer};
+use crate::{Named, consumer_groups, share_groups};
+
+pub const TESTS: &[Named] = &[
+    ("takeover_after_clean_stop", || takeover(End::Stop)),
+    ("takeover_after_kill", || takeover(End::Kill)),
+    ("mixed_cluster", mixed_cluster),
+];
+
+/// Timeouts that a starting or stalled JVM does not miss.
+const TIMEOUTS: &str = "group.consumer.session.timeout.ms=45000
+group.streams.session.timeout.ms=45000
+broker.session.timeout.ms=10000
+broker.heartbeat.interval.ms=500
+replica.lag.time.max.ms=30000
+";
+
+/// The nodes of the mixed cluster that lead partitions. The third only follows.
+const APACHE: i32 = 1;
+const OTTLA: i32 = 2;
+
+/// A role in the mixed cluster.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum Role {
+    GroupCoordinator,
+    ShareCoordinator,
+    SharePartitionLeader,
+}
+
+/// Moves that begin and end with all roles on Apache Kafka, and pass through all eight placements. The share coordinator
+/// moves in both directions under the leader of each implementation.
+const MOVES: [(Role, i32); 8] = [
+    (Role::ShareCoordinator, OTTLA),
+    (Role::SharePartitionLeader, OTTLA),
+    (Role::ShareCoordinator, APACHE),
+    (Role::GroupCoordinator, OTTLA),
+    (Role::ShareCoordinator, OTTLA),
+    (Role::SharePartitionLeader, APACHE),
+    (Role::ShareCoordinator, APACHE),
+    (Role::GroupCoordinator, APACHE),
+];
+
+fn properties() -> String {
+    [consumer_groups::PROPERTIES, share_groups::PROPERTIES, TIMEOUTS].concat()
+}
+
+/// Ottla takes over Apache Kafka's directory and hands it back. Each rebalances the groups that it has taken over.
+fn takeover(end: End) -> Result<()> {
+    let mut node = Node::start(Implementation::Apache, &properties())?;
+    let outcome = hand_over_and_back(&mut node, end);
+    node.explained(outcome)
+}
+
+fn hand_over_and_back(node: &mut Node, end: End) -> Result<()> {
+    let observer = Observer::new(&node.bootstrap())?;
+    let probe = DeliveryProbe::create(&observer, &[1])?;
+    let mut groups = LiveGroups::start(&observer, &[1])?;
+    let mut hand_over = |groups: &LiveGroups<'_>, successor| {
+        let outcome = probe.across(|| {
+            groups.across(|| {
+                match end {
+                    End::Stop => drop(node.stop()?),
+                    End::Kill => node.kill()?,
+                }
+                node.launch_as(successor).map(drop)
+            })
+        });
+        outcome.with_context(|| format!("takeover by {successor:?}"))
+    };
+    hand_over(&groups, Implementation::under_test())?;
+    groups.grow()?;
+    hand_over(&groups, Implementation::Apache)?;
+    groups.shrink()?;
+    groups.finish()?;
+    check_coordinator_log(node)
+}
+
+fn mixed_cluster() -> Result<()> {
+    let ottla = Implementation::under_test();
+    let shape = Shape { extra: properties(), ..Shape::of(&[Implementation::Apache, ottla, ottla]) };
+    let mut cluster = Cluster::start(&shape)?;
+    let outcome = move_roles(&mut cluster);
+    cluster.explained(outcome)
+}
+
+fn move_roles(cluster: &mut Cluster) -> Result<()> {
+    cluster.await_in_sync()?;
+    let (observer, replicas) = (Observer::new(&cluster.bootstrap())?, cluster.brokers());
+    let probe = DeliveryProbe::create(&observer, &replicas)?;
+    // Creates the internal topics.
+    probe.across(|| Ok(()))?;
+    for role in [Role::GroupCoordinator, Role::ShareCoordinator] {
+        place(cluster, &observer, role, APACHE)?;
+    }
+    let mut groups = LiveGroups::start(&observer, &replicas)?;
+    for (step, (role, node)) in MOVES.into_iter().enumerate() {
+        let outcome = probe.across(|| groups.across(|| place(cluster, &observer, role, node)));
+        outcome.with_context(|| format!("step {step}, which moves the {role:?} to node {node}"))?;
+        match (role, node) {
+            (Role::GroupCoordinator, OTTLA) => groups.grow()?,
+            (Role::GroupCoordinator, _) => groups.shrink()?,
+            _ => {}
+        }
+    }
+    groups.finish()?;
+    for topic in [OFFSETS_TOPIC, STATE_TOPIC] {
+        cluster.await_equal_logs(topic)?;
+    }
+    check_coordinator_log(cluster.node(APACHE))
+}
+
+fn place(cluster: &mut Cluster, observer: &Observer, role: Role, node: i32) -> Result<()> {
+    let topics: &[&str] = match role {
+        Role::GroupCoordinator => &[OFFSETS_TOPIC],
+        Role::ShareCoordinator => &[STATE_TOPIC],
+        Role::SharePartitionLeader => &[live_groups::SHARE, delivery_probe::TOPIC],
+    };
+    topics.iter().try_for_each(|topic| move_leader(cluster, observer, topic, 0, node))
+}
+
+/// Fails if Apache Kafka's group or share coordinator has logged a warning or an error since the node's last start.
+/// That includes a record that it has skipped or could not replay.
+fn check_coordinator_log(node: &Node) -> Result<()> {
+    let log = node.logged();
+    let loggers =
+        ["common", "group", "share"].map(|package| format!("(org.apache.kafka.coordinator.{package}."));
+    let lines: Vec<&str> =
+        log.lines().filter(|line| loggers.iter().any(|name| line.contains(name))).collect();
+    ensure!(lines.is_empty(), "Apache Kafka's coordinators have logged:\n{}", lines.join("\n"));
+    Ok(())
+}
