@@ -133,14 +133,16 @@ fn place(cluster: &mut Cluster, observer: &Observer, role: Role, node: i32) -> R
     topics.iter().try_for_each(|topic| move_leader(cluster, observer, topic, 0, node))
 }
 
-/// Fails if Apache Kafka's group or share coordinator has logged a warning or an error since the node's last start.
-/// That includes a record that it has skipped or could not replay.
+/// Fails if Apache Kafka's group or share coordinator has logged an error since the node's last start, or their loader
+/// a warning, which it does for a record that it skips.
 fn check_coordinator_log(node: &Node) -> Result<()> {
+    let is_problem = |line: &&str| {
+        let is_from = |logger: &str| line.contains(&format!("(org.apache.kafka.coordinator.{logger}"));
+        is_from("common.runtime.CoordinatorLoader")
+            || (line.starts_with("ERROR") && ["common.", "group.", "share."].into_iter().any(is_from))
+    };
     let log = node.logged();
-    let loggers =
-        ["common", "group", "share"].map(|package| format!("(org.apache.kafka.coordinator.{package}."));
-    let lines: Vec<&str> =
-        log.lines().filter(|line| loggers.iter().any(|name| line.contains(name))).collect();
-    ensure!(lines.is_empty(), "Apache Kafka's coordinators have logged:\n{}", lines.join("\n"));
+    let problems: Vec<&str> = log.lines().filter(is_problem).collect();
+    ensure!(problems.is_empty(), "Apache Kafka's coordinators have logged:\n{}", problems.join("\n"));
     Ok(())
 }

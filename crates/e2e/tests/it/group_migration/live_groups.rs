@@ -45,7 +45,8 @@ impl<'a> LiveGroups<'a> {
         let mut consumers = Vec::new();
         for (id, protocol) in [("classic", Protocol::Classic), ("consumer", Protocol::Consumer)] {
             let mut group = Group::new(observer.bootstrap(), id, NUMBERS, PARTITIONS)?;
-            group.join(FIRST, Library::Java, protocol, &[])?;
+            // A classic leader that bootstraps again loses its cached metadata, and rebalances because of that.
+            group.join(FIRST, Library::Java, protocol, &["metadata.recovery.strategy=none"])?;
             consumers.push((protocol, group));
         }
         let queue = Queue::create(observer, SHARE, &[replicas])?;
