@@ -42,7 +42,8 @@ impl From<ErrorCode> for AcknowledgeError {
 impl Acknowledgements {
     /// Converts the batches of a request. Each has a first and a last offset, and one type for all or one per offset.
     ///
-    /// Errors: INVALID_REQUEST, and as in Kafka INVALID_RECORD_STATE if a batch begins with the previous one's last offset.
+    /// Errors: INVALID_REQUEST, and as in Kafka INVALID_RECORD_STATE if a batch begins with the previous one's last
+    /// offset.
     pub fn parse<'a>(
         batches: impl IntoIterator<Item = (i64, i64, &'a [i8])>,
         renewals: Renewals,

@@ -100,7 +100,7 @@ impl HeartbeatTask {
         for action in actions {
             match action {
                 Action::Heartbeat(request) => {
-                    self.heartbeat = Some(Box::pin(send(Arc::clone(shared), request)))
+                    self.heartbeat = Some(Box::pin(send(Arc::clone(shared), *request)))
                 }
                 Action::ResolveTopics(ids) => {
                     self.lookup = Some(Box::pin(topic_names(shared.client.clone(), ids)))

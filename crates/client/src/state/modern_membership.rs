@@ -55,7 +55,7 @@ pub enum Event {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Action {
     /// Send this to the coordinator, and discard the response to any earlier heartbeat.
-    Heartbeat(ConsumerGroupHeartbeatRequest),
+    Heartbeat(Box<ConsumerGroupHeartbeatRequest>),
     /// Look up the names of these topics.
     ResolveTopics(Vec<Uuid>),
     /// Stop fetching these partitions, commit if configured, call the listener, then send [`Event::Released`].
@@ -195,7 +195,7 @@ impl ModernMembership {
         if self.heartbeat_at().is_some_and(|due| now >= due) {
             self.epoch = self.epoch.max(JOIN_EPOCH);
             self.is_in_flight = true;
-            actions.push(Action::Heartbeat(self.heartbeat_request()));
+            actions.push(Action::Heartbeat(Box::new(self.heartbeat_request())));
         }
         actions
     }
@@ -366,11 +366,8 @@ impl ModernMembership {
         if self.epoch >= JOIN_EPOCH {
             let is_static = self.config.group_instance_id.is_some();
             self.is_in_flight = true;
-            actions.push(Action::Heartbeat(self.request(if is_static {
-                STATIC_LEAVE_EPOCH
-            } else {
-                LEAVE_EPOCH
-            })));
+            let epoch = if is_static { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+            actions.push(Action::Heartbeat(Box::new(self.request(epoch))));
         }
         self.end_membership(actions);
     }

@@ -158,6 +158,10 @@ pub(crate) fn framed(prefix: i16, message: &impl Message, version: i16) -> Bytes
 }
 
 /// The parts of a record that the coordinator uses. Group ids and topic names are copies.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "each value is applied at once, and a box would allocate per record"
+)]
 pub(crate) enum Decoded {
     Offset {
         group: Str,

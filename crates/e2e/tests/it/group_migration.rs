@@ -42,8 +42,8 @@ enum Role {
     SharePartitionLeader,
 }
 
-/// Moves that begin and end with all roles on Apache Kafka, and pass through all eight placements. The share coordinator
-/// moves in both directions under the leader of each implementation.
+/// Moves that begin and end with all roles on Apache Kafka, and pass through all eight placements. The share
+/// coordinator moves in both directions under the leader of each implementation.
 const MOVES: [(Role, i32); 8] = [
     (Role::ShareCoordinator, OTTLA),
     (Role::SharePartitionLeader, OTTLA),

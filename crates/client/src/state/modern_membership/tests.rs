@@ -99,7 +99,7 @@ fn partitions(indexes: &[i32]) -> Vec<TopicPartition> {
 #[track_caller]
 fn heartbeat(actions: &[Action]) -> ConsumerGroupHeartbeatRequest {
     let [Action::Heartbeat(request)] = actions else { panic!("not one heartbeat: {actions:?}") };
-    request.clone()
+    (**request).clone()
 }
 
 #[track_caller]

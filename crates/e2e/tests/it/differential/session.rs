@@ -263,8 +263,8 @@ impl Session {
         wire::await_applied_as(self.node.access(), &self.node.bootstrap())
     }
 
-    /// Like [`Self::await_metadata`], for ACLs, tokens and the coordinators. Apache Kafka reports an offset before it has
-    /// passed the change to these listeners, so it must also report a later one.
+    /// Like [`Self::await_metadata`], for ACLs, tokens and the coordinators. Apache Kafka reports an offset before it
+    /// has passed the change to these listeners, so it must also report a later one.
     pub fn await_listeners(&mut self) -> Result<()> {
         self.await_metadata()?;
         if self.node.implementation() == Implementation::Ottla {

@@ -88,7 +88,8 @@ impl ShareClient {
         ShareClient::Ottla(ClientConfig::new(bootstrap))
     }
 
-    /// Subscribes to the topic with the name of the group. Acknowledgements are explicit, unless `configs` changes that.
+    /// Subscribes to the topic with the name of the group. Acknowledgements are explicit, unless `configs` changes
+    /// that.
     pub fn subscribe(&self, group: &str, configs: &[(&str, &str)]) -> Result<Box<dyn ShareConsumer>> {
         static CONSUMERS: AtomicUsize = AtomicUsize::new(0);
         let defaults =

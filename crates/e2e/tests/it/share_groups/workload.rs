@@ -124,8 +124,8 @@ fn consume(
     ledger: &Mutex<Ledger>,
     stopped: &Receiver<()>,
 ) -> Result<()> {
-    // A client buffers records, and another member may complete one of them meanwhile if its lock has ended. The records
-    // of a poll have arrived after the start of the last poll that emptied the buffer.
+    // A client buffers records, and another member may complete one of them meanwhile if its lock has ended. The
+    // records of a poll have arrived after the start of the last poll that emptied the buffer.
     let mut arrived_after = Instant::now();
     while stopped.try_recv() == Err(TryRecvError::Empty) {
         let begun = Instant::now();
