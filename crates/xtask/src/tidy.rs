@@ -29,6 +29,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("transport", &[]),
     ("tls", &["model", "auth"]),
     ("login", &["model", "auth", "tls"]),
+    ("http", &["model", "transport", "tls"]),
     ("runtime", &["model"]),
     ("providers", &["model"]),
     ("rpc", &["model", "protocol", "transport", "auth", "tls", "login"]),
@@ -53,6 +54,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "auth",
             "tls",
             "login",
+            "http",
         ],
     ),
     ("client", &["model", "protocol", "record", "transport", "rpc", "providers", "auth", "tls", "login"]),
@@ -71,6 +73,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "auth",
             "tls",
             "login",
+            "http",
         ],
     ),
     (

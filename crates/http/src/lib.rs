@@ -1,0 +1,18 @@
+//! An HTTP/1.1 listener with TLS and limits. A node serves its metrics with it, and `ottla console` its pages.
+//!
+//! This crate has no routes. It bounds what a peer can hold before and after a [`Handler`] runs: connections, memory
+//! and time. A handler receives a request only once its whole body has arrived.
+
+mod address;
+mod connection;
+mod handler;
+mod limits;
+mod listener;
+mod write_timeout;
+
+pub use address::{HttpAddress, InvalidAddress};
+pub use handler::{Body, Handler, Peer, Request, Response, response, text};
+pub use hyper::{Method, StatusCode, header};
+pub use limits::{Limits, Usage};
+pub use listener::HttpListener;
+pub use ottla_transport::ListenError;

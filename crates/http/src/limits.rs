@@ -1,0 +1,54 @@
+//! The limits of a listener, and their use.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_transport::{Admission, Budget};
+
+/// What peers may hold of a listener.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// One address may have half of them. A connection beyond either limit is closed.
+    pub connections_max: usize,
+    /// The time for a TLS handshake, and for each request's head including the idle time before it.
+    pub head_timeout: Duration,
+    /// The time for a request's body, and the time for which a peer may accept no byte of a response.
+    pub transfer_timeout: Duration,
+    /// The size of one request's body.
+    pub body_bytes_max: usize,
+    /// The size of all large bodies that are being received or handled. Further ones wait.
+    pub bodies_bytes_max: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            connections_max: 256,
+            head_timeout: Duration::from_secs(10),
+            transfer_timeout: Duration::from_secs(30),
+            body_bytes_max: 4 << 20,
+            bodies_bytes_max: 16 << 20,
+        }
+    }
+}
+
+/// The current use of a listener's [`Limits`].
+#[derive(Clone, Debug)]
+pub struct Usage {
+    /// Counts all connections under `None`, and each under its address.
+    pub(crate) connections: Arc<Admission<Option<IpAddr>>>,
+    pub(crate) bodies: Arc<Budget>,
+}
+
+impl Usage {
+    /// Returns the number of open connections.
+    pub fn connections(&self) -> usize {
+        self.connections.count(&None)
+    }
+
+    /// Returns the budget of large request bodies.
+    pub fn bodies(&self) -> &Budget {
+        &self.bodies
+    }
+}

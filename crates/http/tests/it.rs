@@ -1,0 +1,145 @@
+//! A listener on a real socket: requests, HTTPS, and each limit.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use ottla_http::{Handler, HttpListener, Limits, Peer, Request, StatusCode, response, text};
+use ottla_tls::{CertificateAuthority, ClientTls, ListenerUse, ServerTls, TlsSettings, server_name};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_rustls::TlsConnector;
+
+const GET: &str = "GET / HTTP/1.1\r\nConnection: close\r\n\r\n";
+const SHORT: Duration = Duration::from_millis(50);
+
+fn echo() -> Handler {
+    Handler::new(|request: Request| async move {
+        let peer = *request.extensions().get::<Peer>().unwrap();
+        let body = request.into_body().collect().await.unwrap().to_bytes();
+        text(StatusCode::OK, format!("{} bytes, https {}", body.len(), peer.is_https))
+    })
+}
+
+async fn start(limits: Limits, tls: Option<ServerTls>, handler: Handler) -> (SocketAddr, JoinHandle<()>) {
+    let listener = HttpListener::bind_with("127.0.0.1", 0, tls.map(Arc::new), limits).await.unwrap();
+    (listener.address(), tokio::spawn(listener.serve(handler)))
+}
+
+/// Sends `request` and returns what arrives until the connection ends. A reset counts as its end.
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
+    let mut received = Vec::new();
+    let _ = stream.write_all(request.as_bytes()).await;
+    let _ = stream.read_to_end(&mut received).await;
+    String::from_utf8_lossy(&received).into_owned()
+}
+
+async fn send(address: SocketAddr, request: &str) -> String {
+    exchange(TcpStream::connect(address).await.unwrap(), request).await
+}
+
+fn post(length: usize, sent: usize) -> String {
+    format!("POST / HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{}", "x".repeat(sent))
+}
+
+#[tokio::test]
+async fn handler_receives_the_whole_body_and_the_peer() {
+    let (address, _) = start(Limits::default(), None, echo()).await;
+    assert!(send(address, &post(300_000, 300_000)).await.ends_with("300000 bytes, https false\n"));
+}
+
+#[tokio::test]
+async fn oversized_and_malformed_requests_get_their_status() {
+    let (address, _) = start(Limits { body_bytes_max: 10, ..Limits::default() }, None, echo()).await;
+    // The head ends exactly at the limit, so that no unread byte turns the close into a reset.
+    let long_head = format!("{:x<32768}", "GET / HTTP/1.1\r\nCookie: ");
+    for (request, status) in [
+        (post(10, 10), 200),
+        (post(11, 0), 413),
+        ("POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n".into(), 411),
+        (long_head, 431),
+        ("\0\0\0\x0a\0\x12".into(), 400),
+    ] {
+        let response = send(address, &request).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{status}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn connection_is_closed_when_its_head_or_body_stalls() {
+    let (address, _) = start(Limits { head_timeout: SHORT, ..Limits::default() }, None, echo()).await;
+    assert_eq!(send(address, "").await, "");
+    assert_eq!(send(address, "GET / HT").await, "");
+    let (address, _) = start(Limits { transfer_timeout: SHORT, ..Limits::default() }, None, echo()).await;
+    assert!(send(address, &post(10, 5)).await.starts_with("HTTP/1.1 408 "));
+}
+
+#[tokio::test]
+async fn response_is_dropped_when_the_peer_does_not_read_it() {
+    struct Page(Vec<u8>, #[expect(dead_code, reason = "reports the drop")] mpsc::Sender<()>);
+    impl AsRef<[u8]> for Page {
+        fn as_ref(&self) -> &[u8] {
+            &self.0
+        }
+    }
+    let (held, mut dropped) = mpsc::channel(1);
+    let held = std::sync::Mutex::new(Some(held));
+    let handler = Handler::new(move |_| {
+        let page = Page(vec![0; 64 << 20], held.lock().unwrap().take().unwrap());
+        async { response(StatusCode::OK, "text/plain", Bytes::from_owner(page)) }
+    });
+    let (address, _) = start(Limits { transfer_timeout: SHORT, ..Limits::default() }, None, handler).await;
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(GET.as_bytes()).await.unwrap();
+    assert_eq!(dropped.recv().await, None);
+}
+
+#[tokio::test]
+async fn one_address_gets_half_of_the_connections() {
+    let (address, _) = start(Limits { connections_max: 4, ..Limits::default() }, None, echo()).await;
+    let first = TcpStream::connect(address).await.unwrap();
+    let _second = TcpStream::connect(address).await.unwrap();
+    assert_eq!(send(address, GET).await, "");
+    assert!(exchange(first, GET).await.starts_with("HTTP/1.1 200 "));
+    assert!(send(address, GET).await.starts_with("HTTP/1.1 200 "));
+}
+
+#[tokio::test]
+async fn dropping_the_loop_closes_the_port_and_its_connections() {
+    let (address, serving) = start(Limits::default(), None, echo()).await;
+    let mut open = TcpStream::connect(address).await.unwrap();
+    open.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    open.read_u8().await.unwrap();
+    serving.abort();
+    assert!(serving.await.is_err());
+    assert_eq!(exchange(open, GET).await.matches("0 bytes").count(), 1);
+    assert!(TcpStream::connect(address).await.is_err());
+}
+
+#[tokio::test]
+async fn https_listener_serves_only_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = CertificateAuthority::generate("ca").unwrap();
+    let settings = |store: &str, pem: &str| {
+        let path = dir.path().join(store);
+        std::fs::write(&path, pem).unwrap();
+        let lookup = |name: &str| match name.strip_prefix(&format!("ssl.{store}."))? {
+            "type" => Some("PEM".to_owned()),
+            "location" => Some(path.display().to_string()),
+            _ => None,
+        };
+        TlsSettings::parse(&lookup).unwrap()
+    };
+    let keys = authority.issue("node", &["localhost"]).unwrap().key_store_pem();
+    let server = ServerTls::load(settings("keystore", keys.expose()), ListenerUse::Clients).unwrap();
+    let client = ClientTls::load(settings("truststore", authority.certificate_pem())).unwrap();
+    let (address, _) = start(Limits::default(), Some(server), echo()).await;
+    let stream = TcpStream::connect(address).await.unwrap();
+    let stream = TlsConnector::from(client.config()).connect(server_name("localhost").unwrap(), stream);
+    assert!(exchange(stream.await.unwrap(), GET).await.ends_with("0 bytes, https true\n"));
+    assert!(!send(address, GET).await.contains("HTTP"));
+}
