@@ -34,6 +34,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("providers", &["model"]),
     ("rpc", &["model", "protocol", "transport", "auth", "tls", "login"]),
     ("admin", &["model", "protocol", "record", "metadata", "client", "auth"]),
+    ("console", &["model", "client", "admin", "auth", "login"]),
     (
         "server",
         &[
