@@ -464,13 +464,13 @@ fn offsets_are_exported_with_their_group_unless_one_is_named() {
 #[test]
 fn link_with_an_unimplemented_script_name_starts_no_node() {
     let home = tempfile::tempdir().expect("create a directory");
-    let link = home.path().join("kafka-server-stop.sh");
+    let link = home.path().join("kafka-jmx.sh");
     symlink(env!("CARGO_BIN_EXE_ottla"), &link).expect("link the binary");
     let output = Command::new(&link).current_dir(home.path()).output().expect("run the link");
     assert_eq!(output.status.code(), Some(1));
     let message = stderr(&output);
     assert!(
-        message.starts_with("kafka-server-stop is not implemented; the available scripts are kafka-acls, "),
+        message.starts_with("kafka-jmx is not implemented; the available scripts are kafka-acls, "),
         "{message}"
     );
     assert_eq!(std::fs::read_dir(&home).expect("list the directory").count(), 1);
