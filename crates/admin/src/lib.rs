@@ -1,12 +1,13 @@
 //! Plans and views over the admin client: topic health, consumer lag, offset resets, reassignments and the like.
 //!
-//! The `ottla` commands and Apache Kafka's script names share this logic. It prints nothing and reads neither files nor
-//! the clock. Where `ottla` deliberately differs from Apache Kafka's tools, the caller chooses with a parameter.
+//! The `ottla` commands, Apache Kafka's script names and the console share this logic. It prints nothing and reads no
+//! files. Where `ottla` deliberately differs from Apache Kafka's tools, the caller chooses with a parameter.
 
 #![warn(missing_docs)]
 
 pub mod acls;
 pub mod configs;
+pub mod envelope;
 mod error;
 pub mod groups;
 pub mod json;
@@ -20,5 +21,6 @@ pub mod start;
 pub mod streams;
 pub mod topics;
 pub mod transactions;
+pub mod utc;
 
 pub use error::{Error, Result};

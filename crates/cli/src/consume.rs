@@ -3,7 +3,6 @@
 //! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
 //! records that were printed, and a member of a share group acknowledges them.
 
-mod envelope;
 mod format;
 mod output;
 mod share;

@@ -43,11 +43,11 @@ mod select;
 mod table;
 mod terminal_log;
 mod text;
-mod utc;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use ottla_admin::utc;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

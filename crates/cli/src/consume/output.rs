@@ -6,12 +6,13 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ottla_admin::envelope;
 use ottla_client::{RecordRef, Records};
 use rustix::event::{self, PollFd, PollFlags, Timespec};
 use rustix::fs::{FileType, fstat};
 
+use super::Args;
 use super::format::Template;
-use super::{Args, envelope};
 use crate::exit::Reported;
 use crate::interrupt::Interrupt;
 use crate::progress;
@@ -89,7 +90,7 @@ impl Output {
     pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
         match &self.template {
             Some(template) => template.write(record, &self.null, &mut self.out)?,
-            None => envelope::write(record, &mut self.out)?,
+            None => envelope::write(&record.to_shared(), &mut self.out)?,
         }
         self.printed += 1;
         Ok(())

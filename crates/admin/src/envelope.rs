@@ -2,38 +2,37 @@
 //!
 //! Keys and values that are not UTF-8 are written in base64, as `key_base64` and `value_base64`.
 
-use std::io::Write;
+use std::io::{self, Write};
 
-use anyhow::Result;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_client::RecordRef;
+use ottla_client::ConsumerRecord;
 use ottla_record::TimestampType;
 use serde_json::{Map, Value};
 
-pub fn write(record: &RecordRef<'_>, out: &mut impl Write) -> Result<()> {
-    let headers = record.headers().map(|(key, value)| {
+/// Writes a record and a newline.
+pub fn write(record: &ConsumerRecord, out: &mut impl Write) -> io::Result<()> {
+    let headers = record.headers.iter().map(|(key, value)| {
         let mut header = Map::new();
         put(&mut header, "key", Some(key));
-        put(&mut header, "value", value);
+        put(&mut header, "value", value.as_deref());
         Value::Object(header)
     });
-    let timestamp_type = match record.timestamp_type() {
+    let timestamp_type = match record.timestamp_type {
         TimestampType::CreateTime => "create",
         TimestampType::LogAppendTime => "append",
     };
     let mut object = Map::new();
-    object.insert("topic".into(), record.topic().into());
-    object.insert("partition".into(), record.partition().into());
-    object.insert("offset".into(), record.offset().0.into());
-    object.insert("timestamp".into(), record.timestamp().0.into());
+    object.insert("topic".into(), (*record.topic).into());
+    object.insert("partition".into(), record.partition.into());
+    object.insert("offset".into(), record.offset.0.into());
+    object.insert("timestamp".into(), record.timestamp.0.into());
     object.insert("timestamp_type".into(), timestamp_type.into());
     object.insert("headers".into(), headers.collect());
-    put(&mut object, "key", record.key());
-    put(&mut object, "value", record.value());
+    put(&mut object, "key", record.key.as_deref());
+    put(&mut object, "value", record.value.as_deref());
     serde_json::to_writer(&mut *out, &object)?;
-    out.write_all(b"\n")?;
-    Ok(())
+    out.write_all(b"\n")
 }
 
 fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {

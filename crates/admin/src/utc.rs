@@ -17,6 +17,7 @@ const EPOCH: DateTime = civil::date(1970, 1, 1).at(0, 0, 0, 0);
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
+    /// Returns the wall-clock time.
     pub fn now() -> Self {
         Self(jiff::Timestamp::now().as_millisecond())
     }
