@@ -21,6 +21,7 @@ pub mod start;
 pub mod streams;
 pub mod topics;
 pub mod transactions;
+pub mod units;
 pub mod utc;
 
 pub use error::{Error, Result};
