@@ -41,7 +41,11 @@ impl Role {
 impl QuorumView {
     /// Describes the quorum.
     pub async fn fetch(admin: &Admin) -> Result<Self> {
-        let quorum = admin.describe_quorum().await?;
+        Self::new(admin.describe_quorum().await?)
+    }
+
+    /// Wraps the leader's response.
+    pub fn new(quorum: QuorumDescription) -> Result<Self> {
         let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
         Ok(Self { leader: leader.ok_or(Error::NoQuorumLeader)?.clone(), quorum })
     }

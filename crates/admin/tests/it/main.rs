@@ -1,5 +1,7 @@
 //! Plans and views against a broker inside the test.
 
+mod health;
+
 use ottla_admin::configs::{self, Scope};
 use ottla_admin::offsets::Leaderless;
 use ottla_admin::reset::{ResetPlan, ResetTo};

@@ -1,0 +1,342 @@
+//! The health of a cluster: its metadata quorum, the nodes that respond, and partitions that lack a leader or replicas.
+//!
+//! Brokers keep serving their last metadata when the quorum is lost, so that metadata alone looks healthy. The check
+//! therefore contacts every node and the active controller. It sends each request once, and ends within its timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_client::admin::ConfigResourceType;
+use ottla_client::metadata::Metadata;
+use ottla_client::{Admin, CallOptions, Client, Error, Lane, Peers, Result, Target};
+use ottla_model::{ErrorCode, NodeId, TopicPartition};
+use ottla_protocol::Request;
+use ottla_protocol::api::api_versions::ApiVersionsRequest;
+use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
+use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_protocol::api::describe_quorum::{
+    DescribeQuorumRequest, DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
+};
+
+use crate::quorum::QuorumView;
+use crate::survey::within;
+
+/// A separate connection, because a broker that cannot forward DescribeQuorum delays all later requests on it.
+const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
+/// The number of brokers that are asked for the state of the quorum and the cluster.
+const WITNESSES_MAX: usize = 3;
+/// A voter that has not fetched for this long is reported.
+const VOTER_SILENCE_MS_MAX: i64 = 10_000;
+/// The number of partitions that a problem names.
+const NAMED_MAX: usize = 5;
+
+/// The result of [`Health::check`].
+#[derive(Clone, Debug)]
+pub struct Health {
+    /// Whether `nodes` are brokers or controllers. Controllers report no partitions.
+    pub peers: Peers,
+    /// The metadata from which the partitions were judged.
+    pub metadata: Arc<Metadata>,
+    /// The state of the metadata quorum.
+    pub quorum: Quorum,
+    /// The nodes by id, including fenced brokers from Apache Kafka 4.0 on.
+    pub nodes: BTreeMap<NodeId, NodeHealth>,
+    /// The partitions without a leader, sorted.
+    pub offline: Vec<TopicPartition>,
+    /// The partitions with a leader whose ISR is smaller than their replica set, sorted.
+    pub under_replicated: Vec<TopicPartition>,
+    /// Those of `under_replicated` that reject `acks=all`, as far as this client may read `min.insync.replicas`.
+    pub under_min_isr: Vec<TopicPartition>,
+}
+
+/// The state of the metadata quorum.
+#[derive(Clone, Debug)]
+pub enum Quorum {
+    /// There is an active controller.
+    Active(QuorumView),
+    /// No active controller has responded.
+    Missing,
+    /// The cluster does not report its quorum to this client, for this reason.
+    Unknown(&'static str),
+}
+
+/// A broker or controller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeHealth {
+    /// The advertised `host:port`.
+    pub address: String,
+    /// The broker's rack.
+    pub rack: Option<String>,
+    /// The result of contacting the node.
+    pub state: NodeState,
+}
+
+/// The result of contacting a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// The node responds.
+    Up,
+    /// The node is in the metadata but does not respond, for this reason.
+    Unreachable(String),
+    /// The broker is registered but fenced.
+    Fenced,
+}
+
+/// The summary of a cluster's health, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Status {
+    /// No problem was found.
+    Healthy,
+    /// Everything works, with less redundancy than configured.
+    Degraded,
+    /// Some reads, writes or metadata changes fail.
+    Unavailable,
+}
+
+impl Status {
+    /// Returns the status as a word in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// What the concurrent requests of one check have found so far.
+struct Probe<'a> {
+    client: &'a Client,
+    timeout: Duration,
+    health: Mutex<Health>,
+}
+
+impl Health {
+    /// Checks a cluster, in at most `timeout`.
+    ///
+    /// # Errors
+    /// Fails if the client is not authenticated, or has never received metadata.
+    pub async fn check(admin: &Admin, timeout: Duration) -> Result<Self> {
+        let client = admin.client();
+        let metadata = match client.updated_metadata_within(timeout / 3).await {
+            // The last known nodes show which of them are down.
+            Err(Error::TimedOut { .. }) if !client.metadata().brokers.is_empty() => client.metadata(),
+            metadata => metadata?,
+        };
+        let timeout = timeout - timeout / 3;
+        let probe = Probe {
+            client,
+            timeout,
+            health: Mutex::new(Self::of(metadata.clone(), client.peers(), timeout)),
+        };
+        let contacts: Vec<_> = metadata.brokers.keys().map(|id| probe.contact(*id)).collect();
+        let all = async { Ok(join_all(contacts).await) };
+        // A request that is still pending leaves the pessimistic initial state.
+        let _ = within(client, timeout, "the health check", all).await;
+        Ok(probe.health.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the state that applies if no node responds.
+    fn of(metadata: Arc<Metadata>, peers: Peers, timeout: Duration) -> Self {
+        let state = NodeState::Unreachable(format!("no response within {} ms", timeout.as_millis()));
+        let nodes = metadata.brokers.values().map(|broker| {
+            let (address, rack) = (address(&broker.host, broker.port.into()), broker.rack.as_deref());
+            (broker.id, NodeHealth { address, rack: rack.map(str::to_owned), state: state.clone() })
+        });
+        let nodes = nodes.collect();
+        let (mut offline, mut under_replicated) = (Vec::new(), Vec::new());
+        for topic in metadata.topics.values() {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if partition.leader.is_none() {
+                    offline.push(TopicPartition::new(topic.name.clone(), index));
+                } else if partition.isr.len() < partition.replicas.len() {
+                    under_replicated.push(TopicPartition::new(topic.name.clone(), index));
+                }
+            }
+        }
+        offline.sort();
+        under_replicated.sort();
+        let (quorum, under_min_isr) = (Quorum::Missing, Vec::new());
+        Self { peers, metadata, quorum, nodes, offline, under_replicated, under_min_isr }
+    }
+
+    /// Returns the number of nodes that respond.
+    pub fn nodes_up(&self) -> usize {
+        self.nodes.values().filter(|node| node.state == NodeState::Up).count()
+    }
+
+    /// Returns `broker` or `controller`, whichever the nodes are.
+    pub fn node_kind(&self) -> &'static str {
+        if self.peers == Peers::Brokers { "broker" } else { "controller" }
+    }
+
+    /// Returns the number of partitions.
+    pub fn partitions(&self) -> usize {
+        self.metadata.topics.values().map(|topic| topic.partitions.len()).sum()
+    }
+
+    /// Returns the status of the worst problem.
+    pub fn status(&self) -> Status {
+        self.problems().iter().map(|(status, _)| *status).max().unwrap_or(Status::Healthy)
+    }
+
+    /// Describes each problem in one line, the most serious first.
+    pub fn problems(&self) -> Vec<(Status, String)> {
+        let (kind, mut problems) = (self.node_kind(), Vec::new());
+        match &self.quorum {
+            Quorum::Missing => {
+                let (up, all) = (self.nodes_up(), self.nodes.len());
+                let text = format!("no active controller; {up} of {all} {kind}s can be reached");
+                problems.push((Status::Unavailable, text));
+            }
+            Quorum::Active(view) => {
+                for voter in &view.quorum.current_voters {
+                    let silence_ms = view.leader.last_caught_up_timestamp - voter.last_fetch_timestamp;
+                    if voter.replica_id != view.leader.replica_id && silence_ms > VOTER_SILENCE_MS_MAX {
+                        let text = format!("voter {} does not replicate the metadata log", voter.replica_id);
+                        problems.push((Status::Degraded, text));
+                    }
+                }
+            }
+            Quorum::Unknown(_) => {}
+        }
+        for (id, NodeHealth { address, state, .. }) in &self.nodes {
+            match state {
+                NodeState::Up => {}
+                NodeState::Fenced => {
+                    problems.push((Status::Degraded, format!("broker {id} at {address} is fenced")))
+                }
+                NodeState::Unreachable(reason) => {
+                    let mut partitions = self.metadata.topics.values().flat_map(|topic| &topic.partitions);
+                    let leads = partitions.any(|partition| partition.leader == Some(*id));
+                    let status = if leads { Status::Unavailable } else { Status::Degraded };
+                    problems.push((status, format!("{kind} {id} at {address} cannot be reached: {reason}")));
+                }
+            }
+        }
+        for (status, partitions, condition) in [
+            (Status::Unavailable, &self.offline, "without a leader"),
+            (Status::Unavailable, &self.under_min_isr, "below min.insync.replicas"),
+            (Status::Degraded, &self.under_replicated, "under-replicated"),
+        ] {
+            let count = partitions.len();
+            let named: Vec<_> = partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+            let more =
+                if count > NAMED_MAX { format!(" and {} more", count - NAMED_MAX) } else { String::new() };
+            let subject = if count == 1 { "partition is" } else { "partitions are" };
+            if count > 0 {
+                problems.push((status, format!("{count} {subject} {condition}: {}{more}", named.join(", "))));
+            }
+        }
+        problems.sort_by_key(|(status, _)| std::cmp::Reverse(*status));
+        problems
+    }
+}
+
+impl Probe<'_> {
+    fn health(&self) -> MutexGuard<'_, Health> {
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn call<R: Request>(&self, node: NodeId, lane: Lane, request: R) -> Result<R::Response> {
+        // A timeout closes the connection, which only the quorum's lane does not share with other requests.
+        let timeout = (lane == QUORUM_LANE).then_some(self.timeout);
+        self.client
+            .call_with(Target::Node(node), request, CallOptions { lane, timeout, version_max: None })
+            .await
+    }
+
+    /// Checks that a node responds. The first to do so are asked about the rest of the cluster.
+    async fn contact(&self, id: NodeId) {
+        let request = ApiVersionsRequest {
+            client_software_name: "ottla".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        };
+        let state = match self.call(id, Lane::Main, request).await {
+            Ok(_) => NodeState::Up,
+            Err(Error::Disconnected { reason, .. }) => NodeState::Unreachable(reason.to_string()),
+            Err(error) => NodeState::Unreachable(error.to_string()),
+        };
+        let is_up = state == NodeState::Up;
+        let rank = {
+            let mut health = self.health();
+            health.nodes.entry(id).and_modify(|node| node.state = state);
+            health.nodes_up()
+        };
+        match self.client.peers() {
+            // Only the active controller describes the quorum.
+            Peers::Controllers if is_up => self.quorum(id).await,
+            Peers::Brokers if is_up && rank == 1 => {
+                futures_util::future::join3(self.quorum(id), self.fenced(id), self.min_isr(id)).await;
+            }
+            Peers::Brokers if is_up && rank <= WITNESSES_MAX => self.quorum(id).await,
+            _ => {}
+        }
+    }
+
+    async fn quorum(&self, node: NodeId) {
+        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
+        let topics =
+            vec![DescribeQuorumRequestTopicData { topic_name: "__cluster_metadata".into(), partitions }];
+        let quorum = match self.call(node, QUORUM_LANE, DescribeQuorumRequest { topics }).await {
+            Err(error) if error.is_unsupported() => {
+                Quorum::Unknown("the cluster does not support DescribeQuorum")
+            }
+            Err(_) => return,
+            Ok(response) if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
+                Quorum::Unknown("describing the quorum needs the DESCRIBE permission on the cluster")
+            }
+            Ok(response) => {
+                let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+                let described = partitions.find(|partition| partition.error_code == 0);
+                let Some(Ok(view)) = described.map(QuorumView::new) else { return };
+                Quorum::Active(view)
+            }
+        };
+        self.health().quorum = quorum;
+    }
+
+    async fn fenced(&self, node: NodeId) {
+        let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
+        // Brokers before 4.0 cannot list fenced brokers.
+        let Ok(cluster) = self.call(node, Lane::Main, request).await else { return };
+        let mut health = self.health();
+        for broker in cluster.brokers.iter().filter(|broker| broker.is_fenced) {
+            let (address, rack) =
+                (address(&broker.host, broker.port), broker.rack.as_deref().map(str::to_owned));
+            let fenced = NodeHealth { address, rack, state: NodeState::Fenced };
+            health.nodes.entry(NodeId(broker.broker_id)).or_insert(fenced);
+        }
+    }
+
+    async fn min_isr(&self, node: NodeId) {
+        let topics: BTreeSet<_> = self.health().under_replicated.iter().map(|of| of.topic.clone()).collect();
+        if topics.is_empty() {
+            return;
+        }
+        let resources = topics.iter().map(|topic| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic as i8,
+            resource_name: (&**topic).into(),
+            configuration_keys: Some(vec!["min.insync.replicas".into()]),
+        });
+        let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+        let Ok(response) = self.call(node, Lane::Main, request).await else { return };
+        let minimums = response.results.iter().filter_map(|result| {
+            Some((result.resource_name.as_str(), result.configs.first()?.value.as_ref()?.parse().ok()?))
+        });
+        let (minimums, mut health): (BTreeMap<&str, usize>, _) = (minimums.collect(), self.health());
+        let is_under = |of: &&TopicPartition| {
+            let isr = health.metadata.partition(&of.topic, of.partition).map_or(0, |known| known.isr.len());
+            minimums.get(&*of.topic).is_some_and(|minimum| isr < *minimum)
+        };
+        let under_min_isr = health.under_replicated.iter().filter(is_under).cloned().collect();
+        health.under_min_isr = under_min_isr;
+    }
+}
+
+fn address(host: &str, port: i32) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
