@@ -1,4 +1,6 @@
-//! `ottla cluster`: prints the cluster id, and lists and unregisters brokers.
+//! `ottla cluster`: prints the cluster id, checks its health, and lists and unregisters brokers.
+
+mod health;
 
 use std::io::{self, Write};
 
@@ -19,6 +21,9 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// Print the id of the cluster
     Id,
+    /// Check the quorum, the brokers and the partitions; the exit code is 0 only if all are healthy
+    #[command(after_help = "Example:\n  ottla cluster health --wait 2m --brokers 3")]
+    Health(health::Args),
     /// List the brokers, including fenced ones
     Brokers,
     /// Unregister a broker that has been shut down permanently
@@ -30,7 +35,11 @@ pub enum Action {
 }
 
 pub fn run(args: Args) -> Result<()> {
+    if let Action::Health(health) = &args.action {
+        return health::run(&args.connection, health);
+    }
     args.run_anywhere(async |admin, action, format| match action {
+        Action::Health(_) => unreachable!("the health check connects by itself"),
         Action::Id => {
             let id = admin.describe_cluster().await?.cluster_id;
             match format {

@@ -21,7 +21,7 @@ pub struct Options {
     #[arg(short, long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap: Option<String>,
     /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs,
-    /// acls and cluster id
+    /// acls, cluster id and cluster health
     #[arg(long, global = true, value_name = "SERVERS", help_heading = "Connection")]
     pub bootstrap_controller: Option<String>,
     /// The bootstrap brokers to use if neither an option nor a config names any.
@@ -106,7 +106,7 @@ impl Options {
     }
 
     /// Returns the config for a client of brokers or controllers.
-    fn config_anywhere(&self, clients: &[&[Setting]], own: &[(&str, &str)]) -> Result<ClientConfig> {
+    pub fn config_anywhere(&self, clients: &[&[Setting]], own: &[(&str, &str)]) -> Result<ClientConfig> {
         let mut given = Vec::new();
         for setting in &self.settings {
             let (name, value) =

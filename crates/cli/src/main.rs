@@ -104,7 +104,7 @@ enum Command {
     Quorum(quorum::Args),
     /// Describe, upgrade and downgrade feature levels
     Features(features::Args),
-    /// Print the cluster id, and list or unregister brokers
+    /// Check the health of the cluster, print its id, and list or unregister brokers
     Cluster(cluster::Args),
     /// List, add and remove ACLs, and check what a principal may do
     Acls(acls::Args),

@@ -7,6 +7,7 @@ mod dev;
 mod dump;
 mod format;
 mod groups;
+mod health;
 mod input;
 mod node;
 mod released;

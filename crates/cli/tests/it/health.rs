@@ -1,0 +1,45 @@
+//! `ottla cluster health`.
+
+use ottla_client::blocking::block_on;
+use ottla_testing::{TestBroker, TestCluster};
+use serde_json::Value;
+
+use crate::commands::{prints, run};
+use crate::{stderr, stdout};
+
+#[test]
+fn health_succeeds_only_with_a_quorum_and_enough_brokers() {
+    let mut cluster = block_on(TestCluster::start());
+    let bootstrap = cluster.broker(1).bootstrap_servers();
+    let healthy = prints(&bootstrap, "cluster health --wait 2m --brokers 3 --timeout 30s");
+    assert!(
+        healthy.starts_with("status       healthy\n") && healthy.contains("3 of 3 reachable"),
+        "{healthy}"
+    );
+    let few = run(&bootstrap, "cluster health --brokers 4 --timeout 30s");
+    assert!(
+        few.status.code() == Some(1) && stdout(&few).contains("3 of 4 required brokers"),
+        "{}",
+        stdout(&few)
+    );
+
+    block_on(cluster.broker(2).kill());
+    block_on(cluster.broker(3).kill());
+    let lost = run(&bootstrap, "cluster health --output json");
+    let report: Value = serde_json::from_slice(&lost.stdout).unwrap();
+    assert_eq!(
+        (lost.status.code(), &report["nodes"][1]["state"]),
+        (Some(1), &"unreachable".into()),
+        "{report}"
+    );
+}
+
+#[test]
+fn health_keeps_waiting_for_a_cluster_that_is_down_and_then_exits_with_3() {
+    let mut broker = block_on(TestBroker::start());
+    let bootstrap = broker.bootstrap_servers();
+    block_on(broker.stop());
+    let output = run(&bootstrap, "cluster health --wait 1s -X default.api.timeout.ms=200");
+    assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
+    assert!(stderr(&output).starts_with("waiting: cannot reach a Kafka broker at "), "{}", stderr(&output));
+}
