@@ -5,6 +5,7 @@
 
 mod append;
 mod follower;
+mod leadership;
 mod registry;
 mod replica;
 mod settings;
@@ -17,11 +18,12 @@ mod waiters;
 
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
 pub use follower::{Correction, FollowError, FollowerLog, Replicated};
+pub use leadership::Served;
 pub use registry::Partitions;
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{
-    IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Served, Shard, ShardState, Syncer, Work,
+    IsrChangeSink, Partition, PartitionHandle, ReplicaContext, Shard, ShardState, Syncer, Work,
 };
 pub use settings::{Side, TopicSettings};
 pub use shard::Slot;

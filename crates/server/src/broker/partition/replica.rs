@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
+use super::leadership::{LeadershipState, ReplicaSets, Served};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
@@ -70,40 +71,6 @@ pub struct PartitionHandle {
     /// The start offset of the epoch in which this broker is the leader.
     epoch_start: AtomicI64,
     view: LogView,
-}
-
-/// The replicas of a partition.
-#[derive(Clone, Debug, Default)]
-pub struct ReplicaSets {
-    pub all: Vec<NodeId>,
-    pub in_sync: Vec<NodeId>,
-}
-
-/// A broker's role and leader epoch for a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeadershipState {
-    /// -1 if no leader is known.
-    pub epoch: LeaderEpoch,
-    pub leads: bool,
-}
-
-/// The replicas that may serve a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Served {
-    ByLeader,
-    ByAnyReplica,
-}
-
-impl LeadershipState {
-    const NONE: Self = Self { epoch: LeaderEpoch::NONE, leads: false };
-
-    fn pack(self) -> i64 {
-        i64::from(self.epoch.0) << 1 | i64::from(self.leads)
-    }
-
-    fn unpack(packed: i64) -> Self {
-        Self { epoch: LeaderEpoch((packed >> 1) as i32), leads: packed & 1 == 1 }
-    }
 }
 
 impl PartitionHandle {
