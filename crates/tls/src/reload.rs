@@ -91,8 +91,9 @@ impl<C> Reloadable<C> {
         }
         let settings = state.credentials.settings.clone();
         let Err(error) = self.replace(&mut state, settings) else {
-            let files: Vec<_> = state.credentials.settings.files().collect();
-            tracing::info!(?files, "reloaded the TLS stores");
+            let files: Vec<_> =
+                state.credentials.settings.files().map(|file| file.to_string_lossy()).collect();
+            tracing::info!(files = files.join(", "), "reloaded the TLS stores");
             return Reload::Reloaded;
         };
         (state.versions, state.failed_at) = (versions, Some(now));

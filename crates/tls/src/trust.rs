@@ -102,10 +102,15 @@ impl Trust {
             |der: &&CertificateDer<'_>| Certificate::parse(der).is_ok_and(|other| other.version == 3);
         let issuers: Vec<_> =
             others.iter().filter(is_version_3).map(|der| CertificateDer::from(der.as_ref())).collect();
-        self.verify_path(&Surrogate::new(leaf, common_name_host), &issuers, purpose, now).map_err(|error| {
-            tracing::debug!(subject = %quoted(leaf.subject), issuer = %quoted(leaf.issuer), ?error, "rejected a certificate");
-            self.translate(error, leaf, &issuers)
-        })?;
+        self.verify_path(&Surrogate::new(leaf, common_name_host), &issuers, purpose, now).map_err(
+            |error| {
+                tracing::debug!(
+                    subject = %quoted(leaf.subject), issuer = %quoted(leaf.issuer), %error,
+                    "rejected a certificate"
+                );
+                self.translate(error, leaf, &issuers)
+            },
+        )?;
         if !leaf.may_sign_handshakes() {
             return Err(reject(format!("the key usage of {} lacks digitalSignature", quoted(leaf.subject))));
         }

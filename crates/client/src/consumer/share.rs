@@ -429,7 +429,7 @@ impl ShareConsumer {
     fn log_failure(&mut self, result: &AcknowledgementResult) {
         if let (Err(error), None) = (&result.result, self.callback.get_mut()) {
             let (partition, error) = (&result.partition, error.to_string());
-            tracing::warn!(%partition, ?error, "failed to acknowledge records; they may be delivered again");
+            tracing::warn!(%partition, error, "failed to acknowledge records; they may be delivered again");
         }
     }
 

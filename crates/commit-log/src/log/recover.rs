@@ -63,7 +63,7 @@ impl Loader {
             // A gap is no damage (see `gaps`), but an overlap is: a power failure has undone a truncation.
             let overlaps = next_base.is_some_and(|next_base| next_base < end);
             if overlaps {
-                tracing::warn!(path = %segment.log.path().display(), %end, ?next_base,
+                tracing::warn!(path = %segment.log.path().display(), %end, next_base = next_base.map(|base| base.0),
                     "next segment starts before this one ends; deleting the later segments");
             }
             if !complete || overlaps {

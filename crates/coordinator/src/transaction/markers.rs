@@ -137,7 +137,7 @@ impl Markers {
                 ErrorCode::None | ErrorCode::UnsupportedForMessageFormat => {}
                 // The partition will never accept the marker, and a retry would block the id forever.
                 ErrorCode::InvalidProducerEpoch => warn!(
-                    transactional_id = ?id,
+                    transactional_id = id.as_str(),
                     "skipping the marker for {}-{}, which has seen a newer epoch of producer {}",
                     partition.0,
                     partition.1,
@@ -169,11 +169,18 @@ impl Markers {
             self.prepared.get_mut(&batch.id).expect("invariant: a batch has a prepared transaction");
         let backoff_ms = (BACKOFF_MS_MIN << prepared.failures.min(16)).min(BACKOFF_MS_MAX);
         prepared.failures = prepared.failures.saturating_add(1);
-        let (id, cause, partition) = (&batch.id, cause.name(), batch.partitions.first());
+        let (id, cause) = (&batch.id, cause.name());
+        let partition = batch.partitions.first().map(|(topic, index)| format!("{topic}-{index}"));
         if prepared.failures == FAILURES_UNTIL_WARNING {
-            warn!(transactional_id = ?id, ?partition, cause, "cannot complete a transaction; still retrying");
+            warn!(
+                transactional_id = id.as_str(),
+                partition, cause, "cannot complete a transaction; still retrying"
+            );
         } else {
-            debug!(transactional_id = ?id, ?partition, cause, "retrying the completion of a transaction");
+            debug!(
+                transactional_id = id.as_str(),
+                partition, cause, "retrying the completion of a transaction"
+            );
         }
         self.queue(now + backoff_ms, batch);
     }

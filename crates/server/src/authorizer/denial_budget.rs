@@ -68,10 +68,13 @@ impl Drop for Window {
     fn drop(&mut self) {
         for (principal, counts) in self.by_principal.iter().filter(|(_, counts)| counts.omitted > 0) {
             let (principal, count) = (principal.as_str(), counts.omitted);
-            tracing::warn!(target: AUDIT, principal, count, "audit: omitted denials of the last {WINDOW:?}");
+            tracing::warn!(target: AUDIT, principal, count, "audit: omitted denials of the last {}s", WINDOW.as_secs());
         }
         if let count @ 1.. = self.omitted_of_others {
-            tracing::warn!(target: AUDIT, count, "audit: omitted denials of other principals of the last {WINDOW:?}");
+            tracing::warn!(
+                target: AUDIT, count,
+                "audit: omitted denials of other principals of the last {}s", WINDOW.as_secs()
+            );
         }
     }
 }

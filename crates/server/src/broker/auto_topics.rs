@@ -156,8 +156,9 @@ fn log_outcome(outcome: &Outcome) {
                     }
                     Some(ErrorCode::TopicAlreadyExists) => {}
                     code => {
-                        let message = topic.error_message.as_deref().unwrap_or("");
-                        tracing::warn!(topic = %topic.name, ?code, message, "cannot create a topic on first use");
+                        let (error, reason) =
+                            (code.unwrap_or(ErrorCode::UnknownServerError), topic.error_message.as_deref());
+                        tracing::warn!(topic = %topic.name, %error, reason, "cannot create a topic on first use");
                     }
                 }
             }

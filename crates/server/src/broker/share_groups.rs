@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ottla_coordinator::ClientContext;
 use ottla_coordinator::group::{
-    GroupError, Request, Response, ShareOperation, ShareReply, StartOffsets, StateChange,
+    GroupError, Request, Response, ShareOperation, ShareReply, StartOffsets, StateChange, StateChangeKind,
 };
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
@@ -70,7 +70,11 @@ impl ShareGroups {
             let (this, group_id) = (Arc::clone(self), group_id.detached());
             tokio::spawn(async move {
                 if let Err(error) = this.perform(&group_id, change).await {
-                    debug!(group = ?group_id, "cannot record initialized share partitions: {}", error.code.name());
+                    debug!(
+                        group = group_id.as_str(),
+                        "cannot record initialized share partitions: {}",
+                        error.code.name()
+                    );
                 }
             });
         }
@@ -114,8 +118,15 @@ impl ShareGroups {
             }
         }
         if let Some((topic_id, Err(error))) = topics.iter().find(|(_, outcome)| outcome.is_err()) {
-            let (change, error, message) = (change.kind, error.code.name(), error.message_or_default());
-            warn!(group = ?group_id, %topic_id, ?change, error, ?message, "cannot change the state of share partitions");
+            let change = match change.kind {
+                StateChangeKind::Initialize { .. } => "initialize",
+                StateChangeKind::Delete => "delete",
+            };
+            let (error, reason) = (error.code.name(), error.message_or_default());
+            warn!(
+                group = group_id.as_str(), %topic_id, change, error, reason = &*reason,
+                "cannot change the state of share partitions"
+            );
         }
         let failed =
             topics.iter().filter(|(_, outcome)| outcome.is_err()).map(|(topic_id, _)| *topic_id).collect();

@@ -147,7 +147,8 @@ impl ControllerClient {
                     Some(ErrorCode::None) => return response.response_data,
                     Some(ErrorCode::NotController) => {}
                     code => {
-                        tracing::warn!(?code, "the controller rejected a forwarded request");
+                        let error = code.unwrap_or(ErrorCode::UnknownServerError);
+                        tracing::warn!(%error, "the controller rejected a forwarded request");
                         return None;
                     }
                 }

@@ -129,7 +129,7 @@ fn find_member(
         let owner = group.membership.members.get(owner_id);
         owner.is_none_or(|owner| owner.is_classic() || owner.current.epoch == STATIC_LEAVE_EPOCH)
     })?;
-    tracing::info!(group = ?write.id(), member = ?member_id, "member is joining the group");
+    tracing::info!(group = write.id().as_str(), member = member_id.as_str(), "member is joining the group");
     Ok(membership::admit(write, member_id, instance_id))
 }
 
@@ -164,7 +164,7 @@ fn updated_metadata(
 fn leave(write: &mut ConsumerWrite<'_>, request: &ConsumerGroupHeartbeatRequest) -> Result<(), GroupError> {
     let member_id = &request.member_id;
     let member = write.group().identify(member_id, request.instance_id.as_ref())?.clone();
-    tracing::info!(group = ?write.id(), member = ?member_id, "member is leaving the group");
+    tracing::info!(group = write.id().as_str(), member = member_id.as_str(), "member is leaving the group");
     if request.member_epoch != STATIC_LEAVE_EPOCH {
         membership::remove_members(write, std::slice::from_ref(member_id));
         return Ok(());

@@ -170,6 +170,10 @@ pub(super) fn timer_expired(write: &mut ConsumerWrite<'_>, kind: TimerKind, memb
         TimerKind::Sync if member.is_classic() => "it has not sent SyncGroup within the rebalance timeout",
         _ => return,
     };
-    tracing::info!(group = ?write.id(), member = ?member_id, "removing member because {reason}");
+    tracing::info!(
+        group = write.id().as_str(),
+        member = member_id.as_str(),
+        "removing member because {reason}"
+    );
     remove_members(write, std::slice::from_ref(member_id));
 }

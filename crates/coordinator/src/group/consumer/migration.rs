@@ -66,7 +66,11 @@ pub(super) fn upgrade(write: &mut ConsumerWrite<'_>, classic: &ClassicGroup) -> 
         write.put(Key::Current(member.id), current.record());
     }
     membership::start_timers(write);
-    tracing::info!(group = ?classic.id, members = members.len(), "upgrading classic group to a consumer group");
+    tracing::info!(
+        group = classic.id.as_str(),
+        members = members.len(),
+        "upgrading classic group to a consumer group"
+    );
     Ok(())
 }
 
@@ -149,7 +153,11 @@ pub(super) fn downgrade(write: &mut ConsumerWrite<'_>, leaving: &[Str]) -> Optio
     classic.protocol_name = Some(protocol.clone());
     classic.update_subscribed_topics();
     classic.needs_rebalance = !leaving.is_empty() || group.state_name() != "Stable";
-    tracing::info!(group = ?classic.id, members = remaining, "downgrading consumer group to a classic group");
+    tracing::info!(
+        group = classic.id.as_str(),
+        members = remaining,
+        "downgrading consumer group to a classic group"
+    );
     write.downgrade(classic);
     Some(protocol)
 }

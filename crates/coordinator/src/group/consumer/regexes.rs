@@ -53,7 +53,10 @@ impl ResolvedRegexes {
                     }
                 }
                 Err(reason) => {
-                    tracing::warn!(?regex, "ignoring a member's invalid regular expression: {reason}")
+                    tracing::warn!(
+                        regex = regex.as_str(),
+                        "ignoring a member's invalid regular expression: {reason}"
+                    )
                 }
             }
             Some((regex, topics))

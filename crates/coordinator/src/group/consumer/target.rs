@@ -53,6 +53,9 @@ pub(super) fn update(write: &mut ConsumerWrite<'_>) {
     let targets = members.iter().zip(&assignment);
     write.put_targets(targets.map(|((id, _), target)| ((*id).clone(), target.iter().map(with_id).collect())));
     tracing::info!(
-        group = ?write.id(), epoch = group.membership.epoch, members = members.len(), "computed a new target assignment"
+        group = write.id().as_str(),
+        epoch = group.membership.epoch,
+        members = members.len(),
+        "computed a new target assignment"
     );
 }

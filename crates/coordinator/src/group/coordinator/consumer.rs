@@ -49,7 +49,11 @@ impl GroupCoordinator {
             Ok(())
         });
         if let Err(error) = stored {
-            tracing::debug!(group = ?group_id, "dropping resolved regular expressions: {}", error.code.name());
+            tracing::debug!(
+                group = group_id.as_str(),
+                "dropping resolved regular expressions: {}",
+                error.code.name()
+            );
         }
         self.outbox.reply(ticket, Response::ResolvedRegexes);
     }

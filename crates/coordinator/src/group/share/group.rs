@@ -168,7 +168,11 @@ impl ModernGroup for ShareGroup {
 
     fn timer_expired(write: &mut ShareWrite<'_>, _: TimerKind, member_id: &Str) -> Result<(), GroupError> {
         if write.group().membership.members.contains_key(member_id) {
-            tracing::info!(group = ?write.id(), member = ?member_id, "removing member because its session has expired");
+            tracing::info!(
+                group = write.id().as_str(),
+                member = member_id.as_str(),
+                "removing member because its session has expired"
+            );
             remove_member(write, member_id);
         }
         Ok(())

@@ -67,13 +67,21 @@ pub(crate) fn heartbeat(
     };
     if member_epoch == LEAVE_EPOCH {
         write.group().membership.member(member_id)?;
-        tracing::info!(group = ?write.id(), member = ?member_id, "member is leaving the group");
+        tracing::info!(
+            group = write.id().as_str(),
+            member = member_id.as_str(),
+            "member is leaving the group"
+        );
         remove_member(write, member_id);
         return Ok(ShareReply::Heartbeat(response, None));
     }
     write.check_size(member_id)?;
     let old = if member_epoch == 0 {
-        tracing::info!(group = ?write.id(), member = ?member_id, "member is joining the group");
+        tracing::info!(
+            group = write.id().as_str(),
+            member = member_id.as_str(),
+            "member is joining the group"
+        );
         write.group().membership.members.get(member_id).cloned().unwrap_or_default()
     } else {
         write.group().membership.member(member_id)?.clone()
@@ -229,7 +237,7 @@ fn assign(write: &mut ShareWrite<'_>) {
     });
     write.put_targets(group.membership.members.keys().cloned().zip(targets));
     let (epoch, members) = (group.membership.epoch, group.membership.members.len());
-    tracing::info!(group = ?write.id(), epoch, members, "computed a new target assignment");
+    tracing::info!(group = write.id().as_str(), epoch, members, "computed a new target assignment");
 }
 
 /// Moves a member to its target assignment, and returns it. While the next assignment is delayed, the target may have

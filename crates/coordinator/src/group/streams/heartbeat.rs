@@ -178,7 +178,7 @@ fn configure(
     }
     let configured = ConfiguredTopology::new(topology, &write.cluster.image, metadata_hash)?;
     if let Some(Status { status_detail: reason, .. }) = &configured.status {
-        tracing::info!(group = ?write.id(), ?reason, "streams group is not ready");
+        tracing::info!(group = write.id().as_str(), reason = reason.as_str(), "streams group is not ready");
     }
     Ok(Arc::clone(write.unlogged().unlogged.configured.insert(configured.into())))
 }

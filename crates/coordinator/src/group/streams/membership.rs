@@ -48,7 +48,11 @@ pub(super) fn admit(
         write.check_size(member_id)?;
     }
     group.static_members.check_join(member_id, instance_id, has_left)?;
-    tracing::info!(group = ?write.id(), member = ?member_id, "member is joining the streams group");
+    tracing::info!(
+        group = write.id().as_str(),
+        member = member_id.as_str(),
+        "member is joining the streams group"
+    );
     let old_id = predecessor.unwrap_or(member_id);
     let old = members.get(old_id).cloned().unwrap_or_default();
     if !has_left(old_id) {
@@ -120,7 +124,11 @@ pub(super) fn leave(
     let (group, member_id) = (write.group(), &request.member_id);
     group.static_members.check(member_id, request.instance_id.as_ref())?;
     let current = &*group.membership.member(member_id)?.current;
-    tracing::info!(group = ?write.id(), member = ?member_id, "member is leaving the streams group");
+    tracing::info!(
+        group = write.id().as_str(),
+        member = member_id.as_str(),
+        "member is leaving the streams group"
+    );
     if request.member_epoch == STATIC_LEAVE_EPOCH {
         // The next member with this instance id owns the tasks from epoch 0 on.
         let assigned = current.assigned.keys().map(|task| (task.clone(), 0)).collect();
@@ -165,6 +173,10 @@ pub(super) fn timer_expired(write: &mut StreamsWrite<'_>, kind: TimerKind, membe
         }
         _ => return,
     };
-    tracing::info!(group = ?write.id(), member = ?member_id, "removing member because {reason}");
+    tracing::info!(
+        group = write.id().as_str(),
+        member = member_id.as_str(),
+        "removing member because {reason}"
+    );
     remove(write, member_id);
 }

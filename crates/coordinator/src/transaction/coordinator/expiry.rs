@@ -80,7 +80,11 @@ impl TransactionCoordinator {
             self.allocate_producer_id(None);
         }
         for (id, aborted) in aborts {
-            info!(transactional_id = ?id, timeout_ms = aborted.timeout_ms, "aborting a transaction that has timed out");
+            info!(
+                transactional_id = id.as_str(),
+                timeout_ms = aborted.timeout_ms,
+                "aborting a transaction that has timed out"
+            );
             self.append(vec![(id, Some(aborted))]);
         }
         let (mut tombstones, mut bytes) = (Vec::new(), 0);

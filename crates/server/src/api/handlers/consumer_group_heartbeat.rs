@@ -75,13 +75,13 @@ async fn resolve(listener: &ListenerContext, context: &RequestContext, group_id:
     };
     let Some(resolved) = listener.capacity().large_threads.run(resolving).await else {
         return warn!(
-            group = ?group_id,
+            group = group_id.as_str(),
             "matching the group's regular expressions against all topics takes more than {RESOLVE_MS_MAX} ms, so \
              its subscriptions are not updated; use fewer or simpler expressions"
         );
     };
     let request = Request::ResolvedRegexes { group_id: group_id.clone(), resolved };
     if let Err(error) = groups::request(broker, context, &group_id, request).await {
-        debug!(group = ?group_id, "cannot store resolved regular expressions: {}", error.name());
+        debug!(group = group_id.as_str(), "cannot store resolved regular expressions: {}", error.name());
     }
 }

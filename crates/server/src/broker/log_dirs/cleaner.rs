@@ -227,7 +227,10 @@ fn clean(
         Some(noted.map(|()| (clean_to, stats)))
     });
     if let Some((clean_to, stats)) = completed.flatten().transpose()? {
-        debug!(partition = %handle.name, %clean_to, ?stats, "compacted the log");
+        debug!(
+            partition = %handle.name, %clean_to, stats.records_read, stats.records_kept, stats.bytes_written,
+            "compacted the log"
+        );
     }
     Ok(())
 }

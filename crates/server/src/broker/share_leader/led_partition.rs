@@ -307,8 +307,11 @@ impl LedPartition {
                 state.write_failed(now, &self.group.config().delivery);
             }
             (Some(_), Err(error)) => {
-                let (group, key) = (&self.group.id, self.key);
-                debug!(?group, ?key, %error, "dropping a share-partition after a failed write");
+                let (group, key) = (self.group.id.as_str(), self.key);
+                debug!(
+                    group, topic_id = %key.topic_id, partition = key.index, %error,
+                    "dropping a share-partition after a failed write"
+                );
                 self.close(&mut inner, ErrorCode::NotLeaderOrFollower);
             }
         }

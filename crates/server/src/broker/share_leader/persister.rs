@@ -198,7 +198,10 @@ impl<C: Call> Caller<C> {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            debug!(group = ?group_id, ?key, %error, "a call to the share coordinator failed");
+            debug!(
+                group = group_id.as_str(), topic_id = %key.topic_id, partition = key.index, %error,
+                "a call to the share coordinator failed"
+            );
             match error {
                 FencedLeaderEpoch | FencedStateEpoch => return Err(NotLeaderOrFollower),
                 _ if error.is_retriable() && Instant::now() < retry_until => sleep(RETRY_BACKOFF).await,
