@@ -448,7 +448,7 @@ impl Controller {
     /// leaders.
     pub fn fence_stale_broker(&self, now: Millis) -> Vec<MetadataRecord> {
         let Some(id) = self.heartbeats.stale(now, self.own_broker()) else { return Vec::new() };
-        tracing::info!(broker = id.0, "fencing broker: its session expired without a heartbeat");
+        tracing::warn!(broker = id.0, "fencing broker: its session expired without a heartbeat");
         self.cluster().fence(id)
     }
 

@@ -1,7 +1,7 @@
 //! The broker's state in the cluster: registered, fenced, unfenced or shutting down.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_metadata::BrokerRegistration;
@@ -71,6 +71,8 @@ pub struct BrokerLifecycle {
     log_dirs: Arc<LogDirs>,
     session: Arc<Session>,
     heartbeat_timeout: Duration,
+    /// Whether a heartbeat has timed out since the last response.
+    has_lost_controller: Arc<AtomicBool>,
     intent: Arc<watch::Sender<Intent>>,
     /// Held while a heartbeat is in flight.
     turn: Arc<Mutex<watch::Receiver<Intent>>>,
@@ -104,6 +106,7 @@ impl BrokerLifecycle {
             log_dirs,
             session,
             heartbeat_timeout: Duration::from_millis(heartbeat_timeout_ms.max(1) as u64),
+            has_lost_controller: Arc::default(),
             intent: Arc::new(intent),
             turn: Arc::new(Mutex::new(intents)),
         }
@@ -205,6 +208,7 @@ impl BrokerLifecycle {
     /// Sends heartbeats to the controller until the future is dropped.
     pub async fn keep_alive(&self, registration: &Registration) {
         let mut metadata = self.metadata.clone();
+        let (mut rejection, mut was_fenced) = (None, false);
         loop {
             tokio::select! {
                 biased;
@@ -223,10 +227,21 @@ impl BrokerLifecycle {
             }
             match self.heartbeat().await {
                 Ok(response) if response.error_code != 0 => {
-                    let code = ErrorCode::from_code(response.error_code);
-                    tracing::warn!(?code, "the controller rejected a heartbeat");
+                    let error =
+                        ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    if rejection.replace(error) != Some(error) {
+                        log_rejection(error);
+                    }
                 }
-                Ok(_) => {}
+                Ok(response) => {
+                    rejection = None;
+                    let is_fenced = response.is_fenced && *self.intent.borrow() == Intent::Serve;
+                    match (std::mem::replace(&mut was_fenced, is_fenced), is_fenced) {
+                        (false, true) => tracing::warn!("this broker is fenced, and leads no partitions"),
+                        (true, false) => tracing::info!("this broker is no longer fenced"),
+                        _ => {}
+                    }
+                }
                 Err(error) => {
                     tracing::debug!(%error, "heartbeat failed");
                     if error == LifecycleError::Controller(ControllerError::Stopping) {
@@ -329,14 +344,35 @@ impl BrokerLifecycle {
                 response = self.controller.heartbeat(request) => {
                     let response = response?;
                     self.session.record_heartbeat(sent, &response);
+                    if self.has_lost_controller.swap(false, Ordering::Relaxed) {
+                        tracing::info!("a controller responds to heartbeats again");
+                    }
                     return Ok(response);
                 }
                 () = tokio::time::sleep(self.heartbeat_timeout) => {}
                 () = outdated => {}
             }
             tracing::debug!("heartbeat timed out: resending");
+            if intent == Intent::Serve && !self.has_lost_controller.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    "no controller has responded to a heartbeat for {} ms; the quorum is lost, or this broker cannot \
+                     reach it and will be fenced",
+                    self.heartbeat_timeout.as_millis()
+                );
+            }
             self.controller.drop_idle_connections();
         }
+    }
+}
+
+fn log_rejection(error: ErrorCode) {
+    match error {
+        ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => tracing::error!(
+            %error,
+            "this broker has been unregistered, or another process has taken its node id; it serves no partitions \
+             until you restart it"
+        ),
+        _ => tracing::warn!(%error, "the controller rejected a heartbeat"),
     }
 }
 
