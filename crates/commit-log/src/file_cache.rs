@@ -86,6 +86,17 @@ impl FileCache {
         self.disk.clone()
     }
 
+    /// Returns the number of files that are open because they were used recently, and their limit.
+    pub fn recent_usage(&self) -> (usize, usize) {
+        let open = self.clock.lock().open.iter().filter(|handle| handle.strong_count() > 0).count();
+        (open, self.config.recent_files_max)
+    }
+
+    /// Returns the number of files that are open because of unsynced writes, and their limit.
+    pub fn unsynced_usage(&self) -> (usize, usize) {
+        (self.unsynced.count(), self.config.unsynced_files_max)
+    }
+
     /// Returns the reserve that serves all writes below the log directory `dir` for as long as it is held.
     pub(crate) fn reserve_for(&self, dir: &Path) -> Arc<Reserve> {
         self.disk.reserve_for(dir)

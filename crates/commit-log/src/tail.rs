@@ -32,6 +32,11 @@ impl TailBudget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
+    /// Returns the most bytes that may be held.
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
     /// Bytes held at the moment.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)

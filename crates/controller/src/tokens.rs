@@ -28,7 +28,7 @@ use crate::{Outcome, Random, State};
 /// The most tokens that one sweep removes. After a full sweep there may be more.
 pub const TOKENS_PER_SWEEP: usize = 1000;
 /// The most tokens of a cluster. Any user may create tokens, and every node keeps them in memory.
-const TOKENS_MAX: usize = 100_000;
+pub const TOKENS_MAX: usize = 100_000;
 /// The most bytes that the owner, requester and renewers of a token have together. No string of a record may be longer.
 const PRINCIPALS_BYTES_MAX: usize = i16::MAX as usize;
 

@@ -34,7 +34,7 @@ mod timers;
 
 pub use config::CoordinatorConfig;
 pub use consumer::{Assignor, ConsumerConfig, HeartbeatOutcome, MigrationPolicy, ResolvedRegexes};
-pub use coordinator::{GroupCoordinator, GroupCounts};
+pub use coordinator::{CommittedOffset, GroupCoordinator, GroupCounts, GroupSummary};
 pub use error::GroupError;
 pub use modern::GroupMemory;
 pub use outbox::append_error;

@@ -20,7 +20,7 @@ mod request;
 mod rules;
 
 pub use config::TransactionConfig;
-pub use coordinator::TransactionCoordinator;
+pub use coordinator::{TransactionCoordinator, TransactionSummary};
 pub use markers::MARKER_PARTITIONS_MAX;
 pub use metadata::{Partitions, Producer, Protocol, TransactionState, by_topic};
 pub use request::{Actions, Event, ListFilter, Operation, Reply, Request, Response};

@@ -219,6 +219,21 @@ impl Raft {
         self.leader.filter(|_| matches!(self.state, State::Leader(_) | State::Follower(_)))
     }
 
+    /// Returns whether this node leads, or follows a leader that has responded to a fetch. A voter stops following
+    /// at its fetch timeout, but an observer only when it learns of another epoch.
+    pub fn has_live_leader(&self) -> bool {
+        match &self.state {
+            State::Leader(_) => true,
+            State::Follower(follower) => follower.has_fetched,
+            _ => false,
+        }
+    }
+
+    /// Returns the node that this one voted for in [`Self::epoch`].
+    pub fn vote(&self) -> Option<NodeId> {
+        self.voted.map(|key| key.id)
+    }
+
     /// Where the leader is reached, by listener; empty where not known.
     pub fn leader_endpoints(&self) -> &[Endpoint] {
         &self.leader_endpoints
@@ -311,7 +326,8 @@ impl Raft {
         self.config.me.key
     }
 
-    fn is_voter(&self) -> bool {
+    /// Returns whether this node has a vote.
+    pub fn is_voter(&self) -> bool {
         self.config.part == Part::Controller && self.voters().contains(self.me())
     }
 

@@ -14,6 +14,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 pub(crate) struct Channel {
     socket: Connection,
     queued_bytes: u64,
+    /// The bytes of all frames received, with their length prefixes.
+    pub received_bytes: u64,
     /// The end of a throttle. Newly queued bytes are withheld until then.
     pause: Option<Pin<Box<Sleep>>>,
     /// Whether bytes are withheld for a re-authentication.
@@ -24,7 +26,15 @@ pub(crate) struct Channel {
 
 impl Channel {
     pub fn new(socket: Connection) -> Self {
-        Self { socket, queued_bytes: 0, pause: None, is_suspended: false, held: Vec::new(), held_bytes: 0 }
+        Self {
+            socket,
+            queued_bytes: 0,
+            received_bytes: 0,
+            pause: None,
+            is_suspended: false,
+            held: Vec::new(),
+            held_bytes: 0,
+        }
     }
 
     pub fn is_tls(&self) -> bool {
@@ -87,6 +97,7 @@ impl Channel {
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         loop {
             if let Some(frame) = self.socket.next_frame()? {
+                self.received_bytes += (size_of::<i32>() + frame.len()) as u64;
                 return Poll::Ready(Ok(frame));
             }
             // Responses may arrive while later requests still wait for room in the socket.

@@ -135,6 +135,11 @@ impl<T> Connection<T> {
         &self.peer
     }
 
+    /// Returns the bytes of all requests that were queued and of all responses that were received.
+    pub fn transferred_bytes(&self) -> (u64, u64) {
+        (self.channel.queued_bytes(), self.channel.received_bytes)
+    }
+
     /// Returns the highest version in `ours` that the peer supports for `key`.
     pub fn version_of(&self, key: ApiKey, ours: Versions) -> Option<i16> {
         common_version(&self.peer.api_keys, key, ours)

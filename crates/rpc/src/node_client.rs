@@ -41,6 +41,11 @@ impl NodeClient {
         self.connection.peer()
     }
 
+    /// Returns the bytes of all requests that were queued and of all responses that were received.
+    pub fn transferred_bytes(&self) -> (u64, u64) {
+        self.connection.transferred_bytes()
+    }
+
     /// Returns the highest stable version of `key` that both sides support.
     pub fn version_of(&self, key: ApiKey) -> Option<i16> {
         self.connection.version_of(key, key.stable_versions())

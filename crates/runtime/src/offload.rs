@@ -24,11 +24,17 @@ thread_local! {
 #[derive(Debug)]
 pub struct Offload {
     threads: Semaphore,
+    threads_max: usize,
 }
 
 impl Offload {
     pub fn new(threads_max: usize) -> Self {
-        Self { threads: Semaphore::new(threads_max) }
+        Self { threads: Semaphore::new(threads_max), threads_max }
+    }
+
+    /// Returns the number of threads in use, and their limit.
+    pub fn usage(&self) -> (usize, usize) {
+        (self.threads_max - self.threads.available_permits(), self.threads_max)
     }
 
     /// Runs `work` to completion. Inside another offloaded future it uses that future's thread.

@@ -44,6 +44,12 @@ impl BufferPool {
         })
     }
 
+    /// Returns the bytes of the unused buffers, and their limit.
+    pub fn usage(&self) -> (usize, usize) {
+        let chunk_bytes = self.chunks.lock().len() * CHUNK_BYTES;
+        (chunk_bytes + self.large.lock().bytes, self.chunks_max * CHUNK_BYTES + self.large_bytes_max)
+    }
+
     fn chunk(&self) -> BytesMut {
         self.chunks.lock().pop().unwrap_or_else(|| BytesMut::with_capacity(CHUNK_BYTES))
     }

@@ -59,6 +59,10 @@ impl UnsyncedFiles {
         self.state.lock().files.remove(&address(file));
     }
 
+    pub fn count(&self) -> usize {
+        self.state.lock().files.len()
+    }
+
     /// Removes a file after its sync, unless it was written in the meantime.
     pub fn remove_if_clean(&self, file: &OpenFile) {
         let mut state = self.state.lock();

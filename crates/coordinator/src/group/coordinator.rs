@@ -11,6 +11,7 @@ mod modern;
 pub(super) mod random_walk;
 mod share;
 mod streams;
+mod summary;
 mod validation;
 
 use foldhash::quality::FixedState;
@@ -23,6 +24,7 @@ use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, Me
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 
 use self::modern::Uncommitted;
+pub use self::summary::{CommittedOffset, GroupSummary};
 use crate::group::body::{Body, Modern};
 use crate::group::classic::{ClassicGroup, GroupState, Join, Step, join_response, sync_failure};
 use crate::group::config::CoordinatorConfig;
@@ -448,7 +450,7 @@ impl GroupCoordinator {
             }
             Effect::Modern(group) => {
                 tracing::warn!(
-                    ?group,
+                    group = group.as_str(),
                     "rolling back the group because its append failed with {}",
                     cause.name()
                 );

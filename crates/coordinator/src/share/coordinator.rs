@@ -266,10 +266,31 @@ impl ShareCoordinator {
         Ok(if is_read { self.latest(staged, key) } else { None })
     }
 
+    /// Returns each share-partition that has a start offset, with that offset and the number of completed records
+    /// after it.
+    pub fn progress(&self) -> Vec<(SharePartitionKey, i64, i32)> {
+        let states = self.committed.iter().map(|(key, stored)| (key, &stored.state));
+        states
+            .filter(|(_, state)| state.start_offset >= 0)
+            .map(|(key, state)| (key.clone(), state.start_offset, state.delivery_complete_count.max(0)))
+            .collect()
+    }
+
+    /// Returns the number of requests that wait for an append, and their limit.
+    pub fn queue_usage(&self) -> (usize, usize) {
+        (self.queue.len(), QUEUED_MAX)
+    }
+
+    /// Returns the bytes that the share-partitions are charged, and this coordinator's share of their limit.
+    pub fn memory_usage(&self) -> (usize, usize) {
+        let partitions = self.image.topics.by_name(TOPIC).map_or(1, |topic| topic.partitions.len().max(1));
+        (self.bytes, self.config.memory_bytes_max / partitions)
+    }
+
     /// Charges the memory of a new share-partition. Errors: `POLICY_VIOLATION`.
     fn reserve(&self, staged: &mut Staged, key: &SharePartitionKey) -> Result<(), GroupError> {
-        let partitions = self.image.topics.by_name(TOPIC).map_or(1, |topic| topic.partitions.len().max(1));
-        if self.bytes + staged.added_bytes + charge(key) > self.config.memory_bytes_max / partitions {
+        let (bytes, bytes_max) = self.memory_usage();
+        if bytes + staged.added_bytes + charge(key) > bytes_max {
             let message = "The share coordinator has no memory for more share partitions. Delete unused share groups, \
                            or raise memory.limit.bytes.";
             return Err(GroupError::new(ErrorCode::PolicyViolation, message));

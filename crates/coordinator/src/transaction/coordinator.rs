@@ -14,6 +14,7 @@ use ottla_protocol::api::init_producer_id::{InitProducerIdRequest, InitProducerI
 use ottla_protocol::{AnyMessage, Str};
 use tracing::warn;
 
+pub use self::admin::TransactionSummary;
 use super::config::TransactionConfig;
 use super::markers::Markers;
 use super::metadata::{Protocol, TransactionMetadata};
@@ -47,6 +48,9 @@ pub struct TransactionCoordinator {
     /// This partition's share of [`TransactionConfig::memory_bytes_max`].
     memory_bytes_max: usize,
     next_limit_warning: Millis,
+    /// The transactions that have completed since loading.
+    committed: u64,
+    aborted: u64,
 
     /// The changes of each append in flight.
     appends: BTreeMap<AppendId, Vec<Change>>,
@@ -116,6 +120,8 @@ impl StateMachine for TransactionCoordinator {
             feature_level: 0,
             ids: BTreeMap::new(),
             memory_bytes: 0,
+            committed: 0,
+            aborted: 0,
             memory_bytes_max: config.memory_bytes_max,
             next_limit_warning: Millis::NONE,
             appends: BTreeMap::new(),
@@ -297,7 +303,7 @@ impl TransactionCoordinator {
         if now >= self.next_limit_warning {
             self.next_limit_warning = now + LIMIT_WARNING_INTERVAL_MS;
             warn!(
-                transactional_id = ?id,
+                transactional_id = id.as_str(),
                 "rejecting a request: the {} transactional ids of its coordinator use {} bytes, and the limit is {}; \
                  lower transactional.id.expiration.ms or raise memory.limit.bytes",
                 self.ids.len(),
@@ -385,7 +391,13 @@ impl TransactionCoordinator {
             if let Some(metadata) = &metadata {
                 if metadata.state.prepared().is_some() {
                     self.markers.start(now, &id, metadata);
-                } else if metadata.state.completed().is_some() {
+                } else if let Some(result) = metadata.state.completed() {
+                    if self.ids.get(&id).is_some_and(|before| before.state.prepared().is_some()) {
+                        match result {
+                            TransactionResult::Commit => self.committed += 1,
+                            TransactionResult::Abort => self.aborted += 1,
+                        }
+                    }
                     self.markers.finish(&id);
                 }
                 self.next_scan = self.next_scan.min(self.scan_time(now, metadata));

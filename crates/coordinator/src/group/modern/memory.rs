@@ -65,6 +65,11 @@ impl GroupMemory {
         self.bytes.load(Relaxed)
     }
 
+    /// Returns the limit at which new groups and members are rejected.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     /// Checks that a group may change its size. `before` is `None` for a new group. The existing members may use twice
     /// the limit, so that their groups still rebalance when it is reached.
     ///

@@ -1,15 +1,52 @@
-//! DescribeTransactions and ListTransactions.
+//! DescribeTransactions, ListTransactions, and the summary for metrics.
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_transactions::{self, TopicData};
 use ottla_protocol::api::list_transactions;
 
-use super::TransactionCoordinator;
-use crate::transaction::metadata::by_topic;
+use super::{TransactionCoordinator, WAITING_MAX};
+use crate::transaction::metadata::{TransactionState, by_topic};
 use crate::transaction::request::{ListFilter, Reply};
 
+/// The state of one coordinator, for metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionSummary {
+    /// The number of ids in each of [`TransactionState::ALL`].
+    pub ids: [usize; TransactionState::ALL.len()],
+    /// When the oldest transaction that is not complete began.
+    pub oldest_start: Option<Millis>,
+    /// The transactions that have completed since loading.
+    pub committed: u64,
+    pub aborted: u64,
+    /// The bytes that the ids are charged, and their limit.
+    pub memory_usage: (usize, usize),
+    /// The requests that wait for the previous transaction of their id, and their limit.
+    pub queue_usage: (usize, usize),
+}
+
 impl TransactionCoordinator {
+    /// Counts the committed state of all ids.
+    pub fn summary(&self) -> TransactionSummary {
+        let (mut ids, mut oldest_start) = ([0; TransactionState::ALL.len()], None::<Millis>);
+        for metadata in self.ids.values() {
+            ids[metadata.state as usize] += 1;
+            if metadata.state == TransactionState::Ongoing || metadata.state.prepared().is_some() {
+                let started =
+                    if metadata.started == Millis::NONE { metadata.updated } else { metadata.started };
+                oldest_start = Some(oldest_start.map_or(started, |oldest| oldest.min(started)));
+            }
+        }
+        TransactionSummary {
+            ids,
+            oldest_start,
+            committed: self.committed,
+            aborted: self.aborted,
+            memory_usage: (self.memory_bytes, self.memory_bytes_max),
+            queue_usage: (self.waiting.len(), WAITING_MAX),
+        }
+    }
+
     /// Describes an id. A prepared transaction lists only the partitions that have no marker yet.
     ///
     /// Errors: TRANSACTIONAL_ID_NOT_FOUND.
