@@ -27,6 +27,7 @@ pub use access::Acl;
 pub use context::{RequestContext, anonymous};
 pub(crate) use handlers::api_versions;
 pub use handlers::broker_heartbeat::broker_of as heartbeat_sender;
+pub(crate) use handlers::high_watermarks::high_watermarks;
 pub use handlers::produce::PendingProduce;
 pub use hook::{Intervention, RequestHook};
 pub use listener::ListenerContext;

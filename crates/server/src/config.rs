@@ -11,6 +11,7 @@ pub mod dynamic;
 mod encoding;
 mod error;
 mod fragments;
+mod http;
 mod ignored;
 mod listeners;
 pub mod log_levels;
@@ -28,6 +29,7 @@ mod support_tests;
 
 pub use authorizer::AuthorizerConfig;
 pub use error::ServerConfigError;
+pub use http::{HTTP_LISTENER, HttpConfig, NodeConsoleConfig};
 pub use ignored::ignored_dynamic_configs;
 pub use listeners::{Endpoint, SecurityProtocol};
 pub use node::{

@@ -6,6 +6,7 @@ mod handle;
 mod leadership;
 pub mod registration;
 mod start;
+mod status;
 mod stepped;
 mod syncer;
 
@@ -13,4 +14,5 @@ pub use client::ControllerClient;
 pub use event_loop::Fault;
 pub use handle::{ControllerError, ControllerHandle, QuorumInfo, QuorumLeader};
 pub use start::{Options, Running, StartError, start};
+pub use status::{QuorumStatus, QuorumTotals};
 pub use stepped::Stepped;

@@ -20,6 +20,8 @@ pub struct Environment {
     /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
     /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
+    /// The runtime that serves the HTTP listener. The default is the runtime that starts the node.
+    pub http_runtime: Option<Handle>,
     /// The `-D` options of `KAFKA_OPTS`, which name the JAAS file and the allowed OAuth URLs. The default has none.
     pub system_properties: SystemProperties,
     /// Intercepts requests before they are handled. Set in tests only.
@@ -32,6 +34,7 @@ impl Default for Environment {
             disk: Arc::new(RealDisk),
             network: Arc::new(Tcp),
             quorum_runtime: None,
+            http_runtime: None,
             system_properties: SystemProperties::default(),
             hook: None,
         }

@@ -1,17 +1,20 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
-//! Modules import downwards only, in this order: `development`, `node`, `environment`, `net`, `api`, `roles`,
-//! `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`, `config`.
-//! `cargo xtask tidy` checks it.
+//! Modules import downwards only, in this order: `development`, `node`, `environment`, `http`, `metrics`, `net`,
+//! `api`, `roles`, `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`,
+//! `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
 pub mod authorizer;
 pub mod broker;
 pub mod config;
 pub mod controller;
+pub mod counters;
 pub mod development;
 pub mod environment;
+pub mod http;
 pub mod metadata;
+mod metrics;
 mod net;
 pub mod node;
 pub mod quorum;

@@ -17,4 +17,4 @@ mod unsent;
 pub use descriptors::{DescriptorShares, descriptors_max};
 pub use dynamic::DynamicListeners;
 pub use limits::{ConnectionQuotas, Peers};
-pub use listeners::{ClosedPort, Network, OpenPort};
+pub use listeners::{ClosedPort, ListenerUsage, Network, OpenPort};

@@ -3,7 +3,8 @@
 //! Key stores and JAAS entries are read first and ports are bound next, so that a mistake in either is detected before
 //! anything is modified. Controller ports listen from then on and are served as soon as the quorum thread runs, because
 //! other nodes need them for elections. Client ports listen only after the logs are loaded, because an open port is
-//! taken to mean a working broker. They are served last, when the authorizer has the current ACLs.
+//! taken to mean a working broker. They are served last, when the authorizer has the current ACLs. The HTTP listener is
+//! served first and closed last.
 //!
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
@@ -34,7 +35,9 @@ use crate::broker::log_dirs::BrokerDir;
 use crate::config::{Endpoint, ServerConfig, ServerConfigError};
 use crate::controller::{self, ControllerClient, registration};
 use crate::environment::Environment;
+use crate::http::{NodeHttp, Phase};
 use crate::metadata::MetadataHandle;
+use crate::metrics::Sources;
 use crate::net::{
     ClosedPort, ConnectionQuotas, DescriptorShares, DynamicListeners, Network, OpenPort, Peers,
     descriptors_max,
@@ -75,6 +78,8 @@ pub struct RunningNode {
     pub node: Arc<Node>,
     /// The name and bound address of each listener that was open when the node started.
     pub addresses: Vec<(String, SocketAddr)>,
+    /// Set if the node has an HTTP listener.
+    pub http: Option<NodeHttp>,
     network: Arc<Network>,
     fault: watch::Receiver<Option<String>>,
     /// Set if the node has the broker role.
@@ -90,16 +95,26 @@ impl RunningNode {
 
     /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment { disk, network: machine, quorum_runtime, system_properties, hook } = environment;
+        let Environment { disk, network: machine, quorum_runtime, http_runtime, system_properties, hook } =
+            environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
-        let (budgets, descriptors) = (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
+        let (budgets, mut descriptors) =
+            (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
+        let http_connections_max = config.http.as_ref().map_or(0, |_| descriptors.take_for_http());
         let quotas = ConnectionQuotas::new(descriptors, config.layers());
         let network = Arc::new(Network::new(&config.network, &budgets, quotas));
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
+        let http = match &config.http {
+            Some(http) => {
+                let runtime = http_runtime.unwrap_or_else(Handle::current);
+                NodeHttp::start(http, security.https(), http_connections_max, &runtime).await?
+            }
+            None => None,
+        };
         let opened_ports: Vec<(String, u16)> =
             addresses.iter().map(|(listener, address)| (listener.clone(), address.port())).collect();
         let context = LogContext {
@@ -124,6 +139,9 @@ impl RunningNode {
             new_broker(&config, &directories, client.clone(), security.to_brokers(), &running.metadata);
         let node =
             Node::new(broker, running.metadata.clone(), running.controller.clone(), Arc::clone(&security));
+        if let Some(http) = &http {
+            http.attach(Sources::new(&node, &network, context, running.peer_traffic));
+        }
         let serve = {
             let (node, network) = (Arc::clone(&node), Arc::clone(&network));
             move |ports| serve(&node, &network, ports, hook.as_ref())
@@ -182,7 +200,8 @@ impl RunningNode {
         for (listener, address) in &addresses {
             info!("listening on {address} ({listener})");
         }
-        Ok(Self { node, addresses, network, fault, broker: broker_role })
+        http.iter().for_each(|http| http.enter(Phase::Serving));
+        Ok(Self { node, addresses, http, network, fault, broker: broker_role })
     }
 
     /// Waits for a fatal error and returns its description.
@@ -201,6 +220,7 @@ impl RunningNode {
     /// Shuts down cleanly: moves leadership away, completes the requests in flight, closes the logs and marks them
     /// clean.
     pub async fn stop(mut self) {
+        self.http.iter().for_each(|http| http.enter(Phase::Stopping));
         if let Some(broker) = &self.broker {
             broker.leave().await;
         }
@@ -215,6 +235,9 @@ impl RunningNode {
         self.node.controller().stop().await;
         if let Some(broker) = self.broker {
             broker.close().await;
+        }
+        if let Some(http) = self.http {
+            http.close().await;
         }
     }
 }

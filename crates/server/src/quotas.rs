@@ -23,6 +23,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use self::limits::Limits;
 pub use self::limits::{Kind, resolve};
 use self::meters::Meters;
+use crate::counters::{Throttled, Usage};
 
 /// The microseconds per second that one unit of `request_percentage` allows.
 const MICROS_PER_PERCENT: f64 = 10_000.0;
@@ -94,6 +95,17 @@ impl ClientQuotas {
     /// Returns whether any client has a limit of this kind.
     pub fn limits(&self, kind: Kind) -> bool {
         self.kinds.load(Ordering::Acquire) & 1 << kind as u8 != 0
+    }
+
+    /// Returns the number of entities that a quota measures separately, and their limit.
+    pub fn meter_usage(&self, quota: Throttled) -> Usage {
+        match quota {
+            Throttled::Produce => self.rates[Kind::Produce as usize].usage(),
+            Throttled::Fetch => self.rates[Kind::Fetch as usize].usage(),
+            Throttled::Request => self.rates[Kind::Request as usize].usage(),
+            Throttled::Mutation => self.mutations.usage(),
+            Throttled::Connection => self.connections.usage(),
+        }
     }
 
     fn find<'a>(&self, kind: Kind, client: Client<'a>) -> Option<Quota<'a>> {

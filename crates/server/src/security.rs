@@ -19,16 +19,19 @@ use ottla_login::SystemProperties;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{BrokerTarget, ConfigMap, Layers};
 use ottla_rpc::RpcNetwork;
-use ottla_tls::ListenerUse;
+use ottla_tls::{ListenerUse, ServerTls};
 use ottla_transport::Network;
 use parking_lot::Mutex;
 use tracing::{error, warn};
 
-use self::listener::configs_of;
+use self::listener::{configs_of, text, tls_settings};
 use self::outbound::{Outbound, Peer};
 use crate::config::dynamic::{check_broker_change, invalid_dynamic, with_dynamic_listeners};
 use crate::config::security::{ListenerConfigs, is_store_config, listener_prefix};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig, ServerConfigError};
+
+/// The name of the HTTP listener in the prefix of its `ssl.*` configs.
+const HTTP: &str = "HTTP";
 
 /// The security state of one node.
 pub struct Security {
@@ -36,6 +39,8 @@ pub struct Security {
     system: SystemProperties,
     /// The listeners that use TLS or SASL, by name.
     listeners: Mutex<BTreeMap<String, Arc<ListenerSecurity>>>,
+    /// Set if `http.listener` uses HTTPS.
+    https: OnceLock<Arc<ServerTls>>,
     to_brokers: Outbound,
     to_controllers: Outbound,
     stored_users: OnceLock<StoredUsers>,
@@ -53,6 +58,7 @@ impl Security {
             config: Arc::clone(config),
             system,
             listeners: Mutex::default(),
+            https: OnceLock::new(),
             to_brokers: Outbound::new(Peer::Broker, &config.inter_broker_listener, machine),
             to_controllers: Outbound::new(Peer::Controller, controller_listener, machine),
             stored_users: OnceLock::new(),
@@ -71,6 +77,11 @@ impl Security {
                 causes.entry(cause).or_default().push(&endpoint.listener);
             }
         }
+        if config.http.as_ref().is_some_and(|http| http.address.is_https)
+            && let Err(cause) = self.load_https(&layers)
+        {
+            causes.entry(cause).or_default().push(HTTP);
+        }
         let listener = self.to_controllers.listener();
         if let Some(protocol) = config.security_protocol(listener)
             && !causes.values().flatten().any(|failed| *failed == listener)
@@ -84,6 +95,19 @@ impl Security {
         };
         let problems: Vec<String> = causes.into_iter().map(problem).collect();
         if problems.is_empty() { Ok(()) } else { Err(ServerConfigError { problems }) }
+    }
+
+    fn load_https(&self, layers: &Layers) -> Result<(), String> {
+        // As with SASL_SSL, only a prefixed `ssl.client.auth` applies: browsers and probes have no certificate.
+        let configs = configs_of(layers, HTTP, SecurityProtocol::SaslSsl, &self.system)?;
+        let tls = ServerTls::load(tls_settings(&configs)?, ListenerUse::Clients).map_err(text)?;
+        self.https.get_or_init(|| Arc::new(tls));
+        Ok(())
+    }
+
+    /// Returns the TLS config of the HTTP listener, if it uses HTTPS.
+    pub fn https(&self) -> Option<Arc<ServerTls>> {
+        self.https.get().cloned()
     }
 
     /// Returns the network for connections to the inter-broker listeners of other brokers.

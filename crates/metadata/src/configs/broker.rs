@@ -29,6 +29,10 @@ config_table! {
     pub static OTTLA_BROKER: broker;
 
     String "acks.durability" = "kafka", OneOf(&["kafka", "fsync"]), ClusterWide, Honoured, "When a replica counts a record as written. `kafka`: once it is in the page cache, as in Apache Kafka. `fsync`: once it is synced to disk.";
+    List "http.console.hosts" = "", List, ReadOnly internal, Honoured, "The host names under which browsers reach the console, besides `localhost`, IP addresses and the advertised hosts.";
+    String "http.console.listener" = none, Any, ReadOnly internal, Honoured, "The broker listener to which the console connects. Default: one with SASL, else one with TLS, else the inter-broker listener.";
+    String "http.console.mode" = "auto", OneOf(&["auto", "read-write", "read-only", "off"]), ReadOnly internal, Honoured, "Whether the console may change the cluster. `auto`: only if people log in, or if it listens on loopback and `http.console.hosts` is empty.";
+    String "http.listener" = none, Any, ReadOnly internal, Honoured, "Where the node serves metrics, health checks and the console: `HOST:PORT`, or `https://HOST:PORT` with the `ssl.*` configs. Default: no listener.";
     Long "memory.limit.bytes" = none, AtLeast(1), ReadOnly internal, Honoured, "The memory from which the node derives its budgets. Default: the lowest of the physical memory, the cgroup's limit and half of `ulimit -v`.";
     Int "num.request.threads" = none, AtLeast(1), ReadOnly internal, Honoured, "The exact number of threads that serve connections and handle their requests. Default: half of the processors.";
 }

@@ -56,7 +56,7 @@ pub fn respond(
                 Some(response) => Some(response),
                 None => RequestTree::decode(key, version, body.rest())?.error_response(correlation_id, error),
             };
-            Ok(stages::respond_with_bytes(context, response.ok_or(Rejected::Unauthorized(key))?))
+            Ok(EncodedResponse::from_bytes(response.ok_or(Rejected::Unauthorized(key))?))
         }
     }
 }

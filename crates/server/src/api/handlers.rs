@@ -43,6 +43,7 @@ mod fetch_reads;
 pub mod find_coordinator;
 mod groups;
 pub mod heartbeat;
+pub mod high_watermarks;
 pub mod incremental_alter_configs;
 pub mod init_producer_id;
 pub mod join_group;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::error_response::top_level_error;
@@ -26,6 +27,11 @@ pub const HEADER_ENTRIES_MAX: usize = 1_000;
 
 /// The minimum interval between the warnings for one API. Rejected clients retry.
 const WARNING_INTERVAL_MS: i64 = 10_000;
+
+/// The time of the last warning of one kind, by API.
+type Warned = Mutex<BTreeMap<Option<ApiKey>, Millis>>;
+
+static REACHED: AtomicU64 = AtomicU64::new(0);
 
 /// The limits of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +56,9 @@ pub enum Placement {
 pub fn decode_header(frame: &mut Decoder, peer: SocketAddr) -> Result<(ApiKey, RequestHeader), Rejected> {
     frame.limit_entries(HEADER_ENTRIES_MAX);
     RequestHeader::decode_frame(frame).map_err(|error| {
+        if let DecodeErrorKind::UnknownKey(key) = error.kind() {
+            warn_of_unsupported(None, peer, None, &format_args!("the API key {key} is unknown"));
+        }
         if error.kind() != DecodeErrorKind::TooManyElements {
             return error.into();
         }
@@ -78,13 +87,42 @@ pub fn warn_of(context: &RequestContext, reason: &dyn Display) {
 
 /// As [`warn_of`], for a client whose request may be unknown.
 pub fn warn(key: Option<ApiKey>, peer: SocketAddr, client_id: Option<&str>, reason: &dyn Display) {
-    static WARNED: Mutex<BTreeMap<Option<ApiKey>, Millis>> = Mutex::new(BTreeMap::new());
-    let (mut warned, now) = (WARNED.lock(), clock::steady());
-    if warned.get(&key).is_some_and(|last| (0..WARNING_INTERVAL_MS).contains(&(now - *last))) {
-        return;
+    static WARNED: Warned = Mutex::new(BTreeMap::new());
+    REACHED.fetch_add(1, Ordering::Relaxed);
+    if is_due(&WARNED, key) {
+        let (client_id, api) = (client_id.map(shortened), key.map(ApiKey::name));
+        tracing::warn!(%peer, client_id, api, "a client reached a limit: {reason}");
     }
-    warned.insert(key, now);
-    drop(warned);
-    let client_id = client_id.map(|id| &id[..id.floor_char_boundary(200)]);
-    tracing::warn!(%peer, client_id, api = key.map(ApiKey::name), "a client reached a limit: {reason}");
+}
+
+/// Returns how often clients of this process have reached a limit, whether that was logged or not.
+pub fn reached_count() -> u64 {
+    REACHED.load(Ordering::Relaxed)
+}
+
+/// Logs a request of an API or a version that the listener does not serve, unless one of its API was logged recently.
+pub fn warn_of_unsupported(
+    key: Option<ApiKey>,
+    peer: SocketAddr,
+    client_id: Option<&str>,
+    reason: &dyn Display,
+) {
+    static WARNED: Warned = Mutex::new(BTreeMap::new());
+    if is_due(&WARNED, key) {
+        let client_id = client_id.map(shortened);
+        tracing::warn!(%peer, client_id, "rejecting an unsupported request: {reason}");
+    }
+}
+
+fn is_due(warned: &Warned, key: Option<ApiKey>) -> bool {
+    let (mut warned, now) = (warned.lock(), clock::steady());
+    let is_due = warned.get(&key).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
+    if is_due {
+        warned.insert(key, now);
+    }
+    is_due
+}
+
+fn shortened(client_id: &str) -> &str {
+    &client_id[..client_id.floor_char_boundary(200)]
 }

@@ -8,7 +8,8 @@
 //! | test hook | [`intervene`] |
 //! | check listener, version and size, authorize the whole request | [`admit`] |
 //! | limit the entries, decode the body, authorize its resources, handle | [`handle`], or [`start_produce`] |
-//! | metrics, encode | the end of [`handle`], or [`finish_produce`] |
+//! | encode | the end of [`handle`], or [`finish_produce`] |
+//! | metrics | `net::connection`, so a request inside an Envelope counts as that Envelope |
 //! | throttle | `net::throttle`, which measures the time of the connection and mutes it |
 //!
 //! A request of an `inline` API is first decoded on the network thread with a low limit on its entries, so an ordinary
@@ -100,7 +101,11 @@ pub fn admit(
             }))
         }
         None if key == ApiKey::ApiVersions => Ok(Admission(Verdict::UnknownApiVersionsVersion)),
-        None => Err(Rejected::NotServed { key, version }),
+        None => {
+            let rejected = Rejected::NotServed { key, version };
+            limits::warn_of_unsupported(Some(key), context.peer, context.client_id.as_deref(), &rejected);
+            Err(rejected)
+        }
     }
 }
 
@@ -235,13 +240,8 @@ async fn produce_alone(
 
 /// Runs the remaining stages of a complete produce request. A request with `acks=0` has no response.
 pub fn finish_produce(mut pending: PendingProduce) -> Result<Option<EncodedResponse>, Rejected> {
-    match pending.take_response() {
-        Ok(Some(response)) => stages::respond(pending.context(), response.into_reply()).map(Some),
-        unacknowledged => {
-            stages::complete(pending.context());
-            unacknowledged.map(|_| None)
-        }
-    }
+    let response = pending.take_response()?;
+    response.map(|response| stages::respond(pending.context(), response.into_reply())).transpose()
 }
 
 /// Sends a request to the active controller. The local handler runs if that is this node, or if no controller is found
@@ -256,7 +256,7 @@ async fn forward(
         let envelope = envelope::seal(context, &body.rest())?;
         if let Some(response) = node.broker().context.controller.forward(&envelope).await {
             forwarding::await_acls(node, context, body.rest(), &response).await;
-            return Ok(stages::respond_with_bytes(context, response));
+            return Ok(EncodedResponse::from_bytes(response));
         }
     }
     let acl =

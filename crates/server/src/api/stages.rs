@@ -1,6 +1,5 @@
 //! The stages of the request pipeline that surround a handler. `pipeline.rs` describes their order.
 
-use bytes::Bytes;
 use ottla_model::ErrorCode;
 use ottla_protocol::{DecodeError, DecodeErrorKind, Decoder, Message};
 
@@ -54,22 +53,7 @@ pub fn decode<R: Message>(
     Ok(decoded.map_err(Rejected::from)?)
 }
 
-/// Runs the stages that follow the handler: metrics and encode.
+/// Runs the stage that follows the handler: encode.
 pub fn respond<M: Message>(context: &RequestContext, reply: Reply<M>) -> Result<EncodedResponse, Rejected> {
-    complete(context);
     EncodedResponse::new(context, reply)
 }
-
-/// As [`respond`], for a response that is already encoded, such as the controller's to a forwarded request.
-pub fn respond_with_bytes(context: &RequestContext, response: Bytes) -> EncodedResponse {
-    complete(context);
-    EncodedResponse::from_bytes(response)
-}
-
-/// Runs the metrics stage, which also applies to a request that gets no response.
-pub fn complete(context: &RequestContext) {
-    record_metrics(context);
-}
-
-/// The metrics stage. It is empty because the node exports no metrics.
-fn record_metrics(_: &RequestContext) {}

@@ -168,7 +168,6 @@ macro_rules! api_table {
     (@call encoded $handler:expr, $listener:ident, $context:ident, $body:ident, $placement:ident) => {{
         let request = stages::decode($listener, $context, $body, $placement)?;
         let response = Box::pin($handler(Role::of($listener), $context, request)).await;
-        stages::complete($context);
         response.map_err(Unhandled::Rejected)
     }};
 }

@@ -10,6 +10,7 @@ use ottla_model::{BrokerEpoch, NodeId};
 use crate::authorizer::Authorizer;
 use crate::config::ServerConfig;
 use crate::controller::ControllerClient;
+use crate::counters::Counters;
 use crate::quotas::ClientQuotas;
 
 /// The cell that holds the newest metadata image.
@@ -23,6 +24,8 @@ pub struct BrokerContext {
     pub controller: ControllerClient,
     /// `None` allows every request.
     pub authorizer: Option<Arc<Authorizer>>,
+    /// `None` on a node without an HTTP listener.
+    pub counters: Option<Arc<Counters>>,
     pub(crate) quotas: ClientQuotas,
     image: SharedImage,
 }
@@ -39,6 +42,7 @@ impl BrokerContext {
             node_id: config.node_id,
             cluster_id: cluster_id.into(),
             quotas: ClientQuotas::new(&config.layers()),
+            counters: config.http.is_some().then(Arc::default),
             config,
             controller,
             authorizer,

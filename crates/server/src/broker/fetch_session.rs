@@ -137,6 +137,16 @@ impl FetchSessions {
         Self { has_random_ids: true, ..self }
     }
 
+    /// Returns the number of sessions, and their limit.
+    pub fn slot_usage(&self) -> (usize, usize) {
+        (self.sessions.lock().len(), self.slots_max)
+    }
+
+    /// Returns the memory budget of all sessions.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
     /// Returns the most partitions that a session has had if they are too many for a network thread, and otherwise 0.
     pub fn partitions_if_large(&self, id: SessionId) -> usize {
         if !self.has_large.load(Ordering::Relaxed) {

@@ -18,7 +18,7 @@ mod waiters;
 
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
 pub use follower::{Correction, FollowError, FollowerLog, Replicated};
-pub use leadership::Served;
+pub use leadership::{Served, id_list};
 pub use registry::Partitions;
 #[cfg(test)]
 pub(crate) use replica::tests;

@@ -27,6 +27,7 @@ use super::share_leader::ShareLeader;
 use super::share_state::ShareState;
 use super::transactions::Transactions;
 use super::verification::Verifier;
+use crate::counters::Usage;
 
 const CONSUMER_READS_MAX: usize = 128;
 
@@ -129,6 +130,11 @@ impl Broker {
     /// Returns the newest cluster metadata that this node has.
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.context.image()
+    }
+
+    /// Returns the number of consumer fetches that are reading, and their limit.
+    pub fn consumer_read_usage(&self) -> Usage {
+        (CONSUMER_READS_MAX - self.consumer_reads.available_permits(), CONSUMER_READS_MAX)
     }
 
     /// Starts to move a partition to the log directory `to`.

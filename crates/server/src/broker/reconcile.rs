@@ -76,6 +76,7 @@ impl Reconciler {
             followers_are_read: broker.config.replication.selector_class.is_some(),
             isr_changes: Box::new(IsrChanges::new(Arc::clone(&broker))),
             image: broker.shared_image(),
+            counters: broker.counters.clone(),
         });
         Self {
             broker,

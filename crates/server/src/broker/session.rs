@@ -22,6 +22,8 @@ use crate::config::ServerConfig;
 #[derive(Debug)]
 pub struct Session {
     timeout: Duration,
+    /// `broker.session.timeout.ms`
+    full_timeout: Duration,
     /// The send time of the last heartbeat that the controller accepted while the broker was unfenced.
     last_heard: parking_lot::Mutex<Option<Instant>>,
 }
@@ -36,12 +38,18 @@ impl Session {
         let sure_ms = sure_ms.max(2 * i64::from(lifecycle.heartbeat_interval_ms));
         let lost_ms = i64::from(lifecycle.session_timeout_ms) / LOST_SESSION_PART;
         let timeout = Duration::from_millis(sure_ms.min(lost_ms).max(0) as u64);
-        Arc::new(Self { timeout, last_heard: parking_lot::Mutex::default() })
+        let full_timeout = Duration::from_millis(lifecycle.session_timeout_ms.max(0) as u64);
+        Arc::new(Self { timeout, full_timeout, last_heard: parking_lot::Mutex::default() })
     }
 
     /// Returns whether the broker is certain to be unfenced at `now`, assuming that clocks run at the same rate.
     pub fn is_alive(&self, now: Instant) -> bool {
         self.last_heard.lock().is_some_and(|sent| now.saturating_duration_since(sent) < self.timeout)
+    }
+
+    /// Returns whether no heartbeat has been accepted for a whole `broker.session.timeout.ms`, or ever.
+    pub fn has_expired(&self, now: Instant) -> bool {
+        self.last_heard.lock().is_none_or(|sent| now.saturating_duration_since(sent) >= self.full_timeout)
     }
 
     pub(super) fn record_heartbeat(&self, sent: Instant, response: &BrokerHeartbeatResponse) {
@@ -59,7 +67,8 @@ mod tests {
 
     #[test]
     fn session_is_extended_only_by_accepted_unfenced_heartbeats() {
-        let session = Session { timeout: Duration::from_secs(9), last_heard: parking_lot::Mutex::default() };
+        let (timeout, full_timeout) = (Duration::from_secs(9), Duration::from_secs(18));
+        let session = Session { timeout, full_timeout, last_heard: parking_lot::Mutex::default() };
         let begun = Instant::now();
         let after = |seconds| begun + Duration::from_secs(seconds);
         let taken = BrokerHeartbeatResponse { error_code: 0, is_fenced: false, ..Default::default() };
@@ -75,5 +84,6 @@ mod tests {
         assert!(!session.is_alive(after(9)), "neither response extends the session");
         session.record_heartbeat(after(8), &taken);
         assert!(session.is_alive(after(16)));
+        assert!(!session.has_expired(after(25)) && session.has_expired(after(26)));
     }
 }

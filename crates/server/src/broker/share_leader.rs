@@ -101,6 +101,16 @@ impl ShareLeader {
         }
     }
 
+    /// Returns the number and the limit of the sessions, of the partitions in them, and of the share-partitions.
+    pub fn usage(&self) -> [(usize, usize); 3] {
+        let table = self.table.lock();
+        [
+            (table.session_count, self.sessions_max),
+            self.session_partitions.usage(),
+            (table.partition_count, self.partitions_max),
+        ]
+    }
+
     /// Opens a session without partitions on a connection. It replaces the member's earlier one, whose records stay
     /// acquired.
     ///

@@ -200,7 +200,7 @@ impl ShareState {
 }
 
 /// Returns a client for the inter-broker listeners, whose client id ends with `purpose`.
-pub(super) fn inter_broker_client(
+pub(crate) fn inter_broker_client(
     broker: &BrokerContext,
     network: Arc<RpcNetwork>,
     purpose: &str,

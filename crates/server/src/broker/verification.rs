@@ -57,6 +57,11 @@ struct Pending {
 }
 
 impl Verifier {
+    /// Returns the number of verifications that are unsent or in flight, and their limit.
+    pub fn usage(&self) -> (usize, usize) {
+        (self.pending.lock().count, PENDING_MAX)
+    }
+
     /// Must be called inside a runtime.
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, local: Arc<Transactions>) -> Arc<Self> {
         let remote = RemoteCoordinators::new(InterBrokerClient::new(

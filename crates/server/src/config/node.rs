@@ -9,6 +9,7 @@ use ottla_metadata::configs::{self, ConfigMap, ConfigValue, Layers, split_host_p
 use ottla_model::NodeId;
 
 use super::authorizer::AuthorizerConfig;
+use super::http::{HttpConfig, NodeConsoleConfig};
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::properties::Properties;
 use super::resources::ResourceConfig;
@@ -31,6 +32,9 @@ pub struct ServerConfig {
     pub security_protocols: Vec<(String, SecurityProtocol)>,
     /// `None` allows every request.
     pub authorizer: Option<AuthorizerConfig>,
+    /// `None` opens no HTTP listener, and counts nothing for metrics.
+    pub http: Option<HttpConfig>,
+    pub console: NodeConsoleConfig,
     pub rack: Option<String>,
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
@@ -328,6 +332,12 @@ impl ServerConfig {
             inter_broker_listener,
             security_protocols,
             authorizer: AuthorizerConfig::read(properties, problems),
+            http: HttpConfig::read(properties, problems),
+            console: NodeConsoleConfig {
+                mode: values.text("http.console.mode").unwrap_or_default(),
+                hosts: values.list("http.console.hosts"),
+                listener: values.text("http.console.listener"),
+            },
             rack: values.text("broker.rack"),
             log_dirs,
             metadata_log_dir,

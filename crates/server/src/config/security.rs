@@ -141,9 +141,10 @@ pub(super) fn is_secured(config: &ServerConfig) -> bool {
     used_listeners(config).any(|(_, protocol)| protocol != SecurityProtocol::Plaintext)
 }
 
-/// As [`is_secured`], for properties that have not been validated. Invalid values count as unset.
+/// Returns whether unvalidated properties use TLS or SASL anywhere, HTTPS included. Invalid values count as unset.
 pub(super) fn may_be_secured(properties: &Properties) -> bool {
-    is_secured(&ServerConfig::typed(properties, &mut Vec::new()))
+    let config = ServerConfig::typed(properties, &mut Vec::new());
+    is_secured(&config) || config.http.is_some_and(|http| http.address.is_https)
 }
 
 /// Calls `reject` with the config and the reason for each broken rule.

@@ -27,6 +27,7 @@ use super::handle::{
     Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Recipient, Release,
 };
 use super::leadership::{Active, Intervals};
+use super::status::QuorumMeter;
 use super::syncer::Syncer;
 use crate::metadata::MetadataLoader;
 use crate::quorum::snapshots::Snapshots;
@@ -97,6 +98,9 @@ pub(super) struct ControllerThread {
     pub listener: String,
     /// Notified when this node has given up leadership before a stop.
     pub handing_over: Option<oneshot::Sender<()>>,
+    pub meter: QuorumMeter,
+    /// Whether the loss of the quorum has been logged, and its return has not.
+    pub has_lost_quorum: bool,
 }
 
 impl ControllerThread {
@@ -168,6 +172,9 @@ impl ControllerThread {
             Message::DescribeQuorum(reply) => {
                 let _ = reply.send(self.describe(now));
             }
+            Message::Status(reply) => {
+                let _ = reply.send(self.meter.status(self.driver.raft()));
+            }
             Message::Quorum(request, reply) => {
                 let token = Token(self.next_token);
                 self.next_token += 1;
@@ -224,6 +231,8 @@ impl ControllerThread {
                 break;
             }
         }
+        self.meter.observe(now, self.driver.raft(), self.effective_end());
+        self.warn_of_lost_quorum();
         self.warn_of_conflicting_voter();
         // Also release the responses that depend on no new record.
         self.release();
@@ -316,6 +325,7 @@ impl ControllerThread {
         let Some(active) = self.active.as_mut().filter(|_| !records.is_empty()) else { return Ok(()) };
         active.controller.replay(now, self.driver.raft().end().offset, &records)?;
         active.last_append = now;
+        self.meter.decided(&records);
         let is_no_op = records.iter().all(|record| matches!(record, MetadataRecord::NoOp(_)));
         let begin = self.effective_end();
         let until = match self.driver.is_dirty() {
@@ -441,6 +451,27 @@ impl ControllerThread {
         Ok(())
     }
 
+    fn warn_of_lost_quorum(&mut self) {
+        let raft = self.driver.raft();
+        if raft.has_live_leader() {
+            if std::mem::take(&mut self.has_lost_quorum) {
+                tracing::info!(
+                    leader = raft.leader().map(|id| id.0),
+                    "the metadata quorum has a leader again"
+                );
+            }
+        } else if raft.has_caught_up()
+            && raft.is_cut_off()
+            && !std::mem::replace(&mut self.has_lost_quorum, true)
+        {
+            let (needed, voters) = (raft.voters().majority(), raft.voters().len());
+            tracing::warn!(
+                "lost the metadata quorum: fewer than {needed} of {voters} voters are reachable, so there is no active \
+                 controller"
+            );
+        }
+    }
+
     fn warn_of_conflicting_voter(&mut self) {
         let conflicting_voter = self.driver.raft().voter_with_other_directory();
         if let Some(voter) = conflicting_voter.filter(|_| conflicting_voter != self.conflicting_voter) {
@@ -493,7 +524,10 @@ impl ControllerThread {
     fn deactivate(&mut self) {
         self.deferred_sync = None;
         if let Some(active) = self.active.take() {
-            tracing::info!(epoch = active.epoch.0, "no longer the active controller");
+            match self.handing_over {
+                Some(_) => tracing::info!(epoch = active.epoch.0, "handing over as the active controller"),
+                None => tracing::warn!(epoch = active.epoch.0, "no longer the active controller"),
+            }
             // Publish the change first, so that callers do not mistake the failures for the controller's decisions.
             self.leader.send_if_modified(|known| std::mem::take(&mut known.is_active));
             active.abandon(ControllerError::NotController);

@@ -43,6 +43,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Failure, Raft, Replicas, Request, RequestId, VoterSet};
 use tokio::sync::{mpsc, oneshot};
 
+use super::status::QuorumStatus;
 use crate::metadata::Publisher;
 use crate::quorum::snapshot::SnapshotId;
 use crate::quorum::wire::Reply;
@@ -135,6 +136,7 @@ pub(super) enum Message {
     /// The connection of a broker of this epoch has ended.
     Lost(NodeId, BrokerEpoch),
     DescribeQuorum(oneshot::Sender<QuorumInfo>),
+    Status(oneshot::Sender<QuorumStatus>),
     /// A quorum request from another node or a tool.
     Quorum(Request, oneshot::Sender<Reply>),
     /// The outcome of a quorum request that this node sent.
@@ -326,6 +328,13 @@ impl ControllerHandle {
     pub async fn describe_quorum(&self) -> Result<QuorumInfo, ControllerError> {
         let (sender, receiver) = oneshot::channel();
         self.send(Message::DescribeQuorum(sender))?;
+        receiver.await.map_err(|_| ControllerError::Stopping)
+    }
+
+    /// Returns this node's state in the quorum.
+    pub async fn quorum_status(&self) -> Result<QuorumStatus, ControllerError> {
+        let (sender, receiver) = oneshot::channel();
+        self.send(Message::Status(sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 

@@ -18,10 +18,11 @@ use tokio::sync::{mpsc, watch};
 use super::event_loop::{ControllerThread, Fault, RunInBackground};
 use super::handle::{ControllerHandle, Message, QuorumLeader};
 use super::leadership::Intervals;
+use super::status::QuorumMeter;
 use super::syncer::Syncer;
 use crate::config::ServerConfig;
 use crate::metadata::{MetadataHandle, MetadataLoader};
-use crate::quorum::peers::{OutcomeCallback, Peers};
+use crate::quorum::peers::{OutcomeCallback, PeerTraffic, Peers};
 use crate::quorum::snapshots::{SnapshotLimits, Snapshots};
 use crate::quorum::wire::ask::Requester;
 use crate::quorum::{Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, controller_endpoints, open_log};
@@ -51,6 +52,7 @@ pub struct Running {
     pub fault: watch::Receiver<Option<String>>,
     /// The SCRAM users on this node's disk, if a controller listener uses SASL.
     pub stored_users: StoredUsers,
+    pub peer_traffic: Arc<PeerTraffic>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +101,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
     let inbox = mpsc::unbounded_channel();
     let runtime = tokio::runtime::Handle::current();
     let mut peers = peers(&options, &runtime, inbox.0.clone());
+    let peer_traffic = peers.traffic();
     let surroundings = Surroundings {
         now: clock::steady(),
         inbox,
@@ -119,7 +122,7 @@ pub fn start(options: Options<'_>) -> Result<Running, StartError> {
         }
     };
     loops::spawn("controller", run).map_err(StartError::Thread)?;
-    Ok(Running { controller, metadata, fault, stored_users })
+    Ok(Running { controller, metadata, fault, stored_users, peer_traffic })
 }
 
 /// Builds everything without starting the thread.
@@ -191,6 +194,8 @@ pub(super) fn prepare(options: &Options<'_>, surroundings: Surroundings) -> Resu
         syncer: None,
         listener,
         handing_over: None,
+        meter: QuorumMeter::default(),
+        has_lost_quorum: false,
     };
     if let Some((id, _)) = recovered.snapshot {
         thread.note_snapshot(id.end, &recovered.records);

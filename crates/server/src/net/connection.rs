@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
-use ottla_protocol::{ApiKey, Decoder, Str};
+use ottla_protocol::{ApiKey, Decoder, Listener, Str};
 use ottla_transport::{Connection, FrameError, Received};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -34,6 +34,7 @@ use crate::api::pipeline::{self, Admission, Started};
 use crate::api::{
     self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
 };
+use crate::counters::{RequestCounters, RequestKind};
 use crate::quotas::Client;
 
 /// The maximum number of pending produce requests per connection.
@@ -62,7 +63,7 @@ pub async fn serve(
     stopping: Arc<Stopping>,
 ) {
     let (node, stopwatch) = (Arc::clone(&listener.node), Stopwatch::default());
-    let quotas = &node.broker().context.quotas;
+    let (quotas, counters) = (&node.broker().context.quotas, node.broker().context.counters.as_deref());
     let mut session = Session {
         connection,
         id: NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed),
@@ -70,7 +71,8 @@ pub async fn serve(
         peer,
         listener,
         credentials,
-        throttle: Throttle::new(quotas, &stopwatch),
+        throttle: Throttle::new(quotas, counters, &stopwatch),
+        requests: counters.map(|counters| &counters.requests),
         client_id: None,
         heartbeat_broker: None,
         has_share_fetched: false,
@@ -117,13 +119,16 @@ struct Session<'a> {
     listener: Arc<ListenerContext>,
     credentials: Credentials,
     throttle: Throttle<'a>,
+    /// Set on a node that has metrics. Only then are requests timed.
+    requests: Option<&'a RequestCounters>,
     /// The last client id seen. Clients normally send the same one in every request.
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
     /// Whether the connection may have share sessions, which end with it.
     has_share_fetched: bool,
-    pending: VecDeque<PendingProduce>,
+    /// The produce requests, with the times at which they were read.
+    pending: VecDeque<(PendingProduce, Option<Instant>)>,
     /// The sum of the entries of `pending`.
     pending_entries: usize,
     /// Notified when a request in `pending` completes on another thread.
@@ -225,7 +230,7 @@ impl Session<'_> {
                     }
                     let idle = last_active.elapsed();
                     if idle >= idle_max && self.pending.is_empty() {
-                        debug!(peer = %self.peer, "closing a connection that was idle for {idle:?}");
+                        debug!(peer = %self.peer, "closing a connection that was idle for {} ms", idle.as_millis());
                         return Ok(());
                     }
                     let mut rest = idle_max.saturating_sub(idle).max(Duration::from_millis(100));
@@ -251,10 +256,13 @@ impl Session<'_> {
         self.queue_completed()?;
         let mut entered = self.pending.len();
         let mut turn_began = None;
+        // Consecutive produce requests from one read share a reading of the clock.
+        let mut read_at = None;
         while self.takes_more()
             && let Some(frame) = self.connection.next_frame()?
         {
             let bytes = frame.len();
+            read_at = read_at.or_else(|| self.requests.map(|_| Instant::now()));
             let (mut context, mut body) = self.parse(frame)?;
             if let Some(session) = &self.credentials.session {
                 let verdict = session.check(context.api_key, self.peer);
@@ -262,6 +270,7 @@ impl Session<'_> {
                     self.enter_shards(entered);
                     entered = 0;
                     Box::pin(self.renew_session(verdict, context, body)).await?;
+                    read_at = None;
                     continue;
                 }
             }
@@ -306,7 +315,7 @@ impl Session<'_> {
                         }
                         pending.throttle_time_ms = self.throttle.produce(pending.context().client(), bytes);
                         self.pending_entries += pending.entries();
-                        self.pending.push_back(pending);
+                        self.pending.push_back((pending, read_at));
                         if drop_response {
                             self.enter_shards(entered);
                             self.wait_for_pending().await?;
@@ -327,6 +336,14 @@ impl Session<'_> {
             let is_exempt =
                 self.throttle.measures_time() && pipeline::is_from_node(&self.listener, admission, &context);
             let mut response = self.handle_request(admission, context, body).await?;
+            if let (Some(requests), Some(read_at)) = (self.requests, read_at.take()) {
+                let is_replica = response.is_for_replica() || self.listener.kind == Listener::Controller;
+                let kind = match api.0 {
+                    ApiKey::Fetch if is_replica => RequestKind::REPLICA_FETCH,
+                    key => RequestKind::of(key),
+                };
+                requests.record(kind, api.1, read_at.elapsed());
+            }
             if is_exempt || response.is_for_replica() {
                 self.throttle.exempt();
             } else {
@@ -430,14 +447,19 @@ impl Session<'_> {
 
     /// Drains the shard queues of the pending produce requests, starting at index `first`.
     fn enter_shards(&self, first: usize) {
-        for pending in self.pending.iter().skip(first) {
+        for (pending, _) in self.pending.iter().skip(first) {
             pending.enter_shards();
         }
     }
 
     /// Queues the responses of the oldest produce requests that are complete.
     fn queue_completed(&mut self) -> io::Result<()> {
-        while let Some(pending) = self.pending.pop_front_if(|pending| pending.is_complete()) {
+        let mut now = None;
+        while let Some((pending, read_at)) = self.pending.pop_front_if(|(pending, _)| pending.is_complete()) {
+            if let (Some(requests), Some(read_at)) = (self.requests, read_at) {
+                let duration = *now.get_or_insert_with(Instant::now) - read_at;
+                requests.record(RequestKind::PRODUCE, pending.context().api_version, duration);
+            }
             self.pending_entries -= pending.entries();
             if let Some(response) = pipeline::finish_produce(pending)? {
                 self.queue(response);

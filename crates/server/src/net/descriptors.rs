@@ -25,6 +25,14 @@ impl DescriptorShares {
         let client_connections = limit.saturating_sub(log_files + reserved).max(limit / 8);
         Self { log_files, reserved, client_connections }
     }
+
+    /// Takes the descriptors of the HTTP listener's connections from those of clients, and returns their number.
+    pub fn take_for_http(&mut self) -> usize {
+        let connections =
+            (self.client_connections / 10).clamp(4, ottla_http::Limits::default().connections_max);
+        self.client_connections = self.client_connections.saturating_sub(connections);
+        connections
+    }
 }
 
 #[cfg(test)]

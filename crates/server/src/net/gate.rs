@@ -22,6 +22,7 @@ use super::sasl::{Authenticated, LARGE_LOGINS_MAX, Login, Request};
 use super::stopping::Stopping;
 use crate::api::{self, ListenerContext};
 use crate::config::security::FAILURE_DELAY;
+use crate::counters::{Counter, Usage};
 use crate::security::ListenerSecurity;
 
 /// The time that a new connection has for its TLS handshake and its SASL login together.
@@ -44,6 +45,15 @@ pub struct Gate {
     pub pending: Arc<PendingLogins>,
     large_logins: Semaphore,
     log: FailureLog,
+    successes: Counter,
+}
+
+/// The logins of a gate, for metrics.
+pub struct LoginUsage {
+    /// The number of logins and re-authentications that succeeded, and that failed for each cause.
+    pub results: Vec<(&'static str, u64)>,
+    pub pending: Usage,
+    pub large: Usage,
 }
 
 /// The identity of a connection's peer.
@@ -101,7 +111,16 @@ impl Gate {
             pending: Arc::default(),
             large_logins: Semaphore::new(LARGE_LOGINS_MAX),
             log: FailureLog::default(),
+            successes: Counter::default(),
         })
+    }
+
+    pub fn usage(&self) -> LoginUsage {
+        LoginUsage {
+            results: [("success", self.successes.get())].into_iter().chain(self.log.counts()).collect(),
+            pending: self.pending.usage(),
+            large: (LARGE_LOGINS_MAX - self.large_logins.available_permits(), LARGE_LOGINS_MAX),
+        }
     }
 
     /// Runs the TLS handshake and the SASL login of a new connection. Returns `None` if it must be closed.
@@ -115,7 +134,10 @@ impl Gate {
         let limit = LOGIN_TIMEOUT.min(self.idle_max);
         let admit = async {
             match timeout(limit, self.identify(&mut login)).await {
-                Ok(Ok(credentials)) => return Some(credentials),
+                Ok(Ok(credentials)) => {
+                    self.successes.add(1);
+                    return Some(credentials);
+                }
                 Ok(Err(failure)) => self.reject(&mut login, failure).await,
                 Err(_) => self.log_timeout(&login, limit),
             }
@@ -216,7 +238,10 @@ impl SaslSession {
         let renew = async {
             // A Java client continues only when its application polls, so the idle timeout is the limit.
             match timeout(gate.idle_max, login.reauthenticate(sasl, handshake, &self.login)).await {
-                Ok(Ok(authenticated)) => return Some(gate.credentials(authenticated, Some(began))),
+                Ok(Ok(authenticated)) => {
+                    gate.successes.add(1);
+                    return Some(gate.credentials(authenticated, Some(began)));
+                }
                 Ok(Err(failure)) => gate.reject(&mut login, failure).await,
                 Err(_) => gate.log_timeout(&login, gate.idle_max),
             }

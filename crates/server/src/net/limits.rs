@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::descriptors::DescriptorShares;
+use crate::counters::Usage;
 use crate::quotas::resolve;
 
 const CONNECTIONS_MAX: &str = "max.connections";
@@ -143,6 +144,22 @@ impl ConnectionQuotas {
             Peers::Clients => own.max(record(Scope::Clients, configs.number(RATE_MAX))),
             Peers::Brokers | Peers::Quorum => own,
         }
+    }
+
+    /// Returns the number of open connections, and the number at which clients are rejected for lack of descriptors.
+    pub fn descriptor_usage(&self) -> Usage {
+        (self.open(), self.shares.client_connections)
+    }
+
+    /// Returns the number of connections on all listeners for clients, and `max.connections`.
+    pub fn client_usage(&self) -> Usage {
+        (self.open.count(&Scope::Clients), self.configs.load().number(CONNECTIONS_MAX))
+    }
+
+    /// Returns the number of a listener's connections, and its `max.connections`.
+    pub fn listener_usage(&self, listener: &Arc<str>) -> Usage {
+        let open = self.open.count(&Scope::Listener(Arc::clone(listener)));
+        (open, self.configs.load().of_listener(listener, CONNECTIONS_MAX))
     }
 
     /// Returns the number of open connections.

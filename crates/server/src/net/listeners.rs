@@ -14,11 +14,12 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::gate::{Credentials, Gate};
+use super::gate::{Credentials, Gate, LoginUsage};
 use super::limits::{ConnectionQuotas, Peers, Scope};
 use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, MemoryBudgets, NetworkConfig};
+use crate::counters::{Counter, Throttled, Usage};
 
 /// The initial buffer size for a large frame. The buffer grows as the frame arrives.
 const LARGE_FIRST_BYTES: usize = 1024 * 1024;
@@ -32,8 +33,9 @@ const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state that all connections of a node share.
 pub struct Network {
-    pool: Arc<BufferPool>,
-    budget: Arc<Budget>,
+    pub pool: Arc<BufferPool>,
+    /// The budget of large frames.
+    pub budget: Arc<Budget>,
     frame_bytes_max: usize,
     /// `connections.max.idle.ms`
     idle_max: Duration,
@@ -49,6 +51,18 @@ struct Served {
     /// Stops the accept loop and the listener's connections.
     stopping: Arc<Stopping>,
     accept_loop: JoinHandle<()>,
+    gate: Option<Arc<Gate>>,
+    rejected: Arc<Counter>,
+}
+
+/// The connections and logins of a listener, for metrics.
+pub struct ListenerUsage {
+    pub name: Arc<str>,
+    pub connections: Usage,
+    /// The connections that were closed because of a limit on their number.
+    pub rejected: u64,
+    /// Set if the listener uses TLS or SASL.
+    pub logins: Option<LoginUsage>,
 }
 
 /// A port that is bound but not listening, so the operating system refuses connections to it.
@@ -122,10 +136,28 @@ impl Network {
         let (name, stopping) = (Arc::clone(&context.name), Arc::new(Stopping::default()));
         let security = context.node.security().of(&port.endpoint);
         let gate = security.map(|security| Gate::start(&context, security, &stopping, self.idle_max));
-        let accept_loop =
-            Arc::clone(self).accept_loop(port.listener, context, gate, peers, Arc::clone(&stopping));
+        let rejected = Arc::<Counter>::default();
+        let accept_loop = Arc::clone(self).accept_loop(
+            port.listener,
+            context,
+            gate.clone(),
+            peers,
+            stopping.clone(),
+            rejected.clone(),
+        );
         let accept_loop = tokio::spawn(accept_loop);
-        served.insert(name, Served { peers, stopping, accept_loop });
+        served.insert(name, Served { peers, stopping, accept_loop, gate, rejected });
+    }
+
+    /// Returns the listeners that are being served.
+    pub fn listeners(&self) -> Vec<ListenerUsage> {
+        let usage = |(name, served): (&Arc<str>, &Served)| ListenerUsage {
+            name: Arc::clone(name),
+            connections: self.quotas.listener_usage(name),
+            rejected: served.rejected.get(),
+            logins: served.gate.as_ref().map(|gate| gate.usage()),
+        };
+        self.served.lock().iter().map(usage).collect()
     }
 
     /// Closes a listener's port. Its connections close after the responses to their requests in flight.
@@ -150,6 +182,7 @@ impl Network {
         gate: Option<Arc<Gate>>,
         peers: Peers,
         stopping: Arc<Stopping>,
+        rejected: Arc<Counter>,
     ) {
         let mut warned: Option<Instant> = None;
         loop {
@@ -162,7 +195,11 @@ impl Network {
                 Ok((stream, peer)) => {
                     let peers = self.counted_as(peers);
                     if let Err(delay) = context.node.broker().context.quotas.record_connection(peer.ip()) {
-                        debug!(%peer, "closing a connection in {delay:?}: reached connection_creation_rate");
+                        let delay_ms = delay.as_millis() as i32;
+                        debug!(%peer, "closing a connection in {delay_ms} ms: reached connection_creation_rate");
+                        if let Some(counters) = &context.node.broker().context.counters {
+                            counters.throttled(Throttled::Connection, delay_ms);
+                        }
                         // Holding it slows a client that reconnects at once. Beyond the limits, it is closed now.
                         if let Ok(admitted) = self.quotas.admit(&context.name, peers, peer.ip()) {
                             tokio::spawn(async move {
@@ -187,6 +224,7 @@ impl Network {
                     let admitted = match self.quotas.admit(&context.name, peers, peer.ip()) {
                         Ok(admitted) => admitted,
                         Err((scope, limit)) => {
+                            rejected.add(1);
                             // Make room for the client's next attempt, unless its own address is at the limit.
                             if let Some(gate) = &gate
                                 && !matches!(scope, Scope::BrokerPeer(_) | Scope::ControllerPeer(_))

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::api::EncodedResponse;
+use crate::counters::Counter;
 
 /// The minimum interval between a listener's warnings of one [`Cause`]. Rejected clients retry.
 const WARNING_INTERVAL_MS: i64 = 10_000;
@@ -33,6 +34,10 @@ pub enum Cause {
     Limit,
     Expired,
 }
+
+/// The label of each [`Cause`] in metrics.
+const CAUSE_NAMES: [&str; 8] =
+    ["probe", "protocol", "tls", "mechanism", "credentials", "abandoned", "limit", "expired"];
 
 /// A failed login.
 pub struct Failure {
@@ -86,22 +91,31 @@ impl From<HandshakeError> for Failure {
     }
 }
 
-/// The rate-limited warnings of one listener.
+/// The rate-limited warnings of one listener, and its count of failures.
 #[derive(Default)]
-pub struct FailureLog(Mutex<BTreeMap<Cause, Millis>>);
+pub struct FailureLog {
+    warned: Mutex<BTreeMap<Cause, Millis>>,
+    counts: [Counter; CAUSE_NAMES.len()],
+}
 
 impl FailureLog {
     /// Logs a failure as a warning, or at debug level if one with the same cause was logged recently.
     pub fn record(&self, listener: &str, peer: SocketAddr, failure: &Failure) {
         let Failure { cause, detail, .. } = failure;
+        self.counts[*cause as usize].add(1);
         match *cause != Cause::Probe && self.is_due(*cause) {
             true => warn!(%peer, %listener, "authentication failed: {detail}"),
             false => debug!(%peer, %listener, "closing an unauthenticated connection: {detail}"),
         }
     }
 
+    /// Returns the name of each cause with its number of failures.
+    pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        CAUSE_NAMES.into_iter().zip(self.counts.iter().map(Counter::get))
+    }
+
     fn is_due(&self, cause: Cause) -> bool {
-        let (mut warned, now) = (self.0.lock(), clock::steady());
+        let (mut warned, now) = (self.warned.lock(), clock::steady());
         let is_due = warned.get(&cause).is_none_or(|last| !(0..WARNING_INTERVAL_MS).contains(&(now - *last)));
         if is_due {
             warned.insert(cause, now);

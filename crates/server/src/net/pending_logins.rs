@@ -47,6 +47,11 @@ impl PendingLogins {
         PendingLogin { logins: Arc::clone(self), number, evicted }
     }
 
+    /// Returns the number of pending logins, and their limit.
+    pub fn usage(&self) -> (usize, usize) {
+        (self.logins.lock().len(), PENDING_MAX)
+    }
+
     fn oldest_if_full(&self) -> Option<Instant> {
         let logins = self.logins.lock();
         logins.first_key_value().filter(|_| logins.len() >= PENDING_MAX).map(|(_, (began, _))| *began)

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::EncodedResponse;
+use crate::counters::{Counters, Throttled};
 use crate::quotas::{Client, ClientQuotas, Kind};
 
 /// The time that threads have spent on one connection: receiving, decrypting, handling and sending, but not waiting.
@@ -55,13 +56,14 @@ impl Stopwatch {
 /// The quota state of one connection.
 pub struct Throttle<'a> {
     quotas: &'a ClientQuotas,
+    counters: Option<&'a Counters>,
     stopwatch: &'a Stopwatch,
     muted_until: Option<Instant>,
 }
 
 impl<'a> Throttle<'a> {
-    pub fn new(quotas: &'a ClientQuotas, stopwatch: &'a Stopwatch) -> Self {
-        Self { quotas, stopwatch, muted_until: None }
+    pub fn new(quotas: &'a ClientQuotas, counters: Option<&'a Counters>, stopwatch: &'a Stopwatch) -> Self {
+        Self { quotas, counters, stopwatch, muted_until: None }
     }
 
     /// Returns the time until which no request may be read.
@@ -88,7 +90,8 @@ impl<'a> Throttle<'a> {
 
     /// Charges a pipelined produce request as soon as it has started, and returns its throttle time.
     pub fn produce(&mut self, client: Client<'_>, bytes: usize) -> i32 {
-        self.mute(self.quotas.record_produce(client, bytes).max(self.charge_time(client)))
+        let of_bytes = self.counted(Throttled::Produce, self.quotas.record_produce(client, bytes));
+        self.mute(of_bytes.max(self.charge_time(client)))
     }
 
     /// Charges any other request of `bytes` bytes, and puts the throttle time into its response.
@@ -106,11 +109,12 @@ impl<'a> Throttle<'a> {
         // The handlers of these APIs apply a quota themselves, possibly on the controller.
         let of_handler = match key {
             ApiKey::Fetch | ApiKey::ShareFetch if !self.quotas.limits(Kind::Fetch) => 0,
-            ApiKey::Fetch
-            | ApiKey::ShareFetch
-            | ApiKey::CreateTopics
-            | ApiKey::CreatePartitions
-            | ApiKey::DeleteTopics => response.leading_throttle_time_ms(key, version),
+            ApiKey::Fetch | ApiKey::ShareFetch => {
+                self.counted(Throttled::Fetch, response.leading_throttle_time_ms(key, version))
+            }
+            ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => {
+                self.counted(Throttled::Mutation, response.leading_throttle_time_ms(key, version))
+            }
             _ => 0,
         };
         if own > of_handler {
@@ -121,9 +125,17 @@ impl<'a> Throttle<'a> {
 
     fn charge_time(&self, client: Client<'_>) -> i32 {
         match self.measures_time() {
-            true => self.quotas.record_request(client, self.stopwatch.lap()),
+            true => {
+                self.counted(Throttled::Request, self.quotas.record_request(client, self.stopwatch.lap()))
+            }
             false => 0,
         }
+    }
+
+    /// Counts a throttle time for the metrics, and returns it.
+    fn counted(&self, quota: Throttled, ms: i32) -> i32 {
+        self.counters.inspect(|counters| counters.throttled(quota, ms));
+        ms
     }
 
     fn mute(&mut self, ms: i32) -> i32 {

@@ -1,8 +1,9 @@
-//! Passes dynamic configs and quotas to the node's listeners, and warns about dynamic configs that have no effect.
+//! Passes dynamic configs and quotas to the node's listeners, warns about dynamic configs that have no effect, and
+//! drops the counters of deleted topics.
 
 use std::sync::Arc;
 
-use ottla_metadata::{ConfigResource, ConfigsImage, MetadataChanges, MetadataImage};
+use ottla_metadata::{ConfigResource, ConfigsImage, MetadataChanges, MetadataImage, TopicChangeKind};
 use ottla_model::ConfigResourceType;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -33,6 +34,10 @@ impl ConfigPublisher {
 
 impl Publisher for ConfigPublisher {
     fn publish(&mut self, changes: &MetadataChanges, image: &Arc<MetadataImage>) {
+        if let Some(counters) = &self.context.counters {
+            let deleted = changes.topics.iter().filter(|(_, change)| change.kind == TopicChangeKind::Deleted);
+            deleted.for_each(|(topic_id, _)| counters.traffic.remove(*topic_id));
+        }
         if !changes.client_quotas.is_empty() {
             self.context.quotas.update(&image.client_quotas);
         }

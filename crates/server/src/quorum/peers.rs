@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::wire::Reply;
 use super::wire::ask::{RequestError, Requester};
+use crate::counters::Counter;
 use crate::security;
 use ottla_rpc::{NodeAddress, NodeClient, RpcError, RpcNetwork};
 
@@ -27,6 +28,15 @@ pub struct Peers {
     tasks: BTreeMap<Destination, mpsc::UnboundedSender<(RequestId, Request)>>,
 }
 
+/// What this node has sent to the quorum's other nodes, and received in response.
+#[derive(Debug, Default)]
+pub struct PeerTraffic {
+    pub requests: Counter,
+    pub responses: Counter,
+    pub bytes_sent: Counter,
+    pub bytes_received: Counter,
+}
+
 /// The state that all tasks share.
 struct Link {
     network: Arc<RpcNetwork>,
@@ -34,6 +44,7 @@ struct Link {
     client_id: String,
     request_timeout: Duration,
     on_outcome: OutcomeCallback,
+    traffic: Arc<PeerTraffic>,
 }
 
 /// How far a failed request got. A node that starts with the wrong security protocol gets a warning of its own,
@@ -68,8 +79,13 @@ impl Peers {
         request_timeout: Duration,
         on_outcome: OutcomeCallback,
     ) -> Self {
-        let link = Arc::new(Link { network, requester, client_id, request_timeout, on_outcome });
+        let traffic = Arc::default();
+        let link = Arc::new(Link { network, requester, client_id, request_timeout, on_outcome, traffic });
         Self { runtime, link, tasks: BTreeMap::new() }
+    }
+
+    pub fn traffic(&self) -> Arc<PeerTraffic> {
+        Arc::clone(&self.link.traffic)
     }
 
     /// Sends a request; the outcome is handed back later, exactly once.
@@ -95,6 +111,7 @@ impl Link {
         mut requests: mpsc::UnboundedReceiver<(RequestId, Request)>,
     ) {
         let address = NodeAddress { host: to.host.clone(), port: to.port };
+        let node = to.node.map(|node| node.0);
         let mut connection = None;
         // Log each failure only once while it lasts, because requests are retried many times a second.
         let mut unreachable = None;
@@ -110,11 +127,11 @@ impl Link {
                     match error {
                         _ if error == last_error => {}
                         ErrorCode::InconsistentClusterId | ErrorCode::InvalidVoterKey => {
-                            tracing::error!(%address, node = ?to.node, %error, "quorum node rejects this node's requests");
+                            tracing::error!(%address, node, %error, "quorum node rejects this node's requests");
                         }
                         ErrorCode::ClusterAuthorizationFailed => tracing::error!(
                             %address,
-                            node = ?to.node,
+                            node,
                             %error,
                             "quorum node denies this node's requests; add this node's principal to super.users there"
                         ),
@@ -126,7 +143,7 @@ impl Link {
                     let progress = Some(Progress::of(error));
                     if progress > unreachable && error.failure() == Failure::Unreachable {
                         if progress != Some(Progress::Rejected) {
-                            tracing::warn!(%address, node = ?to.node, %error, "cannot reach quorum node");
+                            tracing::warn!(%address, node, %error, "cannot reach quorum node");
                         }
                         unreachable = progress;
                     }
@@ -173,6 +190,13 @@ impl Link {
                 security::connect(&self.network, address, &self.client_id, self.request_timeout).await?,
             ),
         };
-        self.requester.ask(client, request).await
+        let before = client.transferred_bytes();
+        let result = self.requester.ask(client, request).await;
+        let (sent, received) = client.transferred_bytes();
+        self.traffic.requests.add((sent > before.0).into());
+        self.traffic.responses.add((received > before.1).into());
+        self.traffic.bytes_sent.add(sent - before.0);
+        self.traffic.bytes_received.add(received - before.1);
+        result
     }
 }

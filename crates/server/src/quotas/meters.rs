@@ -46,6 +46,11 @@ struct Shard<M> {
 }
 
 impl<M: Meter> Meters<M> {
+    /// Returns the number of meters, and their limit.
+    pub fn usage(&self) -> (usize, usize) {
+        (self.shards.iter().map(|shard| shard.lock().meters.len()).sum(), SHARDS * SHARD_METERS_MAX)
+    }
+
     /// Calls `measure` with the meter of `entity`, under a lock.
     pub fn with<T>(
         &self,

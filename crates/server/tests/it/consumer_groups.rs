@@ -14,6 +14,7 @@ use crate::acls_in_force::{add, allow, remove};
 use crate::authorization::{commit, secured_node};
 use crate::cluster::within;
 use crate::configs::{alter, resource};
+use crate::metrics::{HTTP, check_group_of_one_member};
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::transaction_requests::{error, find_coordinator};
@@ -218,4 +219,11 @@ async fn join_is_rejected_when_the_groups_have_an_eighth_of_the_memory() {
     assert!(rejected.error_message.unwrap().contains("memory limit of 8388608 bytes"));
     assert_eq!(assigned(&send(&mut client, &join("a"), 1).await).1.len(), 2);
     node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metrics_report_the_members_offsets_and_lag() {
+    let (node, mut client, _) = start(HTTP).await;
+    let (epoch, _) = assigned(&send(&mut client, &join("a"), 1).await);
+    check_group_of_one_member(&node, "consumer", epoch).await;
 }

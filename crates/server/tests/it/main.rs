@@ -19,6 +19,7 @@ mod golden_metadata;
 mod listeners;
 mod log_dir_moves;
 mod log_dirs;
+mod metrics;
 mod node;
 mod pipeline;
 mod quorum;

@@ -31,6 +31,7 @@ use ottla_protocol::api::write_share_group_state::{self as write, StateBatch, Wr
 use crate::acls_in_force::{add, allow, remove};
 use crate::authorization::{AUTHORIZER, delete_topic};
 use crate::cluster::{Cluster, Voters, within};
+use crate::metrics::{HTTP, check_documented, scrape, value};
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::replication::produce;
@@ -403,4 +404,25 @@ async fn state_on_other_brokers_is_initialized_described_and_deleted_across_a_fa
     for node in (1..=3).filter(|node| *node != first) {
         cluster.stop(node as usize).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metrics_report_the_members_start_offset_and_lag() {
+    let (node, mut client, topic_id) = start(HTTP).await;
+    join(&mut client).await;
+    produce_five(&mut client, topic_id).await;
+    let state_epoch = read_state(&mut client, topic_id).await.state_epoch;
+    assert_eq!(write_state(&mut client, topic_id, state_epoch).await, ErrorCode::None);
+    let page = scrape(&node.running).await;
+    for (series, expected) in [
+        (r#"ottla_share_group_start_offset{group="g",topic="t",partition="0"}"#, 1.0),
+        (r#"ottla_share_group_lag{group="g",topic="t",partition="0"}"#, 3.0),
+        (r#"ottla_share_group_members{group="g"}"#, 1.0),
+    ] {
+        assert_eq!(value(&page, series), expected, "{series}");
+    }
+    assert!(!page.contains(r#"group="g",topic="t",partition="1""#), "it has no start offset yet:\n{page}");
+    let limit = r#"ottla_limit_used{limit="share_state_bytes",scope="node",when_full="reject"}"#;
+    assert!(value(&page, limit) > 0.0);
+    check_documented(&page);
 }

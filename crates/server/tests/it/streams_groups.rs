@@ -14,6 +14,7 @@ use ottla_protocol::api::streams_group_topology_description_update::StreamsGroup
 use crate::acls_in_force::{add, allow, remove};
 use crate::authorization::{commit, secured_node};
 use crate::cluster::within;
+use crate::metrics::{HTTP, check_group_of_one_member};
 use crate::node::{Client, TestNode};
 use crate::quorum::create;
 use crate::transaction_requests::{error, find_coordinator};
@@ -24,7 +25,7 @@ const CONFIG: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.part
 
 /// Starts a node with the topic `t` of two partitions.
 async fn start() -> (TestNode, Client) {
-    let node = TestNode::start(CONFIG).await;
+    let node = TestNode::start(&format!("{CONFIG}{HTTP}")).await;
     let mut client = node.client().await;
     assert_eq!(client.send(&create("t", 2), 7).await.topics[0].error_code, 0);
     find_coordinator(&mut client, 0, "g").await;
@@ -211,4 +212,11 @@ async fn internal_topics_are_created_only_if_the_member_may_create_all_of_them()
         (ErrorCode::TopicAuthorizationFailed, None, 0)
     );
     node.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metrics_report_the_members_offsets_and_lag() {
+    let (node, mut client) = start().await;
+    let epoch = until(&mut client, &join(Vec::new()), has_tasks).await.member_epoch;
+    check_group_of_one_member(&node, "streams", epoch).await;
 }

@@ -15,6 +15,7 @@ pub const SERVER_ORDER: &[Order] = &[
         "",
         &[
             "config",
+            "counters",
             "security",
             "quorum",
             "storage",
@@ -26,6 +27,8 @@ pub const SERVER_ORDER: &[Order] = &[
             "roles",
             "api",
             "net",
+            "metrics",
+            "http",
             "environment",
             "node",
             "development",

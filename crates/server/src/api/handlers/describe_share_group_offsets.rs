@@ -1,12 +1,12 @@
 //! DescribeShareGroupOffsets (90): versions 0 and 1. Version 1 added the lag (KIP-1226).
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{GroupError, ShareOperation, ShareReply, StartOffsets};
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
+use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup as RequestGroup,
@@ -14,8 +14,8 @@ use ottla_protocol::api::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
-use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
+use super::high_watermarks::high_watermarks;
 use super::{groups, repeats};
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
@@ -26,9 +26,6 @@ use crate::broker::share_groups::Summary;
 const LAG_VERSION: i16 = 1;
 /// The start offset, delivery complete count or lag that is not known.
 const UNKNOWN: i64 = -1;
-/// In ListOffsets, the timestamp of the log's end, and the replica id of a client.
-const LATEST: i64 = -1;
-const CONSUMER: i32 = -1;
 
 /// A topic's name, its id unless it is denied or unknown, and the partitions to describe.
 type Topic = (Str, Result<Uuid, ErrorCode>, Vec<i32>);
@@ -82,7 +79,8 @@ async fn describe(
     };
     let with_lag = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let with_lag: Vec<(Uuid, i32)> = with_lag.map(|(partition, _)| *partition).collect();
-    let ends = end_offsets(broker, &image, with_lag).await;
+    let call = |leader, request| broker.share_groups.state.call_broker(leader, request);
+    let ends = high_watermarks(broker, &image, with_lag, call).await;
 
     let offsets = |topic_id: Result<Uuid, ErrorCode>, index: i32| -> Result<ResponsePartition, GroupError> {
         let partition = match topic_id {
@@ -155,50 +153,4 @@ async fn topics_of(
     // Kafka lists the unknown topics after the others, and the denied ones last.
     topics.sort_by_key(|(_, topic_id, _)| topic_id.err().map(ErrorCode::code));
     Ok(topics)
-}
-
-/// Returns the high watermark of each of the sorted `partitions`, from its leader.
-async fn end_offsets(
-    broker: &Arc<Broker>,
-    image: &MetadataImage,
-    partitions: Vec<(Uuid, i32)>,
-) -> BTreeMap<(Uuid, i32), Result<i64, ErrorCode>> {
-    let (mut ends, mut remote) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new());
-    for (topic_id, partition_index) in partitions {
-        let Some(topic) = image.topics.by_id(topic_id) else { continue };
-        let leader =
-            topic.partitions.get(&partition_index).map_or(NodeId::NONE, |partition| partition.leader);
-        let mut end = Err(ErrorCode::LeaderNotAvailable);
-        if leader == broker.context.node_id {
-            end = broker.partitions.by_name(&topic.name, partition_index).and_then(|handle| {
-                handle.check_leader_epoch(LeaderEpoch::NONE).map(|_| handle.view().high_watermark().0)
-            });
-        } else if leader.is_some() {
-            let topics = remote.entry(leader).or_default();
-            let entry = ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
-            match topics.last_mut().filter(|last| last.name == *topic.name) {
-                Some(last) => last.partitions.push(entry),
-                None => {
-                    topics.push(ListOffsetsTopic { name: Str::from(&*topic.name), partitions: vec![entry] })
-                }
-            }
-        }
-        ends.insert((topic_id, partition_index), end);
-    }
-    let mut calls = Vec::new();
-    for (leader, topics) in remote {
-        let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
-        calls.push(broker.share_groups.state.call_broker(leader, request));
-    }
-    for topic in
-        groups::all(calls.into_iter()).await.into_iter().flatten().flat_map(|response| response.topics)
-    {
-        let Some(topic_id) = image.topics.id(&topic.name) else { continue };
-        for found in topic.partitions {
-            let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            let end = if error.is_ok() { Ok(found.offset) } else { Err(error) };
-            ends.entry((topic_id, found.partition_index)).and_modify(|known| *known = end);
-        }
-    }
-    ends
 }

@@ -25,6 +25,7 @@ use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
 use crate::broker::fetch_session::{FetchPlan, FetchTarget};
 use crate::broker::partition::{PartitionHandle, Served};
+use crate::counters::Counters;
 use crate::quotas::FetchGrant;
 use ottla_runtime::clock;
 
@@ -105,6 +106,9 @@ pub async fn handle(
         let session_id = broker.fetch_sessions.abandon(plan);
         return FetchResponse { throttle_time_ms, session_id, ..Default::default() }.into_reply();
     }
+    if let Some(counters) = &broker.context.counters {
+        found.count(counters);
+    }
     let Found { mut partitions, files: Files(files), .. } = found;
     if context.api_version < STORAGE_ERROR_VERSION {
         for data in
@@ -168,6 +172,8 @@ struct Limits {
 /// The result of one read pass over the partitions.
 struct Found {
     partitions: Vec<PartitionData>,
+    /// On a node that has metrics: the partitions that exist here, in the order of `partitions`.
+    handles: Vec<Option<Arc<PartitionHandle>>>,
     files: Files,
     bytes: u64,
     /// Whether the response must be sent immediately, regardless of `min_bytes`.
@@ -181,25 +187,46 @@ impl Found {
     }
 
     fn read_all(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+        let has_metrics = broker.context.counters.is_some();
         let mut found = Found {
             partitions: Vec::with_capacity(plan.targets.len()),
+            handles: Vec::with_capacity(if has_metrics { plan.targets.len() } else { 0 }),
             files: Files::default(),
             bytes: 0,
             urgent: false,
         };
         let mut denied = limits.denied.iter().peekable();
         for (position, target) in plan.targets.iter().enumerate() {
-            let data = denied
+            let handle = denied
                 .next_if(|(at, _)| *at == position)
-                .map_or_else(|| lookup(broker, target, limits), |(_, error)| Err(*error))
-                .and_then(|handle| found.read_partition(broker, &handle, target, limits))
+                .map_or_else(|| lookup(broker, target, limits), |(_, error)| Err(*error));
+            let data = handle
+                .as_ref()
+                .map_err(|error| *error)
+                .and_then(|handle| found.read_partition(broker, handle, target, limits))
                 .unwrap_or_else(|error| {
                     found.urgent = true;
                     failed_partition(target.request.partition, error)
                 });
             found.partitions.push(data);
+            if has_metrics {
+                found.handles.push(handle.ok());
+            }
         }
         found
+    }
+
+    /// Counts the pass whose result is sent.
+    fn count(&self, counters: &Counters) {
+        for (data, handle) in self.partitions.iter().zip(&self.handles) {
+            let traffic = handle.as_ref().and_then(|handle| handle.traffic.as_deref());
+            if let Some(traffic) = traffic {
+                traffic.fetched(data.records.as_ref().map_or(0, Records::len));
+            }
+            if let Some(error) = ErrorCode::from_code(data.error_code).filter(|error| !error.is_ok()) {
+                counters.fetch_failed(error, traffic);
+            }
+        }
     }
 
     /// Returns the size of the records in the response. [`Self::bytes`] also counts a cut-off batch, which is not sent.

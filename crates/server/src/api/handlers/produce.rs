@@ -27,7 +27,8 @@ use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
 use crate::broker::Broker;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
-use crate::broker::partition::{Shard, TransactionalRequest, VerificationMode, Work};
+use crate::broker::partition::{PartitionHandle, Shard, TransactionalRequest, VerificationMode, Work};
+use crate::counters::Counters;
 use ottla_runtime::clock;
 
 /// The first version that identifies topics by id.
@@ -218,6 +219,13 @@ impl PendingProduce {
         }
     }
 
+    fn lookup(&self, topic: &PendingTopic, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        match self.context.api_version {
+            TOPIC_ID_VERSION.. => self.broker.partitions.by_id(topic.id, partition),
+            _ => self.broker.partitions.by_name(&topic.name, partition),
+        }
+    }
+
     /// Queues, fails or defers the batch of one partition.
     fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
         let mut is_deferred = false;
@@ -228,7 +236,12 @@ impl PendingProduce {
         match self.push(&entry, now, run_long) {
             Ok(()) => {}
             Err(_) if is_deferred => self.deferred.push(entry),
-            Err(outcome) => self.ticket.complete(entry.index, outcome),
+            Err(outcome) => {
+                // The partition counts the requests that reach it.
+                let handle = self.lookup(&self.topics[entry.topic], entry.partition).ok();
+                handle.iter().flat_map(|it| &it.traffic).for_each(|traffic| traffic.produce_requests.add(1));
+                self.ticket.complete(entry.index, outcome);
+            }
         }
     }
 
@@ -238,13 +251,7 @@ impl PendingProduce {
         now: Millis,
         run_long: impl FnOnce(&mut dyn FnMut()),
     ) -> Result<(), AppendOutcome> {
-        let PendingTopic { name, id, .. } = &self.topics[topic];
-        let handle = if self.context.api_version >= TOPIC_ID_VERSION {
-            self.broker.partitions.by_id(*id, partition)
-        } else {
-            self.broker.partitions.by_name(name, partition)
-        }
-        .map_err(AppendOutcome::failed)?;
+        let handle = self.lookup(&self.topics[topic], partition).map_err(AppendOutcome::failed)?;
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
@@ -328,7 +335,11 @@ impl PendingProduce {
     /// Returns the response of a complete request. A request with `acks=0` has none; its failure closes the connection,
     /// so that the client refreshes its metadata.
     pub fn take_response(&mut self) -> Result<Option<ProduceResponse>, Rejected> {
-        let mut outcomes = self.ticket.take_outcomes();
+        let outcomes = self.ticket.take_outcomes();
+        if let Some(counters) = &self.broker.context.counters {
+            self.count_errors(counters, &outcomes);
+        }
+        let mut outcomes = outcomes.into_iter().flatten();
         if self.acks == Acks::None {
             return match outcomes.all(|outcome| outcome.error.is_ok()) {
                 true => Ok(None),
@@ -353,6 +364,17 @@ impl PendingProduce {
         }
         leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
         Ok(Some(response))
+    }
+
+    fn count_errors(&self, counters: &Counters, outcomes: &[Option<AppendOutcome>]) {
+        let partitions =
+            self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, *it)));
+        for (outcome, (topic, partition)) in outcomes.iter().flatten().zip(partitions) {
+            if !outcome.error.is_ok() {
+                let handle = self.lookup(topic, partition).ok();
+                counters.produce_failed(outcome.error, handle.as_ref().and_then(|it| it.traffic.as_deref()));
+            }
+        }
     }
 }
 

@@ -294,6 +294,14 @@ impl<M: StateMachine> Host<M> {
         Ok(response)
     }
 
+    /// Reads the machine, unless it is loading or unloaded.
+    pub fn inspect<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
+        match &*self.state.lock() {
+            State::Active(active) => Some(read(&active.machine)),
+            _ => None,
+        }
+    }
+
     pub fn marker_target(self: Arc<Self>) -> Option<MarkerTarget<M>> {
         let is_active = matches!(*self.lock(), State::Active(_));
         is_active.then(|| MarkerTarget { epoch: self.epoch(), host: self })

@@ -109,6 +109,12 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         Ok(responses)
     }
 
+    /// Reads each loaded coordinator in turn, under its lock. Yields its partition and the result of `read`.
+    pub fn inspect<T>(&self, read: impl Fn(&M) -> T) -> impl Iterator<Item = (i32, T)> {
+        let hosts = self.hosts.read().clone();
+        hosts.into_iter().filter_map(move |(index, host)| Some((index, host.inspect(&read)?)))
+    }
+
     /// Returns the coordinator to notify of a transaction marker in a partition, if it has loaded.
     pub fn marker_target(&self, index: i32) -> Option<MarkerTarget<M>> {
         self.host(index)?.marker_target()

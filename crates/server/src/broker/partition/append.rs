@@ -164,8 +164,8 @@ impl ProduceTicket {
     }
 
     /// Removes and returns the outcomes of a complete ticket, in the order of the request.
-    pub fn take_outcomes(&self) -> impl Iterator<Item = AppendOutcome> + use<> {
-        std::mem::take(&mut *self.outcomes.lock()).into_iter().flatten()
+    pub fn take_outcomes(&self) -> Vec<Option<AppendOutcome>> {
+        std::mem::take(&mut *self.outcomes.lock())
     }
 
     /// Records the outcome for the `index`th partition of the request.

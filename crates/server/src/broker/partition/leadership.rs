@@ -35,3 +35,8 @@ impl LeadershipState {
         Self { epoch: LeaderEpoch((packed >> 1) as i32), leads: packed & 1 == 1 }
     }
 }
+
+/// Formats node ids for the log, as in `1,2,3`.
+pub fn id_list<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
+    ids.into_iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
+}

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use ottla_commit_log::{
@@ -26,11 +26,12 @@ use parking_lot::Mutex;
 use tracing::info;
 
 use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
-use super::leadership::{LeadershipState, ReplicaSets, Served};
+use super::leadership::{LeadershipState, ReplicaSets, Served, id_list};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
 use super::waiters::{Followers, Urgency, Waiters};
+use crate::counters::{Counters, Traffic};
 
 /// The error message for a producer whose partition is on a full disk.
 const DISK_FULL: &str = "The broker's disk is full.";
@@ -63,6 +64,9 @@ pub struct PartitionHandle {
     pub readable: Mutex<Vec<FollowerProgress>>,
     /// The replicas and the ISR, according to the leader state or the metadata log.
     pub replicas: ArcSwap<ReplicaSets>,
+    /// Set on a node that has metrics.
+    pub traffic: Option<Arc<Traffic>>,
+    min_insync_replicas: AtomicUsize,
     /// Whether records must be synced before they are committed (`acks.durability=fsync`).
     durable: AtomicBool,
     /// Whether replication to out-of-sync replicas is throttled, indexed by [`Side`].
@@ -81,6 +85,11 @@ impl PartitionHandle {
     /// Returns whether records must be synced before they are committed (`acks.durability=fsync`).
     pub fn is_durable(&self) -> bool {
         self.durable.load(Ordering::Relaxed)
+    }
+
+    /// Returns `min.insync.replicas`.
+    pub fn min_in_sync(&self) -> usize {
+        self.min_insync_replicas.load(Ordering::Relaxed)
     }
 
     /// Returns whether replication to out-of-sync replicas is throttled on `side`.
@@ -188,6 +197,7 @@ pub struct ReplicaContext {
     pub isr_changes: Box<dyn IsrChangeSink>,
     /// The current metadata image. It is published before it is applied to the partitions.
     pub image: Arc<ArcSwap<MetadataImage>>,
+    pub counters: Option<Arc<Counters>>,
 }
 
 impl ReplicaContext {
@@ -227,7 +237,6 @@ pub struct Partition {
     pub log: Log,
     pub durability: Durability,
     role: Role,
-    min_insync_replicas: usize,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
     pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
     staged: Vec<(Staged, Acks, Millis, Completion)>,
@@ -268,6 +277,8 @@ impl Partition {
             followers: Followers::default(),
             readable: Mutex::default(),
             replicas: ArcSwap::default(),
+            traffic: context.counters.as_ref().map(|it| it.traffic.of(topic_id, log.partition().partition)),
+            min_insync_replicas: AtomicUsize::new(1),
             durable: AtomicBool::default(),
             throttled: Default::default(),
             leadership: AtomicI64::new(LeadershipState::NONE.pack()),
@@ -279,7 +290,6 @@ impl Partition {
             log,
             durability: Durability::PageCache,
             role: Role::Follows,
-            min_insync_replicas: 1,
             unverified: BTreeMap::new(),
             staged: Vec::new(),
             unsynced: VecDeque::new(),
@@ -296,7 +306,7 @@ impl Partition {
         self.log.set_config(settings.log);
         self.handle.rules.store(Arc::new(settings.rules));
         self.set_durability(settings.durability);
-        self.min_insync_replicas = settings.min_insync_replicas;
+        self.handle.min_insync_replicas.store(settings.min_insync_replicas, Ordering::Relaxed);
         let (partition, node_id) = (self.handle.name.partition, self.context.node_id);
         for (side, replicas) in
             [(Side::Leader, settings.throttled_leaders), (Side::Follower, settings.throttled_followers)]
@@ -327,7 +337,7 @@ impl Partition {
 
     fn leader_config(&self) -> LeaderConfig {
         LeaderConfig {
-            min_insync_replicas: self.min_insync_replicas,
+            min_insync_replicas: self.handle.min_in_sync(),
             lag_ms_max: self.context.lag_ms_max,
             durable: self.durability == Durability::Fsync,
         }
@@ -363,7 +373,11 @@ impl Partition {
     /// have left the ISR.
     fn publish_replicas(&self, all: &[NodeId], in_sync: &[NodeId]) {
         let sets = ReplicaSets { all: all.to_vec(), in_sync: in_sync.to_vec() };
-        self.handle.replicas.store(Arc::new(sets));
+        let before = self.handle.replicas.swap(Arc::new(sets)).in_sync.len();
+        if let (Some(counters), Role::Leads(_), 1..) = (&self.context.counters, &self.role, before) {
+            counters.isr_shrinks.add((in_sync.len() < before).into());
+            counters.isr_expands.add((in_sync.len() > before).into());
+        }
         self.handle.followers.notify(Urgency::WithNextFetch);
     }
 
@@ -442,6 +456,9 @@ impl Partition {
     /// Stages a batch, unless it has to wait for the verification of a transaction. [`Partition::write_staged`] must
     /// follow. Returns whether the batch is the first since the last write.
     pub fn stage(&mut self, append: StagedAppend, now: Millis) -> bool {
+        if let Some(traffic) = self.handle.traffic.as_ref().filter(|_| append.completion.is_produce()) {
+            traffic.produce_requests.add(1);
+        }
         if append.batch.header().is_transactional() || !self.unverified.is_empty() {
             return self.stage_or_verify(append, now);
         }
@@ -476,8 +493,13 @@ impl Partition {
             Completion::Produce { .. } => AppendOrigin::Client { verification },
             Completion::Coordinator { origin, .. } => *origin,
         };
+        let bytes = batch.size_bytes() as u64;
         match self.log.stage(batch, leader.leader_epoch(), origin, now) {
             Ok(staged) => {
+                if let Some(traffic) = self.handle.traffic.as_ref().filter(|_| !staged.duplicate) {
+                    traffic.bytes_in.add(bytes);
+                    traffic.messages_in.add((staged.last_offset - staged.base_offset + 1) as u64);
+                }
                 self.staged.push((staged, acks, deadline, completion));
                 self.staged.len() == 1
             }
@@ -686,8 +708,8 @@ impl Partition {
         let Role::Leads(leader) = &mut self.role else { return };
         leader.sessions_fetched(|replica| self.handle.followers.last_fetch(replica));
         if let Some(alter) = leader.shrink(now) {
-            let wanted: Vec<i32> = alter.isr.iter().map(|(id, _)| id.0).collect();
-            info!(partition = %self.handle.name, isr = ?leader.isr(), ?wanted, "shrinking ISR: followers lag");
+            let (isr, wanted) = (id_list(leader.isr()), id_list(alter.isr.iter().map(|(id, _)| id)));
+            info!(partition = %self.handle.name, %isr, %wanted, "shrinking ISR: followers lag");
             self.context.isr_changes.submit(&self.handle, alter);
         }
     }

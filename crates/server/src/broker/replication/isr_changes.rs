@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tracing::{debug, info, warn};
 
 use crate::broker::context::BrokerContext;
-use crate::broker::partition::{IsrChangeSink, PartitionHandle};
+use crate::broker::partition::{IsrChangeSink, PartitionHandle, id_list};
 use crate::controller::ControllerError;
 use ottla_runtime::clock;
 
@@ -89,8 +89,9 @@ impl IsrChanges {
                     }
                 }
                 Ok(response) => {
-                    let code = ErrorCode::from_code(response.error_code);
-                    warn!(?code, "the controller rejected an AlterPartition request");
+                    let error =
+                        ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                    warn!(%error, "the controller rejected an AlterPartition request");
                     self.requeue(changes).await;
                 }
                 Err(ControllerError::Stopping) => return self.state.lock().waiting.clear(),
@@ -159,8 +160,7 @@ fn report_results(changes: Changes, response: &AlterPartitionResponse) -> Outcom
         };
         match &result {
             AlterOutcome::Accepted { isr, .. } => {
-                let isr: Vec<i32> = isr.iter().map(|id| id.0).collect();
-                info!(partition = %partition.name, ?isr, "ISR changed");
+                info!(partition = %partition.name, isr = %id_list(isr), "ISR changed");
             }
             AlterOutcome::Rejected(error) => {
                 outcome = Outcome::SomeRejected;

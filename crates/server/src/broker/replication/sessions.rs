@@ -95,6 +95,11 @@ impl ReplicaSessions {
         Self { sessions: Mutex::default(), budget: Budget::new(u64::MAX), next_id: AtomicU64::new(seed) }
     }
 
+    /// Returns the memory budget of all sessions.
+    pub fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
     /// Limits the memory of all sessions. A full fetch that does not fit is served without a session, and a session
     /// that outgrows the limit ends with FETCH_SESSION_ID_NOT_FOUND.
     pub fn limited_to(self, bytes_max: u64) -> Self {

@@ -102,14 +102,17 @@ impl DeadLetterWriter {
                 Ok(written) => drop(unwritten.drain(..written)),
                 Err(Failure::Code(error)) if error.is_retriable() => {
                     if backoff == BACKOFF_MAX {
-                        warn!(group = ?group_id, %partition, ?topic, %error, "cannot write dead letters; retrying");
+                        warn!(
+                            group = group_id.as_str(), %partition, topic, %error,
+                            "cannot write dead letters; retrying"
+                        );
                     }
                     sleep(backoff).await;
                     backoff = (2 * backoff).min(BACKOFF_MAX);
                 }
                 Err(reason) => {
                     return warn!(
-                        group = ?group_id, %partition, %offset, count, ?topic, %reason,
+                        group = group_id.as_str(), %partition, %offset, count, topic, %reason,
                         "archiving records without dead letters"
                     );
                 }
@@ -216,7 +219,12 @@ impl DeadLetterWriter {
         handle.shard.push(Work::Append { slot: handle.slot, append });
         handle.shard.enter();
         completed.notified().await;
-        ticket.take_outcomes().next().map(|outcome| outcome.error).ok_or(ErrorCode::NotLeaderOrFollower)
+        ticket
+            .take_outcomes()
+            .pop()
+            .flatten()
+            .map(|outcome| outcome.error)
+            .ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     async fn produce(

@@ -31,6 +31,11 @@ impl PartitionBudget {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self { count: AtomicUsize::new(0), count_max: bytes_max / PARTITION_BYTES })
     }
+
+    /// Returns the sum and its limit.
+    pub fn usage(&self) -> (usize, usize) {
+        (self.count.load(Ordering::Relaxed), self.count_max)
+    }
 }
 
 /// One member's session on this broker.

@@ -84,6 +84,7 @@ impl Turn {
                 inner.state().map(|state| state.acquire(moment.now, request, &read, &moment.config.delivery))
             })?;
             if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
+                handle.traffic.iter().for_each(|traffic| traffic.fetched(run.plan.size_bytes));
                 return Ok(Some(Delivery { plan: run.plan, acquired }));
             }
         }

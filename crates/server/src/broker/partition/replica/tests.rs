@@ -30,6 +30,7 @@ pub fn replica_context() -> Arc<ReplicaContext> {
         followers_are_read: false,
         isr_changes: Box::new(NoController),
         image: Arc::default(),
+        counters: None,
     })
 }
 

@@ -1,0 +1,219 @@
+//! The node's HTTP listener: `/metrics`, `/health/live`, `/health/ready`, and a handler for all other paths that the
+//! binary may mount.
+//!
+//! The listener is served from the moment the ports are bound until the node has stopped, so that probes get a response
+//! during a long recovery or shutdown.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_http::header::{ALLOW, HeaderValue};
+use ottla_http::{Handler, HttpListener, Limits, ListenError, Method, Request, Response, StatusCode, text};
+use ottla_tls::ServerTls;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout};
+use tracing::{info, warn};
+
+use crate::config::HttpConfig;
+use crate::controller::QuorumStatus;
+use crate::metrics::{self, Scrape, Sources};
+
+/// The pages of metrics that are being written or sent. Further scrapes wait.
+const PAGES_MAX: usize = 4;
+/// The time that a scrape waits for one of those pages to be sent.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for the quorum thread to report its state.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+
+const INDEX: &str = "Ottla\n\n/metrics\n/health/live\n/health/ready";
+
+/// The HTTP listener of a node. Dropping it closes the port.
+pub struct NodeHttp {
+    address: SocketAddr,
+    url: String,
+    routes: Arc<Routes>,
+    serving: JoinHandle<()>,
+}
+
+/// The stage of a node between its start and its stop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Starting,
+    Serving,
+    Stopping,
+}
+
+struct Routes {
+    phase: Mutex<Phase>,
+    /// Set once the node has opened its directories.
+    sources: OnceLock<Sources>,
+    mounted: OnceLock<Handler>,
+    pages: Arc<Semaphore>,
+    usage: ottla_http::Usage,
+    connections_max: usize,
+}
+
+/// A page of metrics, which counts against [`PAGES_MAX`] until it has been sent.
+struct SentPage {
+    text: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for SentPage {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
+}
+
+impl NodeHttp {
+    /// Opens the port and serves it on `runtime`. Returns `None` after a warning if an optional port cannot be opened.
+    pub(crate) async fn start(
+        config: &HttpConfig,
+        tls: Option<Arc<ServerTls>>,
+        connections_max: usize,
+        runtime: &Handle,
+    ) -> Result<Option<Self>, ListenError> {
+        assert_eq!(tls.is_some(), config.address.is_https, "an HTTPS listener is never served as plaintext");
+        let (address, limits) = (config.address.clone(), Limits { connections_max, ..Limits::default() });
+        // A socket belongs to the runtime that creates it.
+        let bind = async move { HttpListener::bind_with(&address.host, address.port, tls, limits).await };
+        let listener = match runtime.spawn(bind).await.expect("invariant: the runtime outlives the node") {
+            Err(error) if config.is_optional => {
+                warn!(
+                    "no metrics and no console: {error}; choose another address with --override http.listener=HOST:PORT"
+                );
+                return Ok(None);
+            }
+            listener => listener?,
+        };
+        let routes = Arc::new(Routes {
+            phase: Mutex::new(Phase::Starting),
+            sources: OnceLock::new(),
+            mounted: OnceLock::new(),
+            pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            usage: listener.usage(),
+            connections_max,
+        });
+        let (address, url, shared) = (listener.address(), listener.url(), Arc::clone(&routes));
+        let serving =
+            runtime.spawn(listener.serve(Handler::new(move |request| shared.clone().respond(request))));
+        info!("serving HTTP at {url}");
+        Ok(Some(Self { address, url, routes, serving }))
+    }
+
+    /// Returns the bound address.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the URL of the bound address, without a trailing slash.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    pub fn is_https(&self) -> bool {
+        self.url.starts_with("https:")
+    }
+
+    /// Passes all requests but those for metrics and health to `handler`. Only the first call has an effect.
+    pub fn mount(&self, handler: Handler) {
+        self.routes.mounted.get_or_init(|| handler);
+    }
+
+    pub(crate) fn attach(&self, sources: Sources) {
+        self.routes.sources.get_or_init(|| sources);
+    }
+
+    pub(crate) fn enter(&self, phase: Phase) {
+        *self.routes.phase.lock() = phase;
+    }
+
+    /// Closes the port, and returns when it is free.
+    pub(crate) async fn close(mut self) {
+        self.serving.abort();
+        let _ = (&mut self.serving).await;
+    }
+}
+
+impl Drop for NodeHttp {
+    fn drop(&mut self) {
+        self.serving.abort();
+    }
+}
+
+impl Routes {
+    async fn respond(self: Arc<Self>, request: Request) -> Response {
+        let path = request.uri().path();
+        let is_own = ["/metrics", "/health/live", "/health/ready"].contains(&path);
+        if !is_own && let Some(mounted) = self.mounted.get() {
+            return mounted.call(request).await;
+        }
+        match path {
+            _ if !is_own && path != "/" => text(StatusCode::NOT_FOUND, INDEX),
+            _ if ![Method::GET, Method::HEAD].contains(request.method()) => {
+                let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "use GET");
+                response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+                response
+            }
+            "/metrics" => self.scrape().await,
+            "/health/live" => text(StatusCode::OK, "live"),
+            "/health/ready" => match self.readiness(self.quorum_status().await.as_ref()) {
+                Ok(()) => text(StatusCode::OK, "ready"),
+                Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format_args!("not ready: {reason}")),
+            },
+            _ => text(StatusCode::OK, INDEX),
+        }
+    }
+
+    async fn quorum_status(&self) -> Option<QuorumStatus> {
+        timeout(QUORUM_TIMEOUT, self.sources.get()?.node.controller().quorum_status()).await.ok()?.ok()
+    }
+
+    /// Returns why the node cannot serve, if it cannot.
+    fn readiness(&self, quorum: Option<&QuorumStatus>) -> Result<(), &'static str> {
+        let phase = *self.phase.lock();
+        let node = &self.sources.get().ok_or("the node is opening its log directories")?.node;
+        let is_broker = node.broker().context.config.roles.broker;
+        let image = node.image();
+        Err(match (quorum, image.cluster.broker(node.id())) {
+            _ if phase == Phase::Stopping => "the node is stopping",
+            (None, _) => "the quorum thread does not respond",
+            (Some(quorum), _) if !quorum.has_live_leader => "no active controller is reachable",
+            (Some(quorum), _) if !quorum.has_caught_up => "the node is catching up with the metadata log",
+            _ if phase == Phase::Starting => "the node is registering and loading its logs",
+            _ if !is_broker => return Ok(()),
+            (_, None) => "the broker has been unregistered; restart it",
+            (_, Some(known)) if known.fenced => "the broker is fenced",
+            _ if node.broker().session.has_expired(Instant::now()) => {
+                "the controller has accepted no heartbeat for broker.session.timeout.ms"
+            }
+            _ => return Ok(()),
+        })
+    }
+
+    async fn scrape(self: Arc<Self>) -> Response {
+        let Ok(Ok(permit)) = timeout(PAGE_TIMEOUT, Arc::clone(&self.pages).acquire_owned()).await else {
+            return text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format_args!("{PAGES_MAX} other scrapes are in progress"),
+            );
+        };
+        let quorum = self.quorum_status().await;
+        let scrape = Scrape {
+            is_ready: self.readiness(quorum.as_ref()).is_ok(),
+            quorum,
+            connections: (self.usage.connections(), self.connections_max),
+            http: self.usage.clone(),
+        };
+        let render = move || SentPage { text: metrics::render(self.sources.get(), &scrape), _permit: permit };
+        match spawn_blocking(render).await {
+            Ok(page) => ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page)),
+            Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "the scrape was interrupted"),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The page of metrics, with the names that the common dashboards for Apache Kafka read.
+//!
+//! A scrape sums the node's [counters](crate::counters) and reads every gauge from its owner, so nothing is kept up to
+//! date in between, and the series of a deleted topic or group disappear with it. It runs on a thread of its own and
+//! holds one coordinator's lock at a time. `docs/operations/monitoring.md` lists the series.
+
+mod groups;
+mod limits;
+mod page;
+mod partitions;
+mod process;
+mod quorum;
+mod recent;
+mod requests;
+mod transactions;
+
+use std::sync::Arc;
+
+use ottla_commit_log::LogContext;
+use tokio::runtime::Handle;
+
+use self::limits::{Limits, WhenFull};
+pub use self::page::CONTENT_TYPE;
+use self::page::Page;
+use self::recent::Recent;
+use self::requests::NetworkThreads;
+use crate::broker::coordinator_runtime::InterBrokerClient;
+use crate::broker::share_state::inter_broker_client;
+use crate::controller::QuorumStatus;
+use crate::net::Network;
+use crate::quorum::peers::PeerTraffic;
+use crate::roles::Node;
+
+/// The parts of a node that a scrape reads.
+pub struct Sources {
+    pub node: Arc<Node>,
+    network: Arc<Network>,
+    logs: LogContext,
+    peers: Arc<PeerTraffic>,
+    threads: NetworkThreads,
+    quorum_rates: Recent<4>,
+    /// Requests the high watermarks for the lag of groups.
+    leaders: InterBrokerClient,
+}
+
+/// The state that the HTTP listener contributes to a scrape.
+pub struct Scrape {
+    pub is_ready: bool,
+    /// `None` if the quorum thread has not started or does not respond.
+    pub quorum: Option<QuorumStatus>,
+    pub connections: (usize, usize),
+    pub http: ottla_http::Usage,
+}
+
+impl Sources {
+    /// Must be called inside the runtime of the network threads.
+    pub fn new(node: &Arc<Node>, network: &Arc<Network>, logs: LogContext, peers: Arc<PeerTraffic>) -> Self {
+        Self {
+            node: Arc::clone(node),
+            network: Arc::clone(network),
+            logs,
+            peers,
+            threads: NetworkThreads::new(Handle::current().metrics()),
+            quorum_rates: Recent::new([0.0; 4]),
+            leaders: inter_broker_client(&node.broker().context, node.security().to_brokers(), "metrics"),
+        }
+    }
+
+    fn write(&self, page: &mut Page, limits: &mut Limits, status: Option<&QuorumStatus>) {
+        let (broker, image) = (self.node.broker(), self.node.metadata().image());
+        let (roles, listeners) = (broker.context.config.roles, self.network.listeners());
+        let counters = broker.context.counters.as_ref().expect("invariant: a node with HTTP has counters");
+        self.threads.write(page);
+        requests::write_requests(page, counters);
+        requests::write_throttling(page, counters);
+        requests::write_listeners(page, &listeners);
+        limits.add_network(&self.network, &listeners);
+        limits.add_node(&self.node, &self.logs);
+        if let Some(status) = status {
+            quorum::write_quorum(page, status, &self.quorum_rates);
+        }
+        quorum::write_channel(page, &self.peers);
+        if roles.controller {
+            quorum::write_controller(page, &image, self.node.controller().active_epoch().is_some(), status);
+        }
+        if !roles.broker {
+            return;
+        }
+        limits.add_broker(broker);
+        let is_current = !broker.session.has_expired(tokio::time::Instant::now());
+        partitions::write_log_dirs(page, broker);
+        partitions::write_traffic(page, counters, &image);
+        partitions::write(page, broker, &image, is_current);
+        let summaries: Vec<_> = broker.transactions.coordinators.inspect(|it| it.summary()).collect();
+        transactions::write(page, &summaries);
+        limits.add_fullest("transactional_id_bytes", summaries.iter().map(|(_, it)| it.memory_usage));
+        limits.add_fullest("transaction_queue", summaries.iter().map(|(_, it)| it.queue_usage));
+        if is_current {
+            groups::write(page, broker, &image, &self.leaders);
+        }
+    }
+}
+
+/// Returns the page. `sources` is `None` while the node opens its directories. Blocks, and must be called on a blocking
+/// thread of a runtime.
+pub fn render(sources: Option<&Sources>, scrape: &Scrape) -> String {
+    let (mut page, mut limits) = (Page::default(), Limits::default());
+    page.gauge("ottla_ready", "1 if /health/ready reports that the node can serve.").value(scrape.is_ready);
+    process::write(&mut page);
+    if let Some(sources) = sources {
+        sources.write(&mut page, &mut limits, scrape.quorum.as_ref());
+    }
+    limits.add("http_connections", WhenFull::Reject, scrape.connections);
+    limits.add("http_body_bytes", WhenFull::Wait, limits::bytes_of(scrape.http.bodies()));
+    limits.write(&mut page);
+    page.finish()
+}
