@@ -26,6 +26,7 @@ pub mod security;
 mod support;
 #[cfg(test)]
 mod support_tests;
+mod variables;
 
 pub use authorizer::AuthorizerConfig;
 pub use error::ServerConfigError;
@@ -39,12 +40,16 @@ pub use node::{
 };
 pub use properties::{Properties, Property};
 pub use resources::{MemoryBudgets, ResourceConfig};
+pub use variables::{DEFAULT_CLUSTER_ID, Variables};
 
 use std::path::Path;
 
 use ottla_model::text::decode_as_java;
 
 use self::providers::{Reference, Unresolved};
+
+/// The place of [`DEFAULT_PROPERTIES`] in messages.
+const BUILT_IN: &str = "built-in default";
 
 /// The properties used when no file is given: one node with both roles, listening on loopback only.
 pub const DEFAULT_PROPERTIES: &str = "\
@@ -70,11 +75,20 @@ pub fn load(
     overrides: &[String],
 ) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
     let mut properties = match file {
-        None => Properties::parse("built-in default", DEFAULT_PROPERTIES)?,
+        None => Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?,
         Some(path) => parse_file(path)?,
     };
     let mut warnings = Vec::new();
     fragments::remove(&mut properties, &mut warnings);
+    complete(properties, warnings, overrides)
+}
+
+/// Applies the overrides, resolves the references to config providers, and validates the result.
+fn complete(
+    mut properties: Properties,
+    mut warnings: Vec<String>,
+    overrides: &[String],
+) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
     for argument in overrides {
         let Some((name, value)) = argument.split_once('=') else {
             let shown = if properties::names_secret(argument) { "[hidden]" } else { argument };
