@@ -41,9 +41,11 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
         (properties.get("zookeeper.connect"), properties.get("process.roles"))
     {
         problems.push(format!(
-            "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0; migrate the cluster to KRaft with Apache Kafka \
-             3.9, and set process.roles"
+            "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0, and this file is for that mode. Ottla takes \
+             over KRaft clusters: migrate the cluster with Apache Kafka 3.9 first"
         ));
+        // The configs that KRaft requires are missing for the same reason.
+        return problems;
     }
     for def in configs::all_broker().filter(|def| def.required) {
         // broker.id is the old name of node.id, and may stand alone.
@@ -126,6 +128,7 @@ fn allowed(def: &ConfigDef) -> String {
     let article = if def.kind == ConfigType::Int { "an" } else { "a" };
     match def.valid {
         configs::Valid::Any => format!("{article} {}", def.kind),
+        valid if valid.to_string().starts_with("a list") => valid.to_string(),
         valid => format!("{article} {}, {valid}", def.kind),
     }
 }
