@@ -79,7 +79,7 @@ impl Security {
 }
 
 pub fn run(args: &Args) -> Result<()> {
-    terminal_log::start(&args.options.log_level)?;
+    terminal_log::start(&args.options.log_level, args.options.log_format)?;
     let temporary = match args.ephemeral {
         true => Some(
             tempfile::Builder::new()
@@ -102,6 +102,7 @@ pub fn run(args: &Args) -> Result<()> {
         // A placeholder: the only controller finds itself without this address.
         "controller.quorum.bootstrap.servers=127.0.0.1:9093".to_owned(),
         format!("log.dirs={}", data.display()),
+        "http.listener=127.0.0.1:0".to_owned(),
         "offsets.topic.num.partitions=1".to_owned(),
         "transaction.state.log.num.partitions=1".to_owned(),
     ];

@@ -71,6 +71,9 @@ pub fn end(outcome: anyhow::Result<()>) -> ExitCode {
 pub fn report(error: &anyhow::Error) {
     let text = text(error);
     ottla_login::restart_if_kerberos_requires(&text);
+    if crate::terminal_log::is_json() {
+        return eprintln!("{}", crate::terminal_log::error_as_json(&text));
+    }
     for line in text.lines() {
         eprintln!("error: {line}");
     }

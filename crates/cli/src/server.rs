@@ -14,7 +14,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result, bail};
 use ottla_commit_log::RealDisk;
 use ottla_runtime::memory;
-use ottla_server::config::{self, MemoryBudgets, ServerConfig};
+use ottla_server::config::{self, HTTP_LISTENER, HttpConfig, MemoryBudgets, ServerConfig};
 use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
 use ottla_server::security::Security;
@@ -42,6 +42,9 @@ pub struct Options {
     /// The log level: error, warn, info, debug, trace, or a filter such as info,ottla_raft=debug
     #[arg(long, env = "OTTLA_LOG", default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
+    /// The format of the log on stderr
+    #[arg(long, env = "OTTLA_LOG_FORMAT", value_enum, default_value_t, value_name = "FORMAT")]
+    pub log_format: terminal_log::Format,
 }
 
 impl From<Options> for Args {
@@ -51,7 +54,7 @@ impl From<Options> for Args {
 }
 
 pub fn run(args: Args) -> Result<()> {
-    terminal_log::start(&args.options.log_level)?;
+    terminal_log::start(&args.options.log_level, args.options.log_format)?;
     start(args.file.as_deref(), &args.options.overrides, |_| Ok(pending()))
 }
 
@@ -66,6 +69,9 @@ pub fn start<Stop: Future<Output = &'static str>>(
     for warning in warnings {
         warn!("{warning}");
     }
+    if file.is_none() && !config.static_broker.contains_key(HTTP_LISTENER) {
+        config.http = Some(HttpConfig::unconfigured());
+    }
     raise_descriptors_max();
     let environment =
         Environment { system_properties: SystemProperties::from_env(), ..Environment::default() };
@@ -78,11 +84,15 @@ pub fn start<Stop: Future<Output = &'static str>>(
     }
     let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
-    let environment = Environment { quorum_runtime: Some(quorum_runtime.handle().clone()), ..environment };
+    let http_runtime = config.http.as_ref().map(|_| start_runtime("ottla-http", 1)).transpose()?;
+    let environment = Environment {
+        quorum_runtime: Some(quorum_runtime.handle().clone()),
+        http_runtime: http_runtime.as_ref().map(|runtime| runtime.handle().clone()),
+        ..environment
+    };
     let outcome = runtime.block_on(serve(environment, config, ready));
     // A thread that is blocked on the network or a disk must not keep the process alive.
-    runtime.shutdown_background();
-    quorum_runtime.shutdown_background();
+    [runtime, quorum_runtime].into_iter().chain(http_runtime).for_each(Runtime::shutdown_background);
     outcome
 }
 

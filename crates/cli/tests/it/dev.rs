@@ -21,6 +21,7 @@ fn ephemeral_node_writes_its_address_and_leaves_nothing_behind() {
         .find(|text| !text.is_empty())
         .expect("the file is written");
     TcpStream::connect(address.trim()).expect("connect to what the file names");
+    assert!(node.log.contains("serving HTTP at http://127.0.0.1:"), "{}", node.log);
     let data = node.log.split_whitespace().find(|word| word.contains("ottla-dev-")).map(PathBuf::from);
     let data = data.expect("the log names the directory");
     assert!(data.exists());

@@ -9,6 +9,7 @@ mod format;
 mod groups;
 mod health;
 mod input;
+mod logs;
 mod node;
 mod released;
 mod security;

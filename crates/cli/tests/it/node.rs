@@ -33,6 +33,7 @@ impl Home {
         command.args(["--default-signal=INT", env!("CARGO_BIN_EXE_ottla")]);
         command.current_dir(self.dir.path()).env_remove("OTTLA_LOG");
         command.args(["--override", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
+        command.args(["--override", "http.listener=127.0.0.1:0"]);
         command.args(["--override", "controller.quorum.bootstrap.servers=127.0.0.1:9093"]).args(arguments);
         command
     }

@@ -1,0 +1,43 @@
+//! The levels and formats of a node's log.
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::node::Home;
+use crate::stderr;
+
+#[test]
+fn unknown_log_level_is_a_usage_error_that_lists_the_levels() {
+    let home = Home::new();
+    for level in ["verbose", "root", "info,verbose", "ottla_raft=loud"] {
+        let output = home.command(&["--log-level", level]).output().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{level}");
+        assert!(stderr(&output).contains("expected error, warn, info, debug, trace"), "{}", stderr(&output));
+    }
+    assert!(!home.data().exists());
+}
+
+#[test]
+fn every_line_of_a_json_log_is_an_object_including_a_fatal_error() {
+    let home = Home::new();
+    let mut node = home.start(&["--log-format", "json"]);
+    assert!(node.stop(Signal::TERM).success());
+    let lines: Vec<Value> = node.log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    let with = |start: &str| {
+        lines.iter().find(|it| it["message"].as_str().unwrap().starts_with(start)).expect(start)
+    };
+    assert_eq!(with("serving HTTP at http://127.0.0.1:")["logger"], "ottla_server::http");
+    let leading = with("leading the metadata quorum");
+    assert!(
+        leading["level"] == "INFO" && leading["epoch"] == 1 && leading["timestamp"].is_string(),
+        "{leading}"
+    );
+
+    let mut failing = home.command(&["--override", "num.partitions=0"]);
+    let output = failing.env("OTTLA_LOG_FORMAT", "json").output().unwrap();
+    let line: Value = serde_json::from_slice(&output.stderr).unwrap();
+    assert!(
+        line["level"] == "ERROR" && line["message"].as_str().unwrap().contains("num.partitions=0"),
+        "{line}"
+    );
+}
