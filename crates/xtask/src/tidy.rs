@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: the rules of the code base that a tool can check, each with its reason.
 
 mod imports;
+mod log_lines;
 mod modules;
 mod purity;
 
@@ -123,6 +124,7 @@ pub fn run() -> Result<()> {
         check_text(root, &path, &text, &mut faults);
         if path.extension().is_some_and(|extension| extension == "rs") {
             check_source(&path, &text, &mut faults);
+            faults.extend(log_lines::check(&path, &text));
         }
     }
     if !faults.is_empty() {
