@@ -12,7 +12,9 @@ mod refresh;
 mod request;
 mod sockets;
 mod timers;
+mod waits;
 
+use std::fmt::Display;
 use std::hash::{BuildHasher, Hasher};
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,6 +42,7 @@ use self::request::{Call, Conversion};
 pub(crate) use self::request::{Outgoing, decode};
 use self::sockets::Sockets;
 use self::timers::Timers;
+pub use self::waits::{Wait, Waiting};
 use crate::config::{ClientConfig, ConfigError};
 use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
@@ -188,6 +191,7 @@ impl Client {
             ),
             idle_max: u64::try_from(idle).ok().map(Duration::from_millis),
             refresh: Arc::clone(&refresh),
+            waits: Arc::default(),
             random,
         };
         let thread = Arc::new(IoThread::start()?);
@@ -370,12 +374,15 @@ impl Client {
     where
         F: Future<Output = Result<T>>,
     {
-        let mut last = None;
+        let (mut last, waiting) = (None, self.waiting(what));
         let attempts = async {
             let mut attempts = 0;
             loop {
                 match attempt(attempts).await {
-                    Err(error) if is_retriable(&error) => last = Some(error),
+                    Err(error) if is_retriable(&error) => {
+                        waiting.failed(&error);
+                        last = Some(error);
+                    }
                     result => return result,
                 }
                 self.sleep(self.inner.retry.delay(attempts, random())).await;
@@ -386,6 +393,42 @@ impl Client {
             Some(result) => result,
             None => Err(self.inner.timed_out(what, timeout, last.as_ref())),
         }
+    }
+
+    /// Returns the operations that have not completed, the oldest first: calls that are being retried, connections that
+    /// are being opened, and requests without a response. The time for which a request allows the broker to wait, such
+    /// as `fetch.max.wait.ms`, does not count.
+    ///
+    /// Poll this to show a user why a call is slow. It covers the producers and consumers that share this client.
+    pub fn waits(&self) -> Vec<Wait> {
+        let mut waits = self.inner.shared.waits.list();
+        let nodes: Vec<Node> = self.inner.nodes.lock().values().cloned().collect();
+        waits.extend(nodes.iter().filter_map(|node| node.wait(self.request_timeout())));
+        waits.sort_by_key(|wait| std::cmp::Reverse(wait.elapsed));
+        waits
+    }
+
+    /// Lists an operation of the caller in [`Self::waits`] until the guard is dropped, as [`Self::retry`] does.
+    pub fn waiting(&self, what: &str) -> Waiting {
+        self.inner.shared.waits.begin(what)
+    }
+
+    /// Records an attempt of a task that retries by itself. A failure begins or continues its wait; a success ends it.
+    pub(crate) fn attempted(
+        &self,
+        waiting: &mut Option<Waiting>,
+        what: impl Display,
+        failure: Option<&Error>,
+    ) {
+        match failure {
+            Some(error) => waiting.get_or_insert_with(|| self.waiting(&what.to_string())).failed(error),
+            None => *waiting = None,
+        }
+    }
+
+    /// Returns the last failure of the oldest operation that is being retried.
+    pub(crate) fn retried_failure(&self) -> Option<Error> {
+        self.inner.shared.waits.list().into_iter().find_map(|wait| wait.last)
     }
 
     /// Sleeps on any executor. Returns early if the client is closed.

@@ -27,7 +27,7 @@ mod record;
 mod state;
 
 pub use admin::Admin;
-pub use client::{CallOptions, Client, CoordinatorKey, Lane, Peers, Target};
+pub use client::{CallOptions, Client, CoordinatorKey, Lane, Peers, Target, Wait, Waiting};
 pub use config::{ClientConfig, ConfigError};
 pub use consumer::{
     Acknowledgement, Consumer, ConsumerRecord, GroupMetadata, RecordRef, RecordStream, Records, ShareConsumer,

@@ -244,6 +244,7 @@ impl Producer {
         let shared = &self.shared;
         let mut last = None;
         let attempts = async {
+            let mut waiting = None;
             loop {
                 match self.shared.append_with(&record, callback) {
                     Ok(receipt) => return Ok(receipt),
@@ -255,7 +256,10 @@ impl Producer {
                         }
                     }
                     Err(TrySendError::WouldWait(_)) => {
-                        last = self.learn(&record).await?.or(last.take());
+                        let what = || self.owner.client.waiting(&format!("finding topic {}", record.topic));
+                        let waiting = waiting.get_or_insert_with(what);
+                        last =
+                            self.learn(&record).await?.inspect(|error| waiting.failed(error)).or(last.take());
                     }
                 }
             }

@@ -88,6 +88,9 @@ pub struct GroupFilter {
 }
 
 impl GroupFilter {
+    /// The states that groups of any type can have.
+    pub const STATES: &'static [&'static str] = STATES;
+
     /// Returns whether the group has one of the states and one of the types.
     pub fn matches(&self, group: &GroupListing) -> bool {
         (self.states.is_empty() || self.states.iter().any(|state| state.eq_ignore_ascii_case(&group.state)))

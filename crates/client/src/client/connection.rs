@@ -4,12 +4,13 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla_protocol::api::api_versions::ApiVersionsResponse;
 use ottla_rpc::{Completed, Expect, RpcError};
 
 use super::request::{Outgoing, unencodable};
+use super::waits::Wait;
 use crate::error::Error;
 
 pub(super) struct Connection {
@@ -81,6 +82,17 @@ impl Connection {
         Some(disconnected(&self.address, format_args!("{missing} within {waited} ms")))
     }
 
+    /// Describes the oldest request whose caller is waiting. A request with a longer timeout than `request_timeout` is
+    /// expected to wait at the broker for the difference.
+    pub fn wait(&self, request_timeout: Duration) -> Option<Wait> {
+        let sent = self.rpc.in_flight().find(|sent| !sent.request.is_cancelled())?;
+        let expected = sent.request.timeout().saturating_sub(request_timeout);
+        let elapsed = sent.started_at?.elapsed().checked_sub(expected)?;
+        let throttled = if self.is_throttled() { "throttled " } else { "" };
+        let what = format!("a {throttled}request to {} ({})", self.address, sent.request.key().name());
+        Some(Wait { what: what.into(), elapsed, last: None })
+    }
+
     /// Queues a request in the highest common version, or completes it with the reason why it cannot be sent.
     pub fn push(&mut self, mut request: Box<dyn Outgoing>) {
         if request.is_cancelled() {
@@ -94,6 +106,7 @@ impl Connection {
         if let Err(feature) = request.downgrade(version) {
             return request.complete(Err(feature.missing_at(&self.address)), 0, &self.address);
         }
+        tracing::debug!(node = %self.address, api = %key.name(), version, "sending a request");
         let expect = if request.expects_response() { Expect::Response } else { Expect::NoResponse };
         let encode = |sent: &InFlight, id, client_id| sent.request.encode(version, id, client_id);
         if let Err((unsent, error)) =

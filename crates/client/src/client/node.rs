@@ -21,6 +21,7 @@ use tokio::time::{Sleep, sleep, timeout_at};
 use super::connection::{Connection, connection_error, disconnected};
 use super::refresh::Refresh;
 use super::request::{Outgoing, unencodable};
+use super::waits::{Wait, Waits};
 use crate::error::{Error, Result};
 use crate::state::backoff::Backoff;
 
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub idle_max: Option<Duration>,
     /// Triggered when a connection ends, because the broker may have closed it after losing leadership.
     pub refresh: Arc<Refresh>,
+    pub waits: Arc<Waits>,
     pub random: fn() -> f64,
 }
 
@@ -121,6 +123,11 @@ impl Node {
             .map(|failure| failure.error.clone())
     }
 
+    /// Returns the oldest request that has no response. See [`Connection::wait`].
+    pub fn wait(&self, request_timeout: Duration) -> Option<Wait> {
+        self.state.connection.lock().as_ref()?.wait(request_timeout)
+    }
+
     pub fn peer(&self) -> Option<Arc<ApiVersionsResponse>> {
         self.state.peer.lock().clone()
     }
@@ -150,6 +157,7 @@ impl NodeTask {
             self.state.in_flight.store(1, Ordering::Relaxed);
             match self.connect(failures).await {
                 Ok(mut connection) => {
+                    tracing::debug!(node = %self.address, "connected");
                     failures = 0;
                     *self.state.failure.lock() = None;
                     *self.state.peer.lock() = Some(Arc::clone(connection.peer()));
@@ -200,7 +208,8 @@ impl NodeTask {
     }
 
     async fn connect(&self, failures: u32) -> Result<Connection> {
-        let Shared { network, client_id, setup, random, .. } = &*self.shared;
+        let Shared { network, client_id, setup, random, waits, .. } = &*self.shared;
+        let _waiting = waits.begin(&format!("connecting to {}", self.address));
         let timeout = SetupTimeout::Total(setup.delay(failures, random()));
         match ottla_rpc::connect(network, &self.endpoint, client_id.clone(), timeout).await {
             Ok(rpc) => Ok(Connection::new(rpc, Arc::clone(&self.address))),

@@ -227,6 +227,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
     let mut failures = 0;
     let mut failing_since = None;
     let mut polls = 0;
+    let mut waiting = None;
     loop {
         wait_for_work(refresh, fetched_at, failures, polls).await;
         let (number, wanted) = {
@@ -237,6 +238,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             state.urgent = false;
             (state.begun, state.wanted())
         };
+        let attempts = waiting.take().unwrap_or_else(|| inner.shared.waits.begin("fetching metadata"));
         match fetch(&inner, wanted).await {
             Ok(()) => {
                 failures = 0;
@@ -247,6 +249,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot fetch metadata");
+                waiting.insert(attempts).failed(&error);
                 let since = *failing_since.get_or_insert_with(Instant::now);
                 if inner.rebootstraps
                     && (since.elapsed() >= refresh.rebootstrap_after

@@ -78,6 +78,7 @@ impl Fetcher {
         let mut session = FetchSession::default();
         let mut recheck = pin!(tokio::time::sleep(RECHECK_INTERVAL));
         let mut is_throttled = false;
+        let mut waiting = None;
         while !shared.is_closed() {
             let mut room = pin!(shared.fetch.notified());
             let mut moved = pin!(shared.moved.notified());
@@ -115,6 +116,12 @@ impl Fetcher {
                 }
             };
             is_throttled = response.as_ref().is_ok_and(|response| response.throttle_time_ms > 0);
+            let failure = response.as_ref().err();
+            shared.client.attempted(
+                &mut waiting,
+                format_args!("fetching records from broker {}", self.node),
+                failure,
+            );
             match response {
                 Ok(response) => self.on_response(&mut session, response, &requested),
                 Err(error) => {
@@ -131,6 +138,7 @@ impl Fetcher {
                 }
             }
         }
+        drop(waiting);
         self.close_session(session).await;
         shared.core.lock().fetchers.remove(&self.node);
         // A partition may have moved to this node while the fetcher was stopping.

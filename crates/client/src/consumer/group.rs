@@ -21,6 +21,8 @@ const JOIN_GRACE: Duration = Duration::from_secs(5);
 /// How long closing waits for the LeaveGroup response. The request itself keeps the normal timeout, because a timeout
 /// closes the connection, which may be shared and busy.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The name in [`Client::waits`](crate::Client::waits) of a member's requests while they fail.
+pub(super) const COORDINATOR_WAIT: &str = "reaching the group coordinator";
 
 /// A command to the group task.
 pub(super) enum Command {
@@ -54,6 +56,7 @@ pub(super) async fn run(
         shared: Arc::clone(&shared),
     };
     let mut metadata = shared.client.subscribe_metadata();
+    let mut waiting = None;
     loop {
         let wait = shared.time_until(group.membership.next_deadline());
         let mut cause = None;
@@ -74,6 +77,7 @@ pub(super) async fn run(
                 Some(Command::CoordinatorError(generation, code)) => Event::CoordinatorError(generation, code),
                 Some(Command::Response(event, error)) => {
                     cause = error;
+                    shared.client.attempted(&mut waiting, COORDINATOR_WAIT, cause.as_ref());
                     *event
                 }
                 None => return,

@@ -14,7 +14,7 @@ use ottla_protocol::api::share_group_heartbeat::{self, ShareGroupHeartbeatReques
 use tokio::sync::mpsc;
 
 use super::config::Protocol;
-use super::group::{Command, LEAVE_TIMEOUT, code_of};
+use super::group::{COORDINATOR_WAIT, Command, LEAVE_TIMEOUT, code_of};
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{Client, CoordinatorKey, Interest, Target};
 use crate::error::{Error, Result};
@@ -31,6 +31,7 @@ pub(super) async fn run(
 ) {
     let assigned = shared.client.interest(false);
     let mut task = HeartbeatTask { shared, membership, assigned, heartbeat: None, lookup: None };
+    let mut waiting = None;
     loop {
         let wait = task.shared.time_until(task.membership.next_deadline());
         let mut cause = None;
@@ -38,6 +39,7 @@ pub(super) async fn run(
             biased;
             response = completion(&mut task.heartbeat) => {
                 cause = response.as_ref().err().cloned();
+                task.shared.client.attempted(&mut waiting, COORDINATOR_WAIT, cause.as_ref());
                 Event::Heartbeat(response.map_err(|error| code_of(&error)))
             }
             names = completion(&mut task.lookup) => Event::TopicNames(names),

@@ -69,6 +69,7 @@ pub struct OffsetAndTimestamp {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut metadata = shared.client.subscribe_metadata();
     let mut rejections = shared.client.subscribe_rejections();
+    let mut waiting = None;
     while !shared.is_closed() {
         // Read the time first, so that anything that becomes due during this pass is handled by the next one.
         let now = shared.now();
@@ -76,13 +77,21 @@ pub(super) async fn run(shared: Arc<Shared>) {
         shared.drop_stale();
         resolve(&shared);
         start_fetchers(&shared);
-        let (leaderless, retry_at) = {
+        let (leaderless, unresolved, retry_at) = {
             let positions = &shared.core.lock().positions;
-            (positions.lacks_leader(), positions.next_retry(now))
+            (positions.lacks_leader(), positions.unresolved().cloned(), positions.next_retry(now))
         };
         if leaderless {
             // Each metadata update runs this loop again.
             shared.client.poll_for_missing_metadata();
+        }
+        match unresolved {
+            Some(partition) => {
+                let begin = || shared.client.waiting("finding the leader and position of each partition");
+                let waiting = waiting.get_or_insert_with(begin);
+                shared.obstacle(&partition).iter().for_each(|error| waiting.failed(error));
+            }
+            None => waiting = None,
         }
         let retry_at = retry_at.unwrap_or(Millis::MAX);
         let wait = Duration::from_millis((retry_at - shared.now()).clamp(10, 60_000) as u64);

@@ -63,6 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client) {
     let Some(transactional) = &shared.transactional else { return };
     let mut task = Task { shared: &shared, transactional, client, probed: None };
     let mut failures = 0;
+    let mut waiting = None;
     loop {
         let mut drained = pin!(shared.drained.notified());
         drained.as_mut().enable();
@@ -75,7 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client) {
             if is_over {
                 return;
             }
-            failures = 0;
+            (failures, waiting) = (0, None);
             tokio::select! {
                 biased;
                 () = transactional.wake.notified() => {}
@@ -85,6 +86,8 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client) {
         };
         let result = task.exchange(&request, protocol).await;
         let delay = result.as_ref().err().and_then(|error| task.retry_delay(error, failures));
+        let (id, failure) = (&transactional.id, result.as_ref().err());
+        task.client.attempted(&mut waiting, format_args!("a request for transactional id {id}"), failure);
         let concerns_batches = result.is_err() || matches!(request, Request::AddPartitions(_));
         let is_rejected = result.as_ref().is_err_and(Error::is_authentication);
         transactional.update(&shared, |state| state.on_response(&request, result));

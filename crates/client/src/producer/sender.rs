@@ -24,7 +24,7 @@ use super::batch::Batch;
 use super::request::{Completed, ProduceCall, Sent};
 use super::topics::Partition;
 use super::{Shared, memory::Buffer};
-use crate::client::{Client, Target, Writer};
+use crate::client::{Client, Target, Waiting, Writer};
 use crate::error::{Error, Result};
 use crate::state::accumulator::PartitionQueue;
 use crate::state::metadata::Metadata;
@@ -56,6 +56,7 @@ pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
         is_sparse: false,
         turn: 0,
         memory_wake_at_ms: 0,
+        waiting: None,
     };
     client.spawn(Box::new(sender).run(received, completions, client.subscribe_metadata()));
 }
@@ -78,6 +79,8 @@ pub(super) struct Sender {
     turn: usize,
     /// When memory waiters are next woken, if there are any.
     memory_wake_at_ms: u64,
+    /// Set while the batches of some partition are being retried.
+    waiting: Option<Waiting>,
 }
 
 enum ProducerIdState {
@@ -455,8 +458,9 @@ impl Sender {
     fn give_up_expired(&mut self, now_ms: u64) {
         let timeout = self.shared.settings.delivery_timeout;
         let is_expired = |created_ms: u64| now_ms.saturating_sub(created_ms) >= timeout.as_millis() as u64;
-        let mut expired = Vec::new();
+        let (mut expired, mut retried) = (Vec::new(), None);
         for active in self.partitions.values_mut().filter(|active| active.listed) {
+            retried = retried.or_else(|| active.failure.clone());
             let given_up = active.window.expire(|batch| is_expired(batch.created_ms));
             expired.extend(given_up.into_iter().map(|batch| (batch, active.failure.clone())));
             let mut queue = active.partition.queue.lock();
@@ -465,9 +469,10 @@ impl Sender {
                 expired.push((Batch::close(open), active.failure.clone()));
             }
         }
+        self.client.attempted(&mut self.waiting, "delivering records", retried.as_deref());
         for (batch, failure) in expired {
             let what = "delivering a record (delivery.timeout.ms)".into();
-            let last = failure.or_else(|| self.client.metadata_failure().map(Arc::new));
+            let last = failure.or_else(|| self.client.retried_failure().map(Arc::new));
             self.finish(batch, Err(Error::TimedOut { what, after: timeout, last }));
         }
     }

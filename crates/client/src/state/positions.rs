@@ -288,6 +288,14 @@ impl Positions {
         self.partitions.values().any(|state| state.leader.is_none())
     }
 
+    /// Returns a partition that cannot be fetched until its leader or its position is found.
+    pub fn unresolved(&self) -> Option<&TopicPartition> {
+        let is_unresolved = |state: &Partition| {
+            state.leader.is_none() || matches!(state.state, State::New | State::Reset(_) | State::Validating)
+        };
+        self.partitions.iter().find(|(_, state)| is_unresolved(state)).map(|(partition, _)| partition)
+    }
+
     /// A request for the partition failed and may be tried again.
     pub fn failed(&mut self, partition: &TopicPartition, run: u64, retry_at: Millis) {
         if let Some(state) = self.current(partition, run) {
