@@ -222,7 +222,7 @@ impl OffsetDeletion {
         {
             return Err(Error::WholeTopicsOnly(part.topic.clone()));
         }
-        let partitions = selection::partitions(&*selection::metadata_for(admin, topics).await?, topics)?;
+        let partitions = selection::resolve(admin, topics).await?;
         Ok(Self { group: group.into(), kind, partitions })
     }
 

@@ -2,6 +2,7 @@
 
 pub mod file;
 pub mod log_dirs;
+pub mod progress;
 pub mod rebalance;
 pub mod throttle;
 
@@ -78,12 +79,12 @@ pub async fn to_cancel(admin: &Admin, selections: &[Selection]) -> Result<Vec<To
     if selections.is_empty() {
         return Ok(ongoing.into_keys().collect());
     }
+    let selections = selection::match_globs(admin, selections).await?;
     let is_narrowed = |of: &TopicPartition| {
         selections.iter().any(|named| named.partitions.is_none() && named.topic == *of.topic)
             && ongoing.keys().any(|moving| moving.topic == of.topic)
     };
-    let mut partitions =
-        selection::partitions(&*selection::metadata_for(admin, selections).await?, selections)?;
+    let mut partitions = selection::resolve(admin, &selections).await?;
     partitions.retain(|partition| ongoing.contains_key(partition) || !is_narrowed(partition));
     Ok(partitions)
 }

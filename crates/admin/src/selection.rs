@@ -105,6 +105,36 @@ pub fn partitions(metadata: &Metadata, selections: &[Selection]) -> Result<Vec<T
     Ok(found.into_iter().collect())
 }
 
+/// Replaces each selection whose topic is a glob with one for each matching topic. A glob matches no internal topic,
+/// and fails with [`Error::UnknownTopic`] if it matches nothing.
+pub async fn match_globs(admin: &Admin, selections: &[Selection]) -> Result<Vec<Selection>> {
+    let is_glob = |selection: &Selection| selection.topic.contains(['*', '?']);
+    if !selections.iter().any(is_glob) {
+        return Ok(selections.to_vec());
+    }
+    let (metadata, mut matched) = (admin.metadata().await?, Vec::new());
+    for selection in selections {
+        if !is_glob(selection) {
+            matched.push(selection.clone());
+            continue;
+        }
+        let unknown = || Error::UnknownTopic(selection.topic.clone());
+        let mut found = topics(&metadata, &[selection.topic.parse().map_err(|_| unknown())?])?;
+        found.retain(|topic| !is_internal(topic));
+        if found.is_empty() {
+            return Err(unknown());
+        }
+        matched.extend(found.iter().map(|it| Selection { topic: it.name.to_string(), ..selection.clone() }));
+    }
+    Ok(matched)
+}
+
+/// Fetches the metadata and returns the selected partitions like [`partitions`]. A topic may be a glob.
+pub async fn resolve(admin: &Admin, selections: &[Selection]) -> Result<Vec<TopicPartition>> {
+    let selections = match_globs(admin, selections).await?;
+    partitions(&*metadata_for(admin, &selections).await?, &selections)
+}
+
 /// Fails with [`Error::UnknownPartitions`] or [`Error::NoLeader`] unless every partition exists and has a leader.
 pub fn require_leaders(metadata: &Metadata, partitions: &[TopicPartition]) -> Result<()> {
     let reject = |error: fn(_) -> Error, is_bad: fn(Option<&PartitionMetadata>) -> bool| {
