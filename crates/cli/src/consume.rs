@@ -5,8 +5,8 @@
 
 mod format;
 mod output;
+mod range;
 mod share;
-mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ pub struct Args {
     topics: Vec<Selection>,
     /// Where to start: beginning, end, N, -N (N records before the end) or @TIME; a group starts at its committed
     /// offsets
-    #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET", value_parser = start::parse)]
+    #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET", value_parser = range::parse)]
     offset: Option<Start>,
     /// Read as a member of this group, and commit the records that were printed
     #[arg(short, long, value_name = "GROUP")]

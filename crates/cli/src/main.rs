@@ -17,6 +17,7 @@ mod features;
 mod format;
 mod groups;
 mod log_dirs;
+mod man;
 mod offsets;
 mod perf;
 mod produce;
@@ -26,7 +27,6 @@ mod reassign;
 mod records;
 mod scripts;
 mod server;
-mod shell;
 mod tokens;
 mod topics;
 mod transactions;
@@ -117,9 +117,9 @@ enum Command {
     /// Measure produce, consume and end-to-end throughput and latency
     Perf(perf::Args),
     /// Print a shell completion script
-    Completion(shell::CompletionArgs),
+    Completion(man::CompletionArgs),
     /// Write a manual page for each command
-    Man(shell::ManArgs),
+    Man(man::ManArgs),
 }
 
 fn main() -> ExitCode {
@@ -156,8 +156,8 @@ fn main() -> ExitCode {
         Command::Quotas(args) => quotas::run(args),
         Command::Tokens(args) => tokens::run(args),
         Command::Perf(args) => perf::run(args),
-        Command::Completion(args) => shell::completion(&args, Arguments::command()),
-        Command::Man(args) => shell::man(&args, Arguments::command()),
+        Command::Completion(args) => man::completion(&args, Arguments::command()),
+        Command::Man(args) => man::man(&args, Arguments::command()),
     };
     exit::end(outcome)
 }
