@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use clap::builder::{NonEmptyStringValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use ottla_admin::acls::{self, Question, Role};
+use ottla_admin::units::plural;
 use ottla_auth::acl::{CLUSTER_NAME, WILDCARD, parse_super_users};
 use ottla_client::Admin;
 use ottla_client::admin::{AclBinding, AclFilter, Operation, PatternType, PermissionType, ResourceType};
@@ -258,7 +259,7 @@ pub fn run(args: Args) -> Result<()> {
     args.run_anywhere(async |admin, action, format| match action {
         Action::List(rules) => {
             table(&matching(&admin, &rules.filters(PatternType::Match, PermissionType::Any)?).await?)
-                .print(format)
+                .print_or(format, "no ACL matches")
         }
         Action::Add(rules) => {
             let mut outcomes = Outcomes::new();
@@ -314,7 +315,7 @@ async fn remove(admin: &Admin, rules: &Rules, consent: &Consent, format: Format)
     if consent.is_open() {
         table(&acls).write(&mut std::io::stderr(), "")?;
     }
-    consent.confirm(&format!("remove {} ACLs", acls.len()))?;
+    consent.confirm(&format!("remove {}", plural(acls.len(), "ACL")))?;
     let mut outcomes = Outcomes::new();
     for acls in acls.chunks(REQUEST_ACLS_MAX) {
         let filters: Vec<_> = acls.iter().map(acls::filter_of).collect();

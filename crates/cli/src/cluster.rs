@@ -1,6 +1,7 @@
 //! `ottla cluster`: prints the cluster id, checks its health, and lists and unregisters brokers.
 
 mod health;
+mod unregister;
 
 use std::io::{self, Write};
 
@@ -9,11 +10,11 @@ use ottla_client::{Admin, Peers};
 use ottla_model::NodeId;
 use serde_json::json;
 
-use crate::confirm::Consent;
+use crate::clusters::{self, Cluster};
 use crate::connect::Actions;
-use crate::exit::Usage;
-use crate::outcomes::Outcomes;
-use crate::table::{Format, Table, print_json};
+use crate::diagnosis::warn_if_stale;
+use crate::exit::{Failures, Usage};
+use crate::table::{Format, Severity, Table, print_json};
 
 pub type Args = Actions<Action>;
 
@@ -22,21 +23,22 @@ pub enum Action {
     /// Print the id of the cluster
     Id,
     /// Check the quorum, the brokers and the partitions; the exit code is 0 only if all are healthy
-    #[command(after_help = "Example:\n  ottla cluster health --wait 2m --brokers 3")]
     Health(health::Args),
     /// List the brokers, including fenced ones
     Brokers,
-    /// Unregister a broker that has been shut down permanently
-    Unregister {
-        broker: i32,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    /// List the named clusters, which -b takes instead of an address
+    ///
+    /// Each is a file of client configs, NAME.properties, in ~/.config/ottla/clusters.
+    List,
+    /// Unregister a broker that has been shut down permanently and has no replicas
+    Unregister(unregister::Args),
 }
 
 pub fn run(args: Args) -> Result<()> {
-    if let Action::Health(health) = &args.action {
-        return health::run(&args.connection, health);
+    match &args.action {
+        Action::Health(health) => return health::run(&args.connection, health),
+        Action::List => return list(args.connection.output),
+        _ => {}
     }
     args.run_anywhere(async |admin, action, format| match action {
         Action::Health(_) => unreachable!("the health check connects by itself"),
@@ -47,15 +49,28 @@ pub fn run(args: Args) -> Result<()> {
                 Format::Table => Ok(writeln!(io::stdout(), "{}", id.as_str())?),
             }
         }
-        Action::Brokers => brokers(&admin, format).await,
-        Action::Unregister { broker, consent } => {
-            consent.confirm(&format!("unregister broker {broker}"))?;
-            let mut outcomes = Outcomes::new();
-            let result = admin.unregister_broker(NodeId(broker)).await;
-            outcomes.add(&broker.to_string(), "unregistered", result);
-            outcomes.print(format)
-        }
+        Action::Brokers => warn_if_stale(&admin, brokers(&admin, format)).await,
+        Action::List => unreachable!("named clusters are listed without a connection"),
+        Action::Unregister(args) => unregister::run(&admin, &args, format).await,
     })
+}
+
+fn list(format: Format) -> Result<()> {
+    let mut table = Table::new(&["name", "bootstrap_servers", "bootstrap_controllers", "file"]);
+    let mut failures = Failures::default();
+    for name in clusters::names() {
+        let Some(Some(cluster)) = failures.check(&name, Cluster::read(&name)) else { continue };
+        table.row([
+            name.into(),
+            cluster.get("bootstrap.servers").into(),
+            cluster.get("bootstrap.controllers").into(),
+            cluster.path.display().to_string().into(),
+        ]);
+    }
+    let file = clusters::directory().unwrap_or_default().join("NAME.properties");
+    let advice =
+        format!("to name a cluster, write its bootstrap.servers and other configs to {}", file.display());
+    failures.or(table.print_or(format, &advice))
 }
 
 async fn brokers(admin: &Admin, format: Format) -> Result<()> {
@@ -78,6 +93,7 @@ async fn brokers(admin: &Admin, format: Format) -> Result<()> {
             partitions().filter(|partition| partition.leader == Some(id)).count().into(),
             partitions().filter(|partition| partition.replicas.contains(&id)).count().into(),
         ]);
+        table.mark_if(broker.is_fenced, Severity::Error);
     }
     table.total(&["leaders", "replicas"]);
     table.print(format)

@@ -3,12 +3,12 @@
 use anyhow::Result;
 use ottla_admin::configs::{self, Scope};
 use ottla_client::Admin;
-use ottla_client::admin::{ConfigResourceType, Resource};
+use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::outcomes::Outcomes;
-use crate::select::pair;
+use crate::select;
 use crate::table::{Format, Table};
 
 pub type Args = Actions<Action>;
@@ -27,13 +27,15 @@ pub enum Action {
     Set {
         #[command(flatten)]
         resource: ResourceName,
-        #[arg(required = true, value_name = "NAME=VALUE", value_parser = pair)]
+        /// The configs; a size or a period may have a unit, as in log.retention.ms=3d
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = select::config)]
         configs: Vec<(String, String)>,
     },
     /// Delete dynamic configs of a resource
     Delete {
         #[command(flatten)]
         resource: ResourceName,
+        /// The configs that return to their defaults
         #[arg(required = true, value_name = "NAME")]
         configs: Vec<String>,
         #[command(flatten)]
@@ -43,6 +45,7 @@ pub enum Action {
 
 #[derive(clap::Args)]
 pub struct ResourceName {
+    /// The type of the resource
     #[arg(value_name = "TYPE")]
     kind: Kind,
     /// The topic name, broker id, group id or subscription name; `default` for the defaults of all brokers
@@ -79,7 +82,11 @@ pub fn run(args: Args) -> Result<()> {
             alter(&admin, &resource.resource(), &resource.name, &configs, &[], format).await
         }
         Action::Delete { resource, configs, consent } => {
-            consent.confirm(&format!("delete the configs {} of {}", configs.join(", "), resource.name))?;
+            consent.confirm(&format!(
+                "delete the configs {} of {}",
+                configs.join(", "),
+                subject(&resource.resource())
+            ))?;
             alter(&admin, &resource.resource(), &resource.name, &[], &configs, format).await
         }
     })
@@ -89,17 +96,46 @@ async fn describe(admin: &Admin, resource: &Resource, all: bool, format: Format)
     configs::require(admin, resource).await?;
     let mut table = Table::new(&["name", "value", "source", "default", "read_only", "sensitive"]);
     for config in configs::describe(admin, resource, if all { Scope::All } else { Scope::Dynamic }).await? {
-        let default = configs::default_value(&config).into();
+        let shown = |value: Option<&str>| value.map(|value| format.config_value(&config.name, value));
         table.row([
-            config.name.into(),
-            config.value.into(),
+            config.name.as_str().into(),
+            shown(config.value.as_deref()).into(),
             config.source.into(),
-            default,
+            shown(default_value(resource, &config)).into(),
             config.read_only.into(),
             config.sensitive.into(),
         ]);
     }
-    table.print(format)
+    table.print_or(format, &format!("no config is set on {}; --all lists the defaults", subject(resource)))
+}
+
+/// Returns the built-in default. Brokers report none for a topic config whose default is in another unit, as
+/// `log.retention.hours` is for `retention.ms`.
+fn default_value<'a>(resource: &Resource, config: &'a ConfigEntry) -> Option<&'a str> {
+    configs::default_value(config).or_else(|| match resource.kind {
+        _ if config.source == "DEFAULT_CONFIG" => config.value.as_deref(),
+        ConfigResourceType::Topic => ottla_metadata::configs::topic(&config.name)?.default,
+        _ => None,
+    })
+}
+
+/// Returns the word that precedes the name of a resource in messages. A topic needs none.
+fn kind(resource: &Resource) -> &'static str {
+    match resource.kind {
+        ConfigResourceType::Topic => "",
+        ConfigResourceType::Broker => "broker",
+        ConfigResourceType::BrokerLogger => "the loggers of broker",
+        ConfigResourceType::Group => "group",
+        ConfigResourceType::ClientMetrics => "subscription",
+    }
+}
+
+fn subject(resource: &Resource) -> String {
+    match resource.kind {
+        ConfigResourceType::Topic => resource.name.clone(),
+        ConfigResourceType::Broker if resource.name.is_empty() => "the defaults of all brokers".into(),
+        _ => format!("{} {}", kind(resource), resource.name),
+    }
 }
 
 /// Changes configs and prints the outcome under `name`.
@@ -112,7 +148,19 @@ pub async fn alter(
     format: Format,
 ) -> Result<()> {
     configs::require(admin, resource).await?;
-    let mut outcomes = Outcomes::new();
-    outcomes.add(name, "altered", configs::alter(admin, resource, set, delete).await);
+    // A broker accepts the deletion of a config that is not set. It is sent anyway, because this lookup may be stale.
+    let mut unset = Vec::new();
+    if !delete.is_empty()
+        && let Ok(own) = configs::describe(admin, resource, Scope::Own).await
+    {
+        unset.extend(delete.iter().filter(|name| own.iter().all(|config| config.name != **name)));
+    }
+    let (altered, subject) = (configs::alter(admin, resource, set, delete).await, subject(resource));
+    if altered.is_ok() {
+        unset.iter().for_each(|name| note!("{name} was not set on {subject}"));
+    }
+    let done = if set.is_empty() && unset.len() == delete.len() { "unchanged" } else { "altered" };
+    let mut outcomes = Outcomes::of(kind(resource));
+    outcomes.add_line(name, done, format!("{done} {subject}"), altered);
     outcomes.print(format)
 }

@@ -1,10 +1,19 @@
 //! The confirmation prompt for destructive commands.
 
 use std::io::{self, BufRead, IsTerminal, Write};
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
 
 use crate::exit::usage;
+
+/// The name or the address of the cluster that the command connects to.
+static CLUSTER: OnceLock<String> = OnceLock::new();
+
+/// Sets the cluster that all prompts name.
+pub fn set_cluster(description: String) {
+    CLUSTER.get_or_init(|| description);
+}
 
 #[derive(clap::Args)]
 pub struct Consent {
@@ -27,7 +36,8 @@ impl Consent {
         if !io::stdin().is_terminal() {
             return usage(format!("{what}: stdin is not a terminal; pass --yes to confirm"));
         }
-        eprint!("{what}? [y/N] ");
+        let cluster = CLUSTER.get().map_or(String::new(), |cluster| format!(" on {cluster}"));
+        eprint!("{what}{cluster}? [y/N] ");
         io::stderr().flush().context("write the prompt")?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).context("read the confirmation")?;

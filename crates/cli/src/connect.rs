@@ -1,24 +1,33 @@
 //! The connection options that all commands share, and the first contact with the cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use ottla_client::config::Setting;
-use ottla_client::{Admin, Client, ClientConfig, Peers};
+use ottla_client::{Admin, Client, ClientConfig, Error, Peers};
+use ottla_protocol::ApiKey;
 
-use crate::exit::{Unreachable, Usage, usage};
+use crate::clusters::{self, Cluster};
+use crate::exit::{Unreachable, Usage, usage, with_hint};
+use crate::print::{self, Remarks};
 use crate::table::Format;
+use crate::{confirm, terminal_log, waiting};
 
 /// How long to keep trying after the first failure, so that every bootstrap server is tried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a server that neither fails nor responds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+const SERVERS: &str = "bootstrap.servers";
+const CONTROLLERS: &str = "bootstrap.controllers";
 
 #[derive(clap::Args, Clone)]
 pub struct Options {
-    /// Bootstrap brokers as host:port, separated by commas [default: $OTTLA_BOOTSTRAP or localhost:9092]
+    /// Bootstrap brokers as host:port, separated by commas, or a name from `ottla cluster list` [default:
+    /// $OTTLA_BOOTSTRAP or localhost:9092]
     #[arg(short, long, global = true, value_name = "SERVERS", help_heading = "Connection")]
+    #[arg(aliases = ["bootstrap-server", "bootstrap-servers", "broker-list"])]
     pub bootstrap: Option<String>,
     /// Bootstrap controllers as host:port, separated by commas; replaces --bootstrap for quorum, features, configs,
     /// acls, cluster id and cluster health
@@ -29,7 +38,7 @@ pub struct Options {
     pub bootstrap_default: String,
     /// A properties file with Kafka client configs
     #[arg(short = 'c', long, global = true, value_name = "FILE", help_heading = "Connection")]
-    #[arg(env = "OTTLA_CLIENT_CONFIG")]
+    #[arg(env = "OTTLA_CLIENT_CONFIG", alias = "command-config")]
     pub client_config: Option<PathBuf>,
     /// A Kafka client config; may be repeated, and overrides the file
     #[arg(
@@ -43,6 +52,29 @@ pub struct Options {
     /// The output format
     #[arg(long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT", help_heading = "Connection")]
     pub output: Format,
+    /// Log connections, requests and retries on stderr [default: the level in $OTTLA_LOG, or nothing]
+    #[arg(short, long, global = true, help_heading = "Connection")]
+    pub verbose: bool,
+    /// Print no notes on stderr, and do not report what the command is waiting for
+    #[arg(short, long, global = true, env = "OTTLA_QUIET", help_heading = "Connection")]
+    #[arg(value_parser = clap::builder::FalseyValueParser::new())]
+    pub quiet: bool,
+}
+
+/// Returns the number of words that an option of [`Options`] takes up with its value, if `word` starts one.
+pub fn option_words(word: &str) -> Option<usize> {
+    let command = <Options as clap::Args>::augment_args(clap::Command::new("ottla"));
+    command.get_arguments().find_map(|option| {
+        let has_value = match word.strip_prefix("--") {
+            Some(long) => {
+                let name = long.split('=').next()?;
+                let is_alias = option.get_all_aliases().is_some_and(|aliases| aliases.contains(&name));
+                (option.get_long() == Some(name) || is_alias).then_some(long != name)?
+            }
+            None => !word.strip_prefix('-')?.strip_prefix(option.get_short()?)?.is_empty(),
+        };
+        Some(1 + usize::from(option.get_action().takes_values() && !has_value))
+    })
 }
 
 /// The arguments of a command with subcommands.
@@ -107,24 +139,42 @@ impl Options {
 
     /// Returns the config for a client of brokers or controllers.
     pub fn config_anywhere(&self, clients: &[&[Setting]], own: &[(&str, &str)]) -> Result<ClientConfig> {
+        if self.quiet {
+            print::limit(Remarks::Warnings);
+        }
         let mut given = Vec::new();
         for setting in &self.settings {
             let (name, value) =
                 setting.split_once('=').ok_or_else(|| Usage(format!("-X {setting}: expected NAME=VALUE")))?;
             given.push((name.trim(), value));
         }
-        if self.bootstrap.is_some() || self.bootstrap_controller.is_some() {
+        let mut files = Files::read(self.client_config.as_deref())?;
+        let has_address = given.iter().any(|(name, _)| is_address(name))
+            || files.pairs.iter().any(|(name, _)| is_address(name));
+        let addresses = match (&self.bootstrap, &self.bootstrap_controller) {
+            (None, None) => [Some(&self.bootstrap_default).filter(|_| !has_address), None],
+            (servers, controllers) => [servers.as_ref(), controllers.as_ref()],
+        };
+        if addresses != [None, None] {
             // Either option replaces both configs.
-            given.push(("bootstrap.servers", self.bootstrap.as_deref().unwrap_or_default()));
-            given.push(("bootstrap.controllers", self.bootstrap_controller.as_deref().unwrap_or_default()));
+            given.retain(|(name, _)| !is_address(name));
+            files.pairs.retain(|(name, _)| !is_address(name));
         }
-        let mut config = self.config_of_file(clients, &given)?;
+        let (mut hosts, mut named) = (Vec::new(), None);
+        for (name, word) in [SERVERS, CONTROLLERS].into_iter().zip(addresses) {
+            let Some(word) = word else { continue };
+            match Cluster::read(word)? {
+                Some(cluster) => named = Some(files.add_beneath(cluster, name)?),
+                None => hosts.push((name, with_port(word, name))),
+            }
+        }
+        given.extend(hosts.iter().map(|(name, addresses)| (*name, addresses.as_str())));
+        let mut config = files.load(clients, &given)?;
         for (name, value) in given {
             config.set(name, value)?;
         }
-        if !config.is_set("bootstrap.controllers") && !config.is_set("bootstrap.servers") {
-            config.set("bootstrap.servers", &self.bootstrap_default)?;
-        }
+        let at = [config.text(SERVERS), config.text(CONTROLLERS)].concat();
+        confirm::set_cluster(named.map_or_else(|| at.clone(), |name| format!("cluster {name} ({at})")));
         if let Ok(password) = std::env::var("OTTLA_SASL_PASSWORD")
             && config.is_set("sasl.username")
             && !config.is_set("sasl.password")
@@ -145,20 +195,6 @@ impl Options {
         Ok(config)
     }
 
-    /// Reads the config file, if there is one, without the configs that are `overridden`. Prints its warnings.
-    fn config_of_file(&self, clients: &[&[Setting]], overridden: &[(&str, &str)]) -> Result<ClientConfig> {
-        let Some(file) = &self.client_config else { return Ok(ClientConfig::default()) };
-        let place = format!("client config {}", file.display());
-        let mut pairs = crate::text::read_properties(file)
-            .map_err(|error| Usage(format!("cannot read {place}: {error}")))?;
-        pairs.retain(|(name, _)| overridden.iter().all(|(other, _)| other != name));
-        let (config, warnings) = ClientConfig::load(pairs, clients).with_context(|| place.clone())?;
-        for warning in warnings {
-            eprintln!("warning: {place}: {warning}");
-        }
-        Ok(config)
-    }
-
     /// Returns an admin client that is connected to the brokers.
     pub async fn admin(&self) -> Result<Admin> {
         self.admin_with(&self.config(&[], &[])?).await
@@ -166,10 +202,109 @@ impl Options {
 
     /// Like [`Self::admin`], with a config that the command's other clients share.
     pub async fn admin_with(&self, config: &ClientConfig) -> Result<Admin> {
+        self.start_log(None);
         let admin = Admin::new(config)?;
-        reach(admin.client(), config).await?;
-        Ok(admin)
+        waiting::watch(admin.client(), config);
+        let reached = reach(admin.client(), config).await;
+        if reached.is_err() {
+            waiting::stop(&reached);
+        }
+        let word = self.bootstrap.as_ref().unwrap_or(&self.bootstrap_default);
+        let is_host = clusters::is_name(word) && config.text(SERVERS) == with_port(word, SERVERS);
+        match reached {
+            Err(error) if is_host && error.is::<Unreachable>() => Err(with_hint(
+                error,
+                format!("{word} was taken as a host, because `ottla cluster list` does not list it"),
+            )),
+            reached => reached.map(|()| admin),
+        }
     }
+
+    /// Like [`Self::admin_with`], for a command that reports the state of the cluster itself.
+    pub async fn unwatched_admin(&self, config: &ClientConfig) -> Result<Admin> {
+        let admin = self.admin_with(config).await;
+        waiting::stop(&admin);
+        admin
+    }
+
+    /// Starts the log on stderr with the filter that the user has requested, or else with `default` if there is one.
+    /// Only the first call has an effect.
+    pub fn start_log(&self, default: Option<&str>) {
+        static LOG: Once = Once::new();
+        let variable = std::env::var("OTTLA_LOG").ok().filter(|filter| !filter.is_empty());
+        let filter = if self.verbose { Some("debug") } else { variable.as_deref().or(default) };
+        LOG.call_once(|| {
+            if let Some(Err(error)) =
+                filter.map(|filter| terminal_log::start(filter, terminal_log::Format::default()))
+            {
+                warning!("OTTLA_LOG: {error}");
+            }
+        });
+    }
+}
+
+fn is_address(config: &str) -> bool {
+    config == SERVERS || config == CONTROLLERS
+}
+
+/// The configs of a named cluster, followed by those of `--client-config`, which override them.
+#[derive(Default)]
+struct Files {
+    paths: Vec<String>,
+    pairs: Vec<(String, String)>,
+}
+
+impl Files {
+    fn read(file: Option<&Path>) -> Result<Self> {
+        let Some(file) = file else { return Ok(Self::default()) };
+        let path = file.display().to_string();
+        let pairs = crate::text::read_properties(file).map_err(|error| {
+            let error = Usage(format!("cannot read client config {path}: {error}"));
+            if path.contains('=') {
+                with_hint(error, "-c takes a file; use -X for a client config, or --config for a new topic's")
+            } else if path.parse::<u64>().is_ok() {
+                with_hint(error, "-c takes a file; use -n for a number of records")
+            } else {
+                error.into()
+            }
+        })?;
+        Ok(Self { paths: vec![path], pairs })
+    }
+
+    /// Adds the configs of a cluster, with the addresses in its config `address`. Returns the cluster's name.
+    fn add_beneath(&mut self, cluster: Cluster, address: &str) -> Result<String> {
+        let path = cluster.path.display().to_string();
+        let Some(addresses) = cluster.get(address) else {
+            return usage(format!("cluster {}: {path} does not set {address}", cluster.name));
+        };
+        self.pairs.push((address.to_owned(), with_port(addresses, address)));
+        self.pairs.splice(..0, cluster.configs.into_iter().filter(|(name, _)| !is_address(name)));
+        self.paths.insert(0, path);
+        Ok(cluster.name)
+    }
+
+    /// Builds a config without the configs that are `overridden`, and prints its warnings.
+    fn load(mut self, clients: &[&[Setting]], overridden: &[(&str, &str)]) -> Result<ClientConfig> {
+        let place = format!("client config {}", self.paths.join(" and "));
+        self.pairs.retain(|(name, _)| overridden.iter().all(|(other, _)| other != name));
+        let (config, warnings) = ClientConfig::load(self.pairs, clients).with_context(|| place.clone())?;
+        for warning in warnings {
+            warning!("{place}: {warning}");
+        }
+        Ok(config)
+    }
+}
+
+/// Adds Kafka's usual port for this config to the hosts that have none.
+fn with_port(addresses: &str, config: &str) -> String {
+    let port = if config == CONTROLLERS { 9093 } else { 9092 };
+    let complete = |address: &str| {
+        let host = address.split_once("://").map_or(address, |(_, host)| host);
+        // A number alone is more likely a port than a host.
+        let is_host = host.ends_with(']') || (clusters::is_name(host) && host.parse::<u32>().is_err());
+        if is_host { format!("{address}:{port}") } else { address.to_owned() }
+    };
+    addresses.split(',').map(|address| complete(address.trim())).collect::<Vec<_>>().join(",")
 }
 
 /// Waits for the first metadata response, and fails quickly if no server responds.
@@ -204,14 +339,27 @@ async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
         Peers::Brokers => ("broker", config.text("bootstrap.servers")),
         Peers::Controllers => ("controller", config.text("bootstrap.controllers")),
     };
-    Err(Unreachable(format!("cannot reach a Kafka {node} at {servers}: {failure}")).into())
+    let cause = match &failure {
+        Error::Unsupported { key: ApiKey::Metadata, node } => {
+            let error = Unreachable(format!("{node} is a controller, not a broker"));
+            return Err(with_hint(
+                error,
+                "use a broker's port, or --bootstrap-controller if the command has it",
+            ));
+        }
+        Error::Disconnected { node, reason } if **node == *servers => reason.to_string(),
+        failure => failure.to_string(),
+    };
+    Err(Unreachable(format!("cannot reach a Kafka {node} at {servers}: {cause}")).into())
 }
 
 /// Runs an asynchronous command to completion.
 pub fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
-    runtime.block_on(command)
+    let outcome = runtime.block_on(command);
+    waiting::stop(&outcome);
+    outcome
 }
 
 #[cfg(test)]
@@ -226,6 +374,8 @@ mod tests {
             client_config: None,
             settings: settings.iter().map(|setting| setting.to_string()).collect(),
             output: Format::Table,
+            verbose: false,
+            quiet: false,
         }
     }
 
@@ -262,6 +412,18 @@ mod tests {
         let config = options.config_anywhere(&[], &[]).unwrap();
         assert_eq!((config.text("bootstrap.controllers"), config.text("bootstrap.servers")), ("c:1", ""));
         assert_eq!(crate::exit::code(&options.config(&[], &[]).unwrap_err()), 2);
+    }
+
+    #[test]
+    fn host_without_a_port_gets_the_usual_one() {
+        assert_eq!(
+            with_port("a, b:1,SSL://10.0.0.1,[::1]", SERVERS),
+            "a:9092,b:1,SSL://10.0.0.1:9092,[::1]:9092"
+        );
+        assert_eq!(with_port("a", CONTROLLERS), "a:9093");
+        for unchanged in ["", "9092", "a:", "${env:HOST}"] {
+            assert_eq!(with_port(unchanged, SERVERS), unchanged);
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! Without `--group`, partitions are assigned manually and read from `--offset`. A group member commits exactly the
 //! records that were printed, and a member of a share group acknowledges them.
 
+mod decode;
 mod format;
 mod output;
 mod range;
@@ -16,30 +17,37 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::start::Start;
+use ottla_admin::units::plural;
 use ottla_client::config::CONSUMER;
 use ottla_client::consumer::{OffsetSpec, Rebalance, RebalanceListener};
-use ottla_client::{Admin, Consumer, Records};
+use ottla_client::{Admin, Consumer, Records, Waiting};
 use ottla_model::{Offset, TopicPartition};
 
 use self::format::Template;
 pub use self::format::escape;
 use self::output::{Output, POLL};
+use self::range::{Range, Stop};
 use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::interrupt::Interrupt;
 use crate::select;
 
+const BEGINNING: Start = Start::Spec(OffsetSpec::Earliest);
+
 #[derive(clap::Args)]
 pub struct Args {
     #[command(flatten)]
     connection: Options,
-    /// Topics with optional partitions: orders, orders:0,3-5
+    /// Topics or patterns, with optional partitions: orders, 'orders-*', orders:0,3-5
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
     topics: Vec<Selection>,
-    /// Where to start: beginning, end, N, -N (N records before the end) or @TIME; a group starts at its committed
-    /// offsets
-    #[arg(short, long, allow_hyphen_values = true, value_name = "OFFSET", value_parser = range::parse)]
-    offset: Option<Start>,
+    /// Where to start: beginning, end, N, -N (N records before the end) or @TIME. START:STOP, such as 5:10 or
+    /// @-2h:@-1h, also stops before STOP [default: the beginning, or a group's committed offsets]
+    #[arg(short = 'o', long = "offset", allow_hyphen_values = true, value_name = "OFFSET", value_parser = range::parse)]
+    offsets: Vec<Range>,
+    /// The same as --offset beginning
+    #[arg(long, hide = true, conflicts_with = "offsets")]
+    from_beginning: bool,
     /// Read as a member of this group, and commit the records that were printed
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
@@ -53,12 +61,17 @@ pub struct Args {
     #[arg(short = 'e', long)]
     until_end: bool,
     /// Stop after N records
-    #[arg(short = 'n', long, value_name = "N")]
+    #[arg(short = 'n', long, aliases = ["max-messages", "num"], value_name = "N")]
     count: Option<u64>,
     /// The record format: %t topic, %p partition, %o offset, %k key, %s value, %h headers, %T timestamp, %K and %S key
-    /// and value length (-1 for null), %R value length as four bytes, %% a percent sign; \n, \r, \t, \\, \xHH
+    /// and value length (-1 for null), %R value length as four bytes, %{time} the time in UTC, %{key:hex},
+    /// %{value:base64} and so on, %% a percent sign; \n, \r, \t, \\, \xHH
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "output")]
     format: Option<Template>,
+    /// Print each record as JSON, with the fields of a record of __consumer_offsets or another internal topic decoded
+    /// [default: for internal topics on a terminal]
+    #[arg(long, conflicts_with = "format")]
+    decode: bool,
     /// The text to print for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
@@ -71,15 +84,27 @@ pub struct Args {
 }
 
 impl Args {
-    /// Returns the topics for a group to subscribe to.
-    fn whole_topics(&self) -> Result<impl Iterator<Item = &str>> {
+    /// Returns the start and the stop that the options select.
+    fn range(&self) -> Result<Range> {
+        let mut range = Range { start: self.from_beginning.then_some(BEGINNING), stop: None };
+        for Range { start, stop } in &self.offsets {
+            if range.start.and(*start).is_some() || range.stop.and(*stop).is_some() {
+                return usage("--offset gives more than one start or stop");
+            }
+            range = Range { start: range.start.or(*start), stop: range.stop.or(*stop) };
+        }
+        Ok(range)
+    }
+
+    /// Returns the topics of these partitions, for a group to subscribe to.
+    fn whole_topics<'a>(&self, partitions: &'a [TopicPartition]) -> Result<BTreeSet<&'a str>> {
         if let Some(part) = self.topics.iter().find(|topic| topic.partitions.is_some()) {
             return usage(format!(
                 "the group assigns the partitions of {}; with --group, name the topic without partitions",
                 part.topic
             ));
         }
-        Ok(self.topics.iter().map(|topic| topic.topic.as_str()))
+        Ok(partitions.iter().map(|partition| &*partition.topic).collect())
     }
 }
 
@@ -88,10 +113,12 @@ pub fn run(args: Args) -> Result<()> {
         if let (true, Some(group)) = (args.share, &args.group) {
             return share::run(&args, group).await;
         }
-        let reset = match (&args.group, args.offset) {
+        let range = args.range()?;
+        let reset = match (&args.group, range.start) {
             // Report records that retention deletes while we read, instead of skipping them.
             (None, _) => "none",
-            (Some(_), None | Some(Start::Spec(OffsetSpec::Earliest))) => "earliest",
+            _ if range.stop.is_some() => return usage("with --group, stop with --until-end or --count"),
+            (Some(_), None | Some(BEGINNING)) => "earliest",
             (Some(_), Some(Start::Spec(OffsetSpec::Latest))) => "latest",
             _ => {
                 return usage(
@@ -105,7 +132,7 @@ pub fn run(args: Args) -> Result<()> {
         config.set("group.id", args.group.as_deref().unwrap_or_default())?;
         if args.group.is_none() {
             config.set("enable.auto.commit", "false")?;
-        } else if args.offset.is_some() {
+        } else if range.start.is_some() {
             config.set("auto.offset.reset", reset)?;
         }
         if args.read_committed {
@@ -113,9 +140,22 @@ pub fn run(args: Args) -> Result<()> {
         }
         let admin = args.connection.admin_with(&config).await?;
         let consumer = Consumer::with_client(admin.client().clone(), &config)?;
-        let (reading, total) = Reading::begin(&args, &admin, consumer).await?;
-        reading.run(Output::open(&args, total)?).await
+        let (reading, total) = Reading::begin(&args, range, &admin, consumer).await?;
+        let output = Output::open(&args, total, reading.until_end)?;
+        reading.run(output).await
     })
+}
+
+/// Says where the group's offsets take precedence over `--offset`.
+async fn note_committed(consumer: &Consumer, group: &str, wanted: &[TopicPartition]) -> Result<()> {
+    let committed = Vec::from_iter(consumer.committed(wanted).await?.into_keys());
+    if !committed.is_empty() {
+        note!(
+            "--offset does not apply to {}, where {group} has committed offsets; `ottla groups reset` changes them",
+            select::describe(&committed)
+        );
+    }
+    Ok(())
 }
 
 /// The state of a running `ottla consume`.
@@ -127,17 +167,19 @@ struct Reading {
     group: Option<String>,
     /// Whether this consumer has received its assignment.
     assigned: Arc<AtomicBool>,
-    /// The end offset of each partition when it was assigned; empty without `--until-end`.
+    /// The offset at which to stop in each partition; empty without `--until-end` or a stop.
     ends: BTreeMap<TopicPartition, Offset>,
     until_end: bool,
 }
 
-/// Tracks whether the group has completed an assignment, which may be empty for this member.
-struct Assigned(Arc<AtomicBool>);
+/// Tracks whether the group has completed an assignment, which may be empty for this member. The first one ends the
+/// wait to join.
+struct Assigned(Arc<AtomicBool>, Option<Waiting>);
 
 impl RebalanceListener for Assigned {
     async fn assigned(&mut self, _: &mut Rebalance<'_>, _: &[TopicPartition]) {
         self.0.store(true, Ordering::Relaxed);
+        drop(self.1.take());
     }
 
     async fn revoked(&mut self, _: &mut Rebalance<'_>, _: &[TopicPartition]) {
@@ -151,22 +193,32 @@ impl RebalanceListener for Assigned {
 
 impl Reading {
     /// Assigns or subscribes the consumer. Also returns the number of records to print, if it is known.
-    async fn begin(args: &Args, admin: &Admin, mut consumer: Consumer) -> Result<(Self, Option<u64>)> {
-        let metadata = selection::metadata_for(admin, &args.topics).await?;
-        let wanted = selection::partitions(&metadata, &args.topics)?;
+    async fn begin(
+        args: &Args,
+        range: Range,
+        admin: &Admin,
+        mut consumer: Consumer,
+    ) -> Result<(Self, Option<u64>)> {
+        let wanted = selection::resolve(admin, &args.topics).await?;
+        let stop = range.stop.or(args.until_end.then_some(Stop::End));
         let mut ends = BTreeMap::new();
         let mut total = args.count;
         let assigned = Arc::new(AtomicBool::new(args.group.is_none()));
-        if args.group.is_some() {
-            consumer.set_listener(Assigned(Arc::clone(&assigned)));
-            consumer.subscribe(args.whole_topics()?)?;
+        if let Some(group) = &args.group {
+            let topics = args.whole_topics(&wanted)?;
+            if range.start.is_some() {
+                note_committed(&consumer, group, &wanted).await?;
+            }
+            let joining = admin.client().waiting(&format!("joining group {group}"));
+            consumer.set_listener(Assigned(Arc::clone(&assigned), Some(joining)));
+            consumer.subscribe(topics)?;
         } else {
             consumer.assign(wanted.iter().cloned())?;
-            if args.until_end {
-                ends = consumer.end_offsets(&wanted).await?;
+            if let Some(stop) = stop {
+                ends = stop.offsets(&consumer, &wanted).await?;
             }
-            args.offset.unwrap_or(Start::Spec(OffsetSpec::Earliest)).seek(&mut consumer, &wanted).await?;
-            if args.until_end {
+            range.start.unwrap_or(BEGINNING).seek(&mut consumer, &wanted).await?;
+            if stop.is_some() {
                 let mut there = 0;
                 for (partition, end) in &ends {
                     there += (end.0 - consumer.position(partition).await?.0).max(0) as u64;
@@ -174,7 +226,7 @@ impl Reading {
                 total = Some(total.unwrap_or(u64::MAX).min(there));
             }
         }
-        let (admin, group, until_end) = (admin.clone(), args.group.clone(), args.until_end);
+        let (admin, group, until_end) = (admin.clone(), args.group.clone(), stop.is_some());
         Ok((Self { admin, consumer, wanted, group, assigned, ends, until_end }, total))
     }
 
@@ -190,6 +242,9 @@ impl Reading {
         let mut interrupt = Interrupt::listen().context("install signal handlers")?;
         while !output.is_full() && !self.is_at_end().await? {
             let Some(records) = output.next(&mut interrupt, self.consumer.poll(POLL)).await? else { break };
+            if records.is_empty() && !self.until_end {
+                self.note_end(&mut output);
+            }
             if let Err(error) = self.print(&records, &mut output) {
                 // It is unknown how many of these records were written, so none is committed.
                 for batch in records.batches().iter().rev() {
@@ -201,6 +256,21 @@ impl Reading {
             }
         }
         Ok(())
+    }
+
+    /// Tells a person once that all records so far have been printed.
+    fn note_end(&self, output: &mut Output) {
+        if !output.notes_end || !self.assigned.load(Ordering::Relaxed) {
+            return;
+        }
+        let assigned = self.consumer.assignment();
+        if assigned.iter().all(|partition| self.consumer.lag(partition) == Some(0)) {
+            match assigned.len() {
+                0 => note!("the other members of the group have all partitions; waiting"),
+                count => note!("at the end of {}; waiting for new records", plural(count, "partition")),
+            }
+            output.notes_end = false;
+        }
     }
 
     fn print(&mut self, records: &Records, output: &mut Output) -> Result<()> {

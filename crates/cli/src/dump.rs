@@ -3,7 +3,7 @@
 //! Finds files and identifies their kind by name. It only reads, so it works on a running node too, where a batch that
 //! is being written may appear truncated. Corruption is printed where it is found and makes the exit code non-zero.
 
-mod content;
+pub mod content;
 mod log_dir;
 mod output;
 mod partition;
@@ -91,11 +91,21 @@ impl Dump {
             // A partition is compared with the checkpoints beside it, even if only the partition is named.
             let mut log_dir = LogDirCheck::open(&path.join("..")).filter(|_| self.verify);
             self.directory(path, log_dir.as_mut())?;
-            if self.verify && self.output.summary.segments == 0 {
+            let summary = &self.output.summary;
+            let (is_empty, has_log) = (summary.files() + summary.faults == 0, summary.segments > 0);
+            if is_empty && !self.verify {
+                bail!("{}: found no log, index, snapshot or checkpoint", path.display());
+            }
+            if self.verify && !has_log {
                 self.output.select(path);
-                self.output.warning("the directory contains no log")?;
+                match is_empty {
+                    true => self.output.fault(1, "the directory contains no log, so nothing was checked")?,
+                    // A node that was formatted and never started has no log yet.
+                    false => self.output.warning("the directory contains no log")?,
+                }
             }
         } else {
+            std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?;
             let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
             let mut check = self.verify.then(|| PartitionCheck::new(dir, &list(dir).unwrap_or_default()));
             self.file(path, check.as_mut())?;

@@ -38,17 +38,16 @@ enum Kind {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions =
-            selection::partitions(&*selection::metadata_for(&admin, &args.topics).await?, &args.topics)?;
+        let partitions = selection::resolve(&admin, &args.topics).await?;
         if partitions.is_empty() {
             return usage("the cluster has no partitions");
         }
         let kind = match args.kind {
             Kind::Preferred => ElectionType::Preferred,
             Kind::Unclean => {
-                let count = partitions.len();
+                let which = select::describe(&partitions);
                 args.consent.confirm(&format!(
-                    "elect unclean leaders for {count} partitions and lose the records that they lack"
+                    "elect unclean leaders for {which} and lose the records that they lack"
                 ))?;
                 ElectionType::Unclean
             }
@@ -65,6 +64,10 @@ pub fn run(args: Args) -> Result<()> {
                 elected => outcomes.add(&name, "elected", elected),
             }
         }
-        outcomes.print(args.connection.output)
+        let reason = match args.kind {
+            Kind::Preferred => "every partition has its preferred leader",
+            Kind::Unclean => "every partition has a leader",
+        };
+        outcomes.print_or(args.connection.output, reason)
     })
 }

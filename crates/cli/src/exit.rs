@@ -8,6 +8,8 @@ use std::process::ExitCode;
 use ottla_admin::Error as AdminError;
 use ottla_client::{ConfigError, Error};
 
+use crate::print::labelled;
+
 /// A usage error that is found after the arguments were parsed: exit code 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -22,6 +24,21 @@ pub struct Unreachable(pub String);
 #[derive(Debug, thiserror::Error)]
 #[error("the errors have already been reported")]
 pub struct Reported(pub u8);
+
+/// The text and the exit code of an error, with advice that only [`report`] prints.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+struct Hinted {
+    text: String,
+    code: u8,
+    hint: String,
+}
+
+/// Adds lines of advice to an error. They are printed after the cause, and do not change the exit code.
+pub fn with_hint(error: impl Into<anyhow::Error>, hint: impl Into<String>) -> anyhow::Error {
+    let error = error.into();
+    Hinted { text: text(&error), code: code(&error), hint: hint.into() }.into()
+}
 
 /// The failures of a command that continues with its other objects after one has failed.
 #[derive(Default)]
@@ -75,14 +92,22 @@ pub fn report(error: &anyhow::Error) {
         return eprintln!("{}", crate::terminal_log::error_as_json(&text));
     }
     for line in text.lines() {
-        eprintln!("error: {line}");
+        labelled("error", line);
+    }
+    if let Some(Hinted { hint, .. }) = error.downcast_ref() {
+        hint.lines().for_each(|line| labelled("hint", line));
     }
 }
 
-/// Formats an error with its causes, skipping a cause that the text already ends with.
+/// Formats an error with its causes, each only once. A name is left out if the broker's message quotes it.
 pub fn text(error: &anyhow::Error) -> String {
-    error.chain().map(ToString::to_string).fold(String::new(), |text, cause| match () {
-        () if text.is_empty() => cause,
+    // A broker's message is a sentence, and the error code follows it.
+    let causes = error.chain().map(|cause| match cause.is::<Error>() || cause.is::<AdminError>() {
+        true => cause.to_string().replace(".: ", ": "),
+        false => cause.to_string(),
+    });
+    causes.fold(String::new(), |text, cause| match () {
+        () if text.is_empty() || cause.contains(&format!("'{text}'")) => cause,
         () if text.ends_with(&cause) => text,
         () => format!("{text}: {cause}"),
     })
@@ -92,6 +117,9 @@ pub fn text(error: &anyhow::Error) -> String {
 pub fn code(error: &anyhow::Error) -> u8 {
     for cause in error.chain() {
         if let Some(Reported(code)) = cause.downcast_ref() {
+            return *code;
+        }
+        if let Some(Hinted { code, .. }) = cause.downcast_ref() {
             return *code;
         }
         if cause.is::<Usage>() || cause.is::<ConfigError>() {

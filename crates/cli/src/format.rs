@@ -91,7 +91,7 @@ pub fn format(args: FormatArgs) -> Result<()> {
     let formatted = storage::format(&RealDisk, &config, &options, now, storage::random_id)?;
     for (path, error) in &formatted.ignored {
         println!("I/O error trying to read log directory {}. Ignoring...", path.display());
-        eprintln!("warning: {error}");
+        warning!("{error}");
     }
     if formatted.directories.is_empty() {
         println!("All of the log directories are already formatted.");
@@ -124,7 +124,7 @@ pub fn random_uuid() {
 fn load(file: Option<&std::path::Path>) -> Result<ServerConfig> {
     let (config, warnings) = config::load(file, &[])?;
     for warning in warnings {
-        eprintln!("warning: {warning}");
+        warning!("{warning}");
     }
     Ok(config)
 }

@@ -3,12 +3,16 @@
 mod describe;
 mod reset;
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use ottla_admin::groups::{self, OffsetDeletion};
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection::Selection;
+use ottla_admin::units::plural;
 use ottla_client::Admin;
 use ottla_client::admin::{GroupFilter, GroupType, MemberName};
+use ottla_model::TopicPartition;
 
 use self::reset::Reset;
 use crate::confirm::Consent;
@@ -52,6 +56,7 @@ pub enum Action {
     Reset(Reset),
     /// Delete the offsets of a group for some partitions, or of a share group for whole topics
     DeleteOffsets {
+        /// The group id
         group: String,
         /// Topics with optional partitions: orders, orders:0,3-5
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
@@ -61,6 +66,7 @@ pub enum Action {
     },
     /// Remove members from a classic or consumer group, without waiting for their sessions to expire
     RemoveMembers {
+        /// The group id
         group: String,
         /// Member ids or instance ids
         #[arg(required_unless_present = "all")]
@@ -91,13 +97,18 @@ pub fn run(args: Args) -> Result<()> {
 }
 
 async fn list(admin: &Admin, patterns: &[Glob], filter: &GroupFilter, format: Format) -> Result<()> {
+    let is_known = |state: &String| GroupFilter::STATES.iter().any(|known| known.eq_ignore_ascii_case(state));
+    for state in filter.states.iter().filter(|state| !is_known(state)) {
+        warning!("{state} is not a group state; the states are {}", GroupFilter::STATES.join(", "));
+    }
     let mut table = Table::new(&["group", "type", "protocol", "state"]);
     for group in groups::list(admin, patterns).await? {
         if filter.matches(&group) {
             table.row([group.id, group.kind, group.protocol, group.state].map(Into::into));
         }
     }
-    table.print(format)
+    let is_all = patterns.is_empty() && filter.states.is_empty() && filter.types.is_empty();
+    table.print_or(format, if is_all { "there are no groups" } else { "no group matches" })
 }
 
 async fn delete(admin: &Admin, patterns: &[Glob], consent: &Consent, format: Format) -> Result<()> {
@@ -109,7 +120,7 @@ async fn delete(admin: &Admin, patterns: &[Glob], consent: &Consent, format: For
     for group in chosen {
         outcomes.add(&group, "deleted", admin.delete_group(&group).await);
     }
-    outcomes.print(format)
+    outcomes.print_or(format, "no group matches")
 }
 
 async fn delete_offsets(
@@ -121,10 +132,23 @@ async fn delete_offsets(
 ) -> Result<()> {
     let deletion = OffsetDeletion::new(admin, group, topics).await?;
     consent
-        .confirm(&format!("delete the offsets of {group} for {} partitions", deletion.partitions.len()))?;
+        .confirm(&format!("delete the offsets of {group} for {}", select::describe(&deletion.partitions)))?;
+    // A coordinator also accepts the deletion of an offset that was never committed.
+    let stored = groups::offsets(admin, group, deletion.kind).await.ok().map(|offsets| {
+        let name = |of: TopicPartition| match deletion.kind {
+            GroupType::Share => of.topic.to_string(),
+            _ => of.to_string(),
+        };
+        offsets.into_keys().map(name).collect::<BTreeSet<_>>()
+    });
     let mut outcomes = Outcomes::new();
     for (name, deleted) in deletion.apply(admin).await? {
-        outcomes.add(&name, "deleted", deleted);
+        match stored.as_ref().is_none_or(|stored| stored.contains(&name)) {
+            true => outcomes.add(&name, "deleted", deleted),
+            false => {
+                outcomes.add_line(&name, "unchanged", format!("unchanged {name}: it has no offset"), deleted)
+            }
+        }
     }
     outcomes.print(format)
 }
@@ -138,12 +162,12 @@ async fn remove_members(
 ) -> Result<()> {
     let members = groups::removable_members(admin, group, names).await?;
     if !members.is_empty() {
-        consent.confirm(&format!("remove {} members from {group}", members.len()))?;
+        consent.confirm(&format!("remove {} from {group}", plural(members.len(), "member")))?;
     }
     let mut outcomes = Outcomes::new();
     for (member, removed) in members.iter().zip(admin.remove_members(group, &members).await?) {
         let (MemberName::Id(name) | MemberName::Instance(name)) = member;
         outcomes.add(name, "removed", removed);
     }
-    outcomes.print(format)
+    outcomes.print_or(format, &format!("group {group} has no members"))
 }

@@ -4,11 +4,20 @@
 use std::io::{self, PipeReader, Read};
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use rustix::event::{self, PollFd, PollFlags};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+
+/// The exit code for the first signal, or 0.
+static RECEIVED: AtomicU8 = AtomicU8::new(0);
+
+/// Returns the exit code for the first signal, if any [`Interrupt`] has received one.
+pub fn received() -> Option<u8> {
+    Some(RECEIVED.load(Ordering::Relaxed)).filter(|status| *status != 0)
+}
 
 /// A listener for SIGINT and SIGTERM.
 #[derive(Clone)]
@@ -38,7 +47,9 @@ impl Interrupt {
                         _ = terminate.recv() => 143,
                     }
                 };
-                sender.send_replace(Some(next().await));
+                let status = next().await;
+                RECEIVED.store(status, Ordering::Relaxed);
+                sender.send_replace(Some(status));
                 drop(writer);
                 std::process::exit(next().await.into());
             })

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::connect::{self, Actions};
 use crate::exit::Failures;
-use crate::table::Table;
+use crate::table::{Severity, Table};
 
 pub type Args = Actions<Action>;
 
@@ -75,6 +75,7 @@ pub fn run(args: Args) -> Result<()> {
                             partition.offset_lag.into(),
                             partition.is_future_key.into(),
                         ]);
+                        parts.mark_if(partition.offset_lag > 0, Severity::Warning);
                     }
                 }
                 let error = match directory.error_code {
@@ -93,6 +94,7 @@ pub fn run(args: Args) -> Result<()> {
                     known(directory.usable_bytes),
                     directory.is_cordoned.into(),
                 ]);
+                directories.mark_if(directory.error_code != 0, Severity::Error);
             }
         }
         directories.total(&["replicas", "replica_bytes"]);

@@ -8,6 +8,7 @@ mod print;
 
 mod acls;
 mod cluster;
+mod completion;
 mod configs;
 mod consume;
 mod dev;
@@ -32,21 +33,27 @@ mod topics;
 mod transactions;
 mod users;
 
+mod clusters;
 mod confirm;
 mod connect;
+mod diagnosis;
 mod exit;
+mod habits;
+mod help;
 mod interrupt;
 mod outcomes;
 mod password;
 mod progress;
+mod quantity;
 mod select;
 mod table;
 mod terminal_log;
 mod text;
+mod waiting;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ottla_admin::utc;
 
 #[global_allocator]
@@ -55,13 +62,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Apache Kafka, rebuilt in Rust: brokers, controllers and tools in one binary.
 ///
 /// Without a command, `ottla` starts one node that is both broker and controller, with its data in ./ottla-data.
+///
+/// Apache Kafka's script names work too, with their own options: run `ottla kafka-topics --help`, or link the binary as
+/// kafka-topics or kafka-topics.sh.
 #[derive(Parser)]
 #[command(name = "ottla", version, max_term_width = 100, args_conflicts_with_subcommands = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    server: server::Options,
+    server: server::DefaultArgs,
 }
 
 #[derive(Subcommand)]
@@ -117,16 +127,24 @@ enum Command {
     /// Measure produce, consume and end-to-end throughput and latency
     Perf(perf::Args),
     /// Print a shell completion script
-    Completion(man::CompletionArgs),
+    Completion(completion::Args),
     /// Write a manual page for each command
-    Man(man::ManArgs),
+    Man(man::Args),
+}
+
+/// Returns the definition of all commands, with their examples and aliases.
+fn command() -> clap::Command {
+    habits::with_aliases(help::complete(Arguments::command()))
 }
 
 fn main() -> ExitCode {
     if let Some(code) = scripts::run(std::env::args_os()) {
         return code;
     }
-    let arguments = Arguments::parse();
+    completion::respond_if_requested(command);
+    let matches = habits::parse(&mut command(), &Vec::from_iter(std::env::args_os()));
+    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
+    let arguments = arguments.unwrap_or_else(|error| error.exit());
     let outcome = match arguments.command.unwrap_or_else(|| Command::Server(arguments.server.into())) {
         Command::Server(args) => server::run(args),
         Command::Dev(args) => dev::run(&args),
@@ -156,8 +174,39 @@ fn main() -> ExitCode {
         Command::Quotas(args) => quotas::run(args),
         Command::Tokens(args) => tokens::run(args),
         Command::Perf(args) => perf::run(args),
-        Command::Completion(args) => man::completion(&args, Arguments::command()),
-        Command::Man(args) => man::man(&args, Arguments::command()),
+        Command::Completion(args) => completion::run(&args),
+        Command::Man(args) => man::run(&args, command()),
     };
     exit::end(outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_examples_that_parse_and_help_for_each_argument() {
+        command().debug_assert();
+        help::map_commands(command(), &|path, own| {
+            let examples = own.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(
+                examples.starts_with("Example") && examples.lines().count() > 1,
+                "{path:?} has no example"
+            );
+            for line in examples.lines().skip(1) {
+                let words = shlex::split(line).unwrap_or_else(|| panic!("{line} has an open quote"));
+                let words = words.iter().skip_while(|word| *word != "ottla").take_while(|word| *word != ">");
+                let mut matches =
+                    &command().try_get_matches_from(words).unwrap_or_else(|e| panic!("{line}: {e}"));
+                for name in path {
+                    matches =
+                        matches.subcommand_matches(name).unwrap_or_else(|| panic!("{line} is not {name}"));
+                }
+            }
+            for argument in own.get_arguments() {
+                assert!(argument.get_help().is_some(), "{path:?}: {} has no help", argument.get_id());
+            }
+            own
+        });
+    }
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::connect::{self, Options};
 use crate::select;
-use crate::table::Table;
+use crate::table::{Severity, Table};
 use crate::utc::Timestamp;
 
 #[derive(clap::Args)]
@@ -55,8 +55,7 @@ impl FromStr for At {
 pub fn run(args: Args) -> Result<()> {
     connect::run(async move {
         let admin = args.connection.admin().await?;
-        let partitions =
-            selection::partitions(&*selection::metadata_for(&admin, &args.topics).await?, &args.topics)?;
+        let partitions = selection::resolve(&admin, &args.topics).await?;
         let mut table;
         if let Some(At(spec)) = args.at {
             table = Table::new(&["topic", "partition", "offset", "timestamp", "time"]);
@@ -80,6 +79,7 @@ pub fn run(args: Args) -> Result<()> {
             for (of, (begin, end)) in ranges {
                 let count: Value = end.zip(begin).map(|(end, begin)| end - begin).into();
                 table.row([(&*of.topic).into(), of.partition.into(), begin.into(), end.into(), count]);
+                table.mark_if(end.is_none(), Severity::Error);
             }
             table.total(&["records"]);
         }

@@ -18,6 +18,8 @@ use serde_json::{Value, json};
 
 use self::histogram::Histogram;
 use crate::connect::{self, Actions};
+use crate::exit::Reported;
+use crate::interrupt;
 use crate::table::{Format, print_json};
 
 pub type Args = Actions<Action>;
@@ -40,7 +42,10 @@ pub fn run(args: Args) -> Result<()> {
             Action::Consume(own) => consume::run(&args.connection, &own).await?,
             Action::EndToEnd(own) => end_to_end::run(&args.connection, &own).await?,
         };
-        report.print(format)
+        report.print(format)?;
+        let Some(status) = interrupt::received() else { return Ok(()) };
+        note!("stopped by a signal; the figures cover the records up to then");
+        Err(Reported(status).into())
     })
 }
 

@@ -1,8 +1,13 @@
 //! Replacements for `println!` and related macros. The standard ones panic on a closed pipe; with these, `kafka-topics
 //! --describe | head -n 1` exits as if all output had been read.
+//!
+//! `note!` and `warning!` print remarks on stderr, so that they never mix with a command's results.
 
-use std::fmt::Arguments;
+use std::fmt::{Arguments, Display};
 use std::io::{ErrorKind, Write, stderr, stdout};
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use console::{Color, style};
 
 macro_rules! print {
     ($($text:tt)*) => { $crate::print::to_stdout(format_args!($($text)*)) };
@@ -21,6 +26,14 @@ macro_rules! eprintln {
     ($($text:tt)*) => { eprint!("{}\n", format_args!($($text)*)) };
 }
 
+macro_rules! note {
+    ($($text:tt)*) => { $crate::print::labelled("note", format_args!($($text)*)) };
+}
+
+macro_rules! warning {
+    ($($text:tt)*) => { $crate::print::labelled("warning", format_args!($($text)*)) };
+}
+
 /// Prints to stdout. Ignores a closed pipe, and exits on any other error, such as a full disk.
 pub fn to_stdout(text: Arguments<'_>) {
     match stdout().write_fmt(text) {
@@ -35,4 +48,39 @@ pub fn to_stdout(text: Arguments<'_>) {
 /// Prints to stderr. Errors are ignored, because there is nowhere to report them.
 pub fn to_stderr(text: Arguments<'_>) {
     let _ = stderr().write_fmt(text);
+}
+
+/// Which remarks are printed on stderr. Errors always are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remarks {
+    None,
+    Warnings,
+    All,
+}
+
+static REMARKS: AtomicU8 = AtomicU8::new(Remarks::All as u8);
+
+/// Prints at most these remarks from now on.
+pub fn limit(remarks: Remarks) {
+    REMARKS.fetch_min(remarks as u8, Ordering::Relaxed);
+}
+
+/// Returns whether these remarks are printed.
+pub fn shows(remarks: Remarks) -> bool {
+    REMARKS.load(Ordering::Relaxed) >= remarks as u8
+}
+
+/// Prints a line such as `note: text` on stderr. The label is coloured on a terminal, unless `NO_COLOR` is set.
+pub fn labelled(label: &str, text: impl Display) {
+    let (colour, needs) = match label {
+        "error" => (Color::Red, Remarks::None),
+        "hint" => (Color::Cyan, Remarks::None),
+        "warning" => (Color::Yellow, Remarks::Warnings),
+        _ => (Color::Cyan, Remarks::All),
+    };
+    if shows(needs) {
+        // One write, so that the lines of several threads do not mix.
+        let line = format!("{} {text}\n", style(format!("{label}:")).for_stderr().fg(colour).bold());
+        eprint!("{line}");
+    }
 }

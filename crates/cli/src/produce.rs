@@ -3,6 +3,7 @@
 
 mod envelope;
 mod input;
+mod receipts;
 mod source;
 mod transactional;
 
@@ -14,31 +15,32 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
 use ottla_client::config::PRODUCER;
-use ottla_client::{ClientConfig, Header, Producer, Receipt, Record};
+use ottla_client::{ClientConfig, Header, Producer, Record};
 
 use self::input::{OwnedRecord, Text};
+use self::receipts::{Echo, Sent};
 use self::source::Source;
 use crate::connect::{self, Options};
-use crate::exit::{self, Reported, Unreachable, usage};
+use crate::exit::{Reported, Unreachable, usage, with_hint};
 use crate::interrupt::Interrupt;
-use crate::select::pair;
+use crate::{select, waiting};
 
 /// The most receipts that may wait to be checked.
 const RECEIPTS_MAX: usize = 100_000;
-/// The most failures that are reported individually.
-const FAILURES_REPORTED_MAX: u64 = 10;
 
 #[derive(clap::Args, Clone)]
-#[command(after_help = "Examples:\n  echo hello | ottla produce greetings --create\n  \
-    ottla produce orders --json --lines orders.jsonl --transactional-id import\n  \
-    tail -f app.log | ottla produce logs --transactional-id logs --commit-ms 1000")]
 pub struct Args {
     #[command(flatten)]
     connection: Options,
+    /// The topic's name
     topic: String,
     /// Files to send, one record per file [default: one record per line of stdin]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
+    /// Send this text as the value of a record, instead of reading stdin; may be repeated
+    #[arg(long = "value", value_name = "TEXT", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["files", "lines", "json", "key_separator", "delimiter"])]
+    values: Vec<String>,
     /// Send one record per line of this file; - is stdin
     #[arg(short, long, value_name = "FILE", conflicts_with = "files")]
     lines: Option<PathBuf>,
@@ -56,7 +58,7 @@ pub struct Args {
     #[arg(short, long, conflicts_with = "key_separator")]
     key: Option<String>,
     /// A header for all records; may be repeated
-    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = pair)]
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = select::header)]
     headers: Vec<(String, String)>,
     /// The partition for all records
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
@@ -126,9 +128,8 @@ pub fn run(args: Args) -> Result<()> {
         match selection::partitions(&metadata, &[target]) {
             Err(ottla_admin::Error::UnknownTopic(_)) if args.create => {}
             Err(error @ ottla_admin::Error::UnknownTopic(_)) => {
-                return Err(error).context(
-                    "create the topic, or pass --create if the cluster creates topics automatically",
-                );
+                let hint = "create the topic, or pass --create if the cluster creates topics automatically";
+                return Err(with_hint(error, hint));
             }
             checked => drop(checked?),
         }
@@ -140,43 +141,35 @@ pub fn run(args: Args) -> Result<()> {
 }
 
 async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
+    let source = Source::open(args)?;
     let producer = Producer::new(config)?;
-    let (receipts, waiting) = mpsc::sync_channel(RECEIPTS_MAX);
+    waiting::watch(producer.client(), config);
+    let (receipts, pending) = mpsc::sync_channel(RECEIPTS_MAX);
     let is_lost = Arc::new(AtomicBool::new(false));
-    let lost = Arc::clone(&is_lost);
-    let check = std::thread::spawn(move || check(waiting, &lost));
+    let (lost, echo) = (Arc::clone(&is_lost), Echo::of(args, &source));
+    let check = std::thread::spawn(move || receipts::check(pending, echo, &lost));
     let interrupt = Interrupt::listen().context("install signal handlers")?;
-    let read = read(args, &producer, &receipts, interrupt, &is_lost).await;
+    let read = read(args, source, &producer, &receipts, interrupt, &is_lost).await;
     drop(receipts);
     let flushed = producer.flush().await;
-    let (delivered, failed, code) = check.join().expect("the thread that checks receipts panicked");
+    let tally = check.join().expect("the thread that checks receipts panicked");
     producer.close(Duration::from_secs(5)).await.ok();
-    if failed > FAILURES_REPORTED_MAX {
-        eprintln!("error: … and {} more", failed - FAILURES_REPORTED_MAX);
+    match tally.report(&args.topic, echo, read.as_ref().err()) {
+        0 => Ok(flushed?),
+        code => Err(Reported(code).into()),
     }
-    if failed > 0 || read.is_err() {
-        eprintln!("error: {delivered} records delivered, {failed} failed");
-    }
-    read?;
-    if failed > 0 {
-        return Err(Reported(code).into());
-    }
-    Ok(flushed?)
 }
-
-/// A record's position in the input, and its pending receipt.
-type Sent = (String, ottla_client::Result<Receipt>);
 
 /// Sends the input until it ends, a signal arrives or `is_lost` says that the cluster is unreachable. The unread rest
 /// can be sent later. A record that the producer rejects fails on its own.
 async fn read(
     args: &Args,
+    source: Source,
     producer: &Producer,
     receipts: &mpsc::SyncSender<Sent>,
     interrupt: Interrupt,
     is_lost: &AtomicBool,
 ) -> Result<()> {
-    let source = Source::open(args)?;
     let progress = source.progress();
     for read in source.records(interrupt) {
         let (place, own) = read?;
@@ -191,25 +184,4 @@ async fn read(
         progress.inc(1);
     }
     Ok(())
-}
-
-/// Waits for all receipts in order. Returns the numbers of delivered and failed records and the highest exit code. Sets
-/// `is_lost` as soon as the cluster is unreachable.
-fn check(receipts: mpsc::Receiver<Sent>, is_lost: &AtomicBool) -> (u64, u64, u8) {
-    let (mut delivered, mut failed, mut code) = (0, 0, 0);
-    for (place, receipt) in receipts {
-        match receipt.and_then(Receipt::wait) {
-            Ok(_) => delivered += 1,
-            Err(error) => {
-                failed += 1;
-                let error = anyhow::Error::from(error).context(place);
-                code = code.max(exit::code(&error));
-                is_lost.fetch_or(exit::code(&error) == 3, Ordering::Relaxed);
-                if failed <= FAILURES_REPORTED_MAX {
-                    exit::report(&error);
-                }
-            }
-        }
-    }
-    (delivered, failed, code)
 }

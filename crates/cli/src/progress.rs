@@ -26,6 +26,12 @@ pub fn bar(unit: &'static str, total: Option<u64>) -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
+/// Creates a bar like [`bar`] for bytes that are being copied. Its message follows the remaining time.
+pub fn bytes_bar() -> ProgressBar {
+    let template = "{binary_bytes} of {binary_total_bytes} copied ({percent} %), {eta} left {msg} {wide_bar}";
+    bar("", None).with_style(ProgressStyle::with_template(template).expect("the progress template is valid"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::io;

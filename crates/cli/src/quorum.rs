@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::outcomes::Outcomes;
-use crate::table::Table;
+use crate::table::{Severity, Table};
 use crate::utc::Timestamp;
 
 pub type Args = Actions<Action>;
@@ -19,11 +19,13 @@ pub type Args = Actions<Action>;
 pub enum Action {
     /// Describe the leader and voters, or the replication progress of each replica
     Describe {
+        /// The summary, or one row per replica
         #[arg(value_enum, default_value_t = View::Status)]
         view: View,
     },
     /// Promote a controller that replicates the metadata log to a voter
     AddVoter {
+        /// The controller's node id
         controller: i32,
         /// The controller's directory id, from its meta.properties
         directory: Uuid,
@@ -33,6 +35,7 @@ pub enum Action {
     },
     /// Remove a controller from the voters
     RemoveVoter {
+        /// The controller's node id
         controller: i32,
         /// The controller's directory id, as `ottla quorum describe replication` prints it
         directory: Uuid,
@@ -56,7 +59,7 @@ fn endpoint(text: &str) -> Result<VoterEndpoint, String> {
 
 pub fn run(args: Args) -> Result<()> {
     args.run_anywhere(async |admin, action, format| {
-        let mut outcomes = Outcomes::new();
+        let mut outcomes = Outcomes::of("voter");
         match action {
             Action::Describe { view: View::Status } => return status(&admin).await?.print(format),
             Action::Describe { view: View::Replication } => return replication(&admin).await?.print(format),
@@ -126,6 +129,7 @@ async fn replication(admin: &Admin) -> Result<Table> {
             time(replica.last_fetch_timestamp),
             time(replica.last_caught_up_timestamp),
         ]);
+        table.mark_if(view.lag(replica) > 0, Severity::Warning);
     }
     Ok(table)
 }

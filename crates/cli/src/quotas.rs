@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 use clap::builder::NonEmptyStringValueParser;
+use ottla_admin::units;
 use ottla_client::Admin;
 use ottla_client::admin::{QuotaEntity, QuotaMatch};
 use serde_json::Value;
@@ -12,7 +13,7 @@ use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::exit::usage;
 use crate::outcomes::Outcomes;
-use crate::select::pair;
+use crate::select;
 use crate::table::{Format, Table};
 
 /// How the default entity of a type is shown.
@@ -32,7 +33,7 @@ pub enum Action {
         #[command(flatten)]
         entity: Entity,
         /// producer_byte_rate, consumer_byte_rate, request_percentage or controller_mutation_rate; for an address,
-        /// connection_creation_rate
+        /// connection_creation_rate. A byte rate may have a unit, such as 10MB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = quota)]
         quotas: Vec<(String, f64)>,
     },
@@ -100,7 +101,7 @@ impl Entity {
 }
 
 fn quota(text: &str) -> Result<(String, f64), String> {
-    let (name, value) = pair(text)?;
+    let (name, value) = select::config(text)?;
     let number = value.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number > 0.0);
     Ok((name, number.ok_or("the value must be a positive number")?))
 }
@@ -130,11 +131,17 @@ async fn list(admin: &Admin, entity: &Entity, format: Format) -> Result<()> {
         let part = |kind: &str| Value::from(entity.get(kind).map(|name| name.as_deref().unwrap_or(DEFAULT)));
         for (name, value) in quotas {
             let whole = value as i64;
-            let value = if whole as f64 == value { whole.into() } else { value.into() };
+            let value = match whole as f64 == value {
+                _ if name.ends_with("_byte_rate") && format.is_for_person() => {
+                    format!("{value} ({}/s)", units::bytes(value)).into()
+                }
+                true => whole.into(),
+                false => value.into(),
+            };
             table.row([part("user"), part("client-id"), part("ip"), name.into(), value]);
         }
     }
-    table.print(format)
+    table.print_or(format, "no quota matches")
 }
 
 /// Returns `names`, or else all quotas of the entity. Fails for a quota that is not set, which a broker would ignore.

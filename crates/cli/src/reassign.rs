@@ -2,6 +2,7 @@
 //!
 //! A plan is a JSON file in the format of `kafka-reassign-partitions`.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,10 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ottla_admin::reassign::file::{self, Dialect, ReassignmentFile};
+use ottla_admin::reassign::progress::transfers;
 use ottla_admin::reassign::rebalance::Rebalance;
 use ottla_admin::reassign::throttle::{self, ThrottlePlan};
 use ottla_admin::reassign::{self, Assignment};
 use ottla_admin::selection::{self, Selection};
+use ottla_admin::units::plural;
 use ottla_client::Admin;
 use ottla_client::admin::{PartitionResults, ReplicationFactorChange};
 use ottla_model::TopicPartition;
@@ -21,12 +24,12 @@ use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::exit::{Usage, usage};
 use crate::outcomes::Outcomes;
-use crate::progress;
-use crate::select;
 use crate::table::{Format, Table, print_json};
+use crate::{progress, quantity, select};
 
 /// How often the reassignments in progress are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE: &str = "no reassignment is in progress";
 
 pub type Args = Actions<Action>;
 
@@ -41,7 +44,7 @@ pub enum Action {
         #[arg(long, value_name = "IDS", value_parser = |ids: &str| select::numbers(ids).map(Brokers))]
         brokers: Option<Brokers>,
         /// The new replication factor [default: unchanged]
-        #[arg(short, long, value_parser = clap::value_parser!(u16).range(1..))]
+        #[arg(short, long, alias = "replication-factor", value_parser = clap::value_parser!(u16).range(1..))]
         replication: Option<u16>,
     },
     /// Start the reassignments of a plan
@@ -51,15 +54,15 @@ pub enum Action {
         /// Save the current assignment to this file, as a plan for a rollback
         #[arg(long, value_name = "FILE")]
         rollback: Option<PathBuf>,
-        /// Limit each broker's reassignment traffic to this many bytes per second; --wait removes the throttle
-        /// afterwards
-        #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+        /// Limit each broker's reassignment traffic to this many bytes per second, such as 50MB; --wait removes the
+        /// throttle afterwards
+        #[arg(long, value_name = "BYTES", value_parser = quantity::rate)]
         throttle: Option<u64>,
         /// Wait until all reassignments have finished
         #[arg(short, long)]
         wait: bool,
     },
-    /// List the reassignments in progress
+    /// List the reassignments in progress, with the bytes that are left to copy
     List,
     /// Wait until all reassignments have finished, then remove the throttles
     Wait,
@@ -73,7 +76,7 @@ pub enum Action {
     },
     /// Throttle the reassignments in progress, or remove the throttle
     Throttle {
-        /// Bytes per second for each broker, or `none`
+        /// Bytes per second for each broker, such as 50MB, or `none`
         #[arg(value_parser = rate)]
         rate: Rate,
     },
@@ -100,16 +103,16 @@ fn write_rollback(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn rate(text: &str) -> Result<Rate, String> {
-    match (text, text.parse()) {
-        ("none", _) => Ok(Rate(None)),
-        (_, Ok(rate)) if rate > 0 => Ok(Rate(Some(rate))),
-        _ => Err("expected bytes per second, or none".into()),
+    match text {
+        "none" => Ok(Rate(None)),
+        _ => quantity::rate(text).map(|rate| Rate(Some(rate))).map_err(|expected| expected + ", or none"),
     }
 }
 
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
         Action::Generate { topics, brokers, replication } => {
+            let topics = selection::match_globs(&admin, &topics).await?;
             let metadata = selection::metadata_for(&admin, &topics).await?;
             let ongoing = admin.list_partition_reassignments(None).await?;
             let current = reassign::current(&metadata, &selection::partitions(&metadata, &topics)?)?;
@@ -140,35 +143,38 @@ pub fn run(args: Args) -> Result<()> {
             };
             let started = started.await;
             let any_started = started.as_ref().is_ok_and(|results| results.values().any(Result::is_ok));
-            let reported = started.and_then(|results| print_results(results, "moving", format));
+            let stays = |of: &TopicPartition| before.get(of) == target.get(of) && !ongoing.contains_key(of);
+            let moving = started.iter().flatten().filter(|(of, result)| result.is_ok() && !stays(of)).count();
+            let done = |of: &TopicPartition| if stays(of) { "unchanged" } else { "moving" };
+            let reported = started.and_then(|results| print_results(results, done, format));
             if wait && any_started {
                 if throttle.is_some() {
-                    eprintln!(
-                        "if this command is interrupted, run `ottla reassign wait` to remove the throttle"
-                    );
+                    note!("if this command is interrupted, run `ottla reassign wait` to remove the throttle");
                 }
-                watch(&admin).await?;
+                watch(&admin, moving).await?;
             }
             // A rejected reassignment must not leave its throttle behind either.
             let topics = throttle::topics(target.keys().chain(ongoing.keys()));
             if throttle.is_some() && !throttle::remove_if_idle(&admin, &topics).await? {
-                eprintln!("the throttle stays in place until `ottla reassign wait` removes it");
+                note!("the throttle stays in place until `ottla reassign wait` removes it");
             }
             reported
         }
         Action::List => list(&admin, format).await,
         Action::Wait => {
-            watch(&admin).await?;
+            watch(&admin, 0).await?;
             Ok(throttle::remove(&admin, None).await?)
         }
         Action::Cancel { topics, consent } => cancel(&admin, &topics, &consent, format).await,
         Action::Throttle { rate: Rate(Some(rate)) } => {
             let moving = admin.list_partition_reassignments(None).await?;
             if moving.is_empty() {
-                eprintln!("no reassignment is in progress; no throttle was set");
+                note!("no reassignment is in progress; no throttle was set");
                 return Ok(());
             }
-            Ok(ThrottlePlan::new(&moving).apply(&admin, rate).await?)
+            ThrottlePlan::new(&moving).apply(&admin, rate).await?;
+            note!("throttled {} to {rate} bytes per second", plural(moving.len(), "reassignment"));
+            Ok(())
         }
         Action::Throttle { rate: Rate(None) } => Ok(throttle::remove(&admin, None).await?),
     })
@@ -187,53 +193,80 @@ fn read(path: &Path) -> Result<Assignment> {
     target.or_else(|error| usage(format!("{}: {error}; expected {EXAMPLE}", path.display())))
 }
 
-fn print_results(results: PartitionResults, done: &str, format: Format) -> Result<()> {
+fn print_results(
+    results: PartitionResults,
+    done: impl Fn(&TopicPartition) -> &'static str,
+    format: Format,
+) -> Result<()> {
     let mut outcomes = Outcomes::new();
     for (partition, result) in results {
-        outcomes.add(&partition.to_string(), done, result);
+        outcomes.add(&partition.to_string(), done(&partition), result);
     }
     outcomes.print(format)
 }
 
-/// Waits until no reassignment is in progress.
-async fn watch(admin: &Admin) -> Result<()> {
-    let mut total = 0;
-    let mut progress = None;
-    let mut polls = tokio::time::interval(POLL_INTERVAL);
+/// Waits until no reassignment is in progress, and says so. `started` of them are the caller's.
+async fn watch(admin: &Admin, started: usize) -> Result<()> {
+    let (mut count, mut bytes) = (started, BTreeMap::new());
+    let (bar, mut polls) = (progress::bytes_bar(), tokio::time::interval(POLL_INTERVAL));
     loop {
         polls.tick().await;
-        let left = admin.list_partition_reassignments(None).await?.len() as u64;
-        if left == 0 {
-            return Ok(());
+        let ongoing = admin.list_partition_reassignments(None).await?;
+        if ongoing.is_empty() {
+            break;
         }
-        total = left.max(total);
-        progress.get_or_insert_with(|| progress::bar("partitions", Some(total))).set_position(total - left);
+        count = count.max(ongoing.len());
+        if !bar.is_hidden() {
+            let transfers = transfers(admin, &ongoing).await?;
+            // A reassignment that has finished keeps its last total.
+            bytes.extend(transfers.iter().map(|(of, transfer)| (of.clone(), transfer.total)));
+            let (total, left): (u64, u64) =
+                (bytes.values().sum(), transfers.values().map(|it| it.left).sum());
+            bar.update(|state| {
+                state.set_len(total);
+                state.set_pos(total - left);
+            });
+            bar.set_message(format!(
+                "({} of {} finished)",
+                count - ongoing.len(),
+                plural(count, "partition")
+            ));
+        }
     }
+    drop(bar);
+    match count {
+        0 => note!("{IDLE}"),
+        _ => note!("the reassignment of {} has finished", plural(count, "partition")),
+    }
+    Ok(())
 }
 
 async fn list(admin: &Admin, format: Format) -> Result<()> {
-    let mut table = Table::new(&["topic", "partition", "replicas", "adding", "removing"]);
-    for (TopicPartition { topic, partition }, moving) in admin.list_partition_reassignments(None).await? {
+    let ongoing = admin.list_partition_reassignments(None).await?;
+    let transfers = transfers(admin, &ongoing).await?;
+    let mut table = Table::new(&["topic", "partition", "replicas", "adding", "removing", "bytes_left"]);
+    for (of, moving) in &ongoing {
         table.row([
-            (&*topic).into(),
-            partition.into(),
+            (&*of.topic).into(),
+            of.partition.into(),
             selection::ids(&moving.replicas).into(),
             selection::ids(&moving.adding).into(),
             selection::ids(&moving.removing).into(),
+            transfers.get(of).map(|transfer| transfer.left).into(),
         ]);
     }
-    table.print(format)
+    table.print_or(format, IDLE)
 }
 
 async fn cancel(admin: &Admin, topics: &[Selection], consent: &Consent, format: Format) -> Result<()> {
     let partitions = reassign::to_cancel(admin, topics).await?;
     if partitions.is_empty() {
-        return Outcomes::new().print(format);
+        return Outcomes::new().print_or(format, IDLE);
     }
-    consent.confirm(&format!("cancel the reassignment of {} partitions", partitions.len()))?;
+    consent.confirm(&format!("cancel the reassignment of {}", select::describe(&partitions)))?;
     let cancelled = reassign::cancel(admin, &partitions).await?;
     throttle::remove_if_idle(admin, &throttle::topics(&partitions)).await?;
-    print_results(cancelled, "cancelled", format)
+    print_results(cancelled, |_| "cancelled", format)
 }
 
 #[cfg(test)]

@@ -1,6 +1,26 @@
 //! Parsers for arguments that several commands take: `orders:0,3-5`, `0,3-5`, `NAME=VALUE` and `User:alice`.
 
+use std::collections::BTreeSet;
+
 use ottla_admin::selection::Selection;
+use ottla_admin::units::plural;
+use ottla_model::TopicPartition;
+
+use crate::quantity;
+
+/// The most topics that [`describe`] names.
+const NAMED_MAX: usize = 5;
+
+/// Describes partitions for a prompt, such as `3 partitions of orders`.
+pub fn describe(partitions: &[TopicPartition]) -> String {
+    let topics: BTreeSet<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
+    let named: Vec<_> = topics.iter().copied().take(NAMED_MAX).collect();
+    let more = match topics.len() - named.len() {
+        0 => String::new(),
+        more => format!(" and {}", plural(more, "other topic")),
+    };
+    format!("{} of {}{more}", plural(partitions.len(), "partition"), named.join(", "))
+}
 
 /// Parses `TOPIC` or `TOPIC:PARTITIONS`.
 pub fn partitions(text: &str) -> Result<Selection, String> {
@@ -39,6 +59,18 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().into(), value.into())),
         _ => Err("expected NAME=VALUE".into()),
     }
+}
+
+/// Parses `NAME=VALUE` for a config, whose value may have a unit.
+pub fn config(text: &str) -> Result<(String, String), String> {
+    let (name, value) = pair(text)?;
+    let value = quantity::config_value(&name, &value);
+    Ok((name, value))
+}
+
+/// Parses a header: `NAME=VALUE`, or `NAME:VALUE` without any equals sign.
+pub fn header(text: &str) -> Result<(String, String), String> {
+    if text.contains('=') { pair(text) } else { pair(&text.replacen(':', "=", 1)) }
 }
 
 /// Parses `TYPE:NAME`, or the name of a user.

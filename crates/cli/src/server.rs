@@ -4,6 +4,9 @@
 //! managers repeat the other signals. No data depends on a clean shutdown, but it spares the next start the recovery. A
 //! signal that was ignored when the process started stays ignored, as in a JVM.
 
+mod advice;
+mod default_node;
+
 use std::future::pending;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
@@ -29,7 +32,18 @@ use crate::terminal_log;
 #[derive(clap::Args)]
 pub struct Args {
     /// An Apache Kafka server.properties [default: a single node with its data in ./ottla-data]
+    #[arg(conflicts_with = "port")]
     file: Option<PathBuf>,
+    #[command(flatten)]
+    node: DefaultArgs,
+}
+
+/// The arguments of `ottla` without a command.
+#[derive(clap::Args)]
+pub struct DefaultArgs {
+    /// Without a configuration file, the client port on the loopback address [default: 9092]
+    #[arg(long)]
+    port: Option<u16>,
     #[command(flatten)]
     options: Options,
 }
@@ -47,15 +61,20 @@ pub struct Options {
     pub log_format: terminal_log::Format,
 }
 
-impl From<Options> for Args {
-    fn from(options: Options) -> Self {
-        Self { file: None, options }
+impl From<DefaultArgs> for Args {
+    fn from(node: DefaultArgs) -> Self {
+        Self { file: None, node }
     }
 }
 
 pub fn run(args: Args) -> Result<()> {
-    terminal_log::start(&args.options.log_level, args.options.log_format)?;
-    start(args.file.as_deref(), &args.options.overrides, |_| Ok(pending()))
+    let (file, DefaultArgs { port, options }) = (args.file.as_deref(), args.node);
+    terminal_log::start(&options.log_level, options.log_format)?;
+    let overrides = match file {
+        None => default_node::overrides(port, &options.overrides),
+        Some(_) => options.overrides,
+    };
+    start(file, &overrides, |_| Ok(pending()))
 }
 
 /// Runs a node and calls `ready` once it has started. The node stops on a signal, or when the future from `ready`
@@ -79,6 +98,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
         // The node checks its key stores and JAAS entries too, but only after the directory has been formatted.
         Security::new(&Arc::new(config.clone()), environment.system_properties.clone(), &environment.network)
             .load()?;
+        default_node::check_ports(&config).map_err(|error| advice::add(error.into(), file, overrides))?;
         storage::format_if_new(&RealDisk, &config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
@@ -93,7 +113,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
     let outcome = runtime.block_on(serve(environment, config, ready));
     // A thread that is blocked on the network or a disk must not keep the process alive.
     [runtime, quorum_runtime].into_iter().chain(http_runtime).for_each(Runtime::shutdown_background);
-    outcome
+    outcome.map_err(|error| advice::add(error, file, overrides))
 }
 
 /// Raises the open file limit to the hard limit, as a JVM does. Connections soon exhaust the usual 1,024.

@@ -44,6 +44,7 @@ pub enum Action {
     },
     /// Extend the validity of a token, and print it
     Renew {
+        /// The token's id
         token_id: String,
         /// How long the token is valid from now, such as 30m or 1d [default: delegation.token.expiry.time.ms]
         #[arg(long, value_parser = period)]
@@ -51,6 +52,7 @@ pub enum Action {
     },
     /// Make tokens expire
     Expire {
+        /// The ids of the tokens
         #[arg(required = true, value_name = "TOKEN_ID")]
         tokens: Vec<String>,
         /// Keep the tokens valid for this long, such as 90s or 1h [default: delete them now]
@@ -137,5 +139,5 @@ fn print(tokens: &[DelegationToken], hmac: Hmac, format: Format) -> Result<()> {
             (hmac == Hmac::Shown).then(|| token.hmac.expose()).into(),
         ]);
     }
-    table.print(format)
+    table.print_or(format, "no token matches")
 }

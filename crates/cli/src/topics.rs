@@ -1,22 +1,24 @@
 //! `ottla topics`: lists, describes, creates, grows, configures and deletes topics.
 
-use std::io::{self, Write};
+mod describe;
 
 use anyhow::Result;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
-use ottla_admin::topics::{self, Detail, Health, TopicView};
+use ottla_admin::topics::{self, Health, TopicView};
+use ottla_admin::units::plural;
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_model::ErrorCode;
-use serde_json::{Map, Value, json};
 
+use self::describe::Filter;
 use crate::confirm::Consent;
 use crate::connect::Actions;
+use crate::diagnosis::warn_if_stale;
 use crate::exit::usage;
 use crate::outcomes::Outcomes;
-use crate::select::pair;
-use crate::table::{Format, Table, print_json};
+use crate::select;
+use crate::table::{Format, Severity, Table};
 
 pub type Args = Actions<Action>;
 
@@ -30,7 +32,7 @@ pub enum Action {
         #[arg(long)]
         exclude_internal: bool,
     },
-    /// Describe topics with their partitions and config overrides
+    /// Describe topics with their config overrides, and their partitions with offsets and sizes
     Describe {
         /// Topic names, or patterns with * and ? [default: all topics]
         topics: Vec<Glob>,
@@ -39,16 +41,17 @@ pub enum Action {
     },
     /// Create topics
     Create {
+        /// The names of the new topics
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
         /// The number of partitions [default: the broker's num.partitions]
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
         /// The replication factor [default: the broker's default.replication.factor]
-        #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
+        #[arg(short, long, aliases = ["replication-factor", "replicas"], value_parser = clap::value_parser!(i16).range(1..))]
         replication: Option<i16>,
-        /// A topic config; may be repeated
-        #[arg(long = "config", value_name = "NAME=VALUE", value_parser = pair)]
+        /// A topic config, such as retention.ms=7d; may be repeated
+        #[arg(long = "config", alias = "topic-config", value_name = "NAME=VALUE", value_parser = select::config)]
         configs: Vec<(String, String)>,
         /// The replicas of each partition, such as 1:2,2:3 for two partitions
         #[arg(long, value_name = "BROKERS", conflicts_with_all = ["partitions", "replication"], value_parser = assignment)]
@@ -70,6 +73,7 @@ pub enum Action {
     },
     /// Add partitions to a topic
     Grow {
+        /// The topic's name
         topic: String,
         /// The new total number of partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
@@ -77,50 +81,22 @@ pub enum Action {
     },
     /// Set configs of a topic; its other configs are unchanged
     Set {
+        /// The topic's name
         topic: String,
-        #[arg(required = true, value_name = "NAME=VALUE", value_parser = pair)]
+        /// The configs; a size or a period may have a unit, as in retention.bytes=10GiB
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = select::config)]
         configs: Vec<(String, String)>,
     },
     /// Delete config overrides of a topic
     Unset {
+        /// The topic's name
         topic: String,
+        /// The configs that return to their defaults
         #[arg(required = true, value_name = "NAME")]
         configs: Vec<String>,
         #[command(flatten)]
         consent: Consent,
     },
-}
-
-#[derive(clap::Args)]
-pub struct Filter {
-    /// Only partitions with a replica that is not in the ISR
-    #[arg(long)]
-    under_replicated: bool,
-    /// Only partitions without a leader
-    #[arg(long)]
-    unavailable: bool,
-    /// Only partitions whose ISR is smaller than min.insync.replicas, or that have no leader
-    #[arg(long)]
-    under_min_isr: bool,
-    /// Only partitions whose ISR has exactly min.insync.replicas members
-    #[arg(long)]
-    at_min_isr: bool,
-    /// Only partitions whose leader is not the preferred replica
-    #[arg(long)]
-    not_preferred: bool,
-}
-
-impl Filter {
-    fn conditions(&self) -> Vec<Health> {
-        let all = [
-            (self.under_replicated, Health::UnderReplicated),
-            (self.unavailable, Health::Unavailable),
-            (self.under_min_isr, Health::UnderMinIsr),
-            (self.at_min_isr, Health::AtMinIsr),
-            (self.not_preferred, Health::NotPreferred),
-        ];
-        all.into_iter().filter_map(|(is_set, condition)| is_set.then_some(condition)).collect()
-    }
 }
 
 /// The replicas of each partition.
@@ -136,8 +112,12 @@ fn assignment(text: &str) -> Result<Assignment, String> {
 
 pub fn run(args: Args) -> Result<()> {
     args.run(async |admin, action, format| match action {
-        Action::List { topics, exclude_internal } => list(&admin, &topics, exclude_internal, format).await,
-        Action::Describe { topics, filter } => describe(&admin, &topics, &filter, format).await,
+        Action::List { topics, exclude_internal } => {
+            warn_if_stale(&admin, list(&admin, &topics, exclude_internal, format)).await
+        }
+        Action::Describe { topics, filter } => {
+            warn_if_stale(&admin, describe::run(&admin, &topics, &filter, format)).await
+        }
         Action::Create { topics, partitions, replication, configs, assignment, if_not_exists } => {
             let topic = NewTopic {
                 name: String::new(),
@@ -154,7 +134,8 @@ pub fn run(args: Args) -> Result<()> {
         Action::Grow { topic, partitions } => {
             let mut outcomes = Outcomes::new();
             let grown = admin.create_partitions(&topic, partitions).await;
-            outcomes.add(&topic, "grown", grown);
+            let line = format!("{topic} now has {}", plural(partitions as usize, "partition"));
+            outcomes.add_line(&topic, "grown", line, grown);
             outcomes.print(format)
         }
         Action::Set { topic, configs } => alter(&admin, topic, &configs, &[], format).await,
@@ -186,74 +167,11 @@ async fn list(admin: &Admin, patterns: &[Glob], exclude_internal: bool, format: 
             count(Health::Unavailable).into(),
             topic.is_internal.into(),
         ]);
+        table.mark_if(count(Health::UnderReplicated) > 0, Severity::Warning);
+        table.mark_if(count(Health::Unavailable) > 0, Severity::Error);
     }
     table.total(&["partitions", "under_replicated", "unavailable"]);
-    table.print(format)
-}
-
-const PARTITION: &[&str] = &["partition", "leader", "leader_epoch", "replicas", "isr", "offline"];
-
-async fn describe(admin: &Admin, patterns: &[Glob], filter: &Filter, format: Format) -> Result<()> {
-    let metadata = selection::metadata_for(admin, patterns).await?;
-    let conditions = filter.conditions();
-    let mut described = Vec::new();
-    for mut topic in topics::describe(admin, &selection::topics(&metadata, patterns)?, Detail::Basic).await? {
-        let mut partitions = Table::new(PARTITION);
-        for partition in &topic.partitions {
-            if conditions.iter().all(|condition| topic.is(partition, *condition)) {
-                partitions.row([
-                    partition.index.into(),
-                    partition.leader.into(),
-                    partition.leader_epoch.into(),
-                    partition.replicas.clone().into(),
-                    partition.isr.clone().into(),
-                    partition.offline.clone().into(),
-                ]);
-            }
-        }
-        if partitions.is_empty() && !conditions.is_empty() {
-            continue;
-        }
-        topic.configs.sort_by(|a, b| a.name.cmp(&b.name));
-        let own = topic.configs.iter().filter(|config| config.is_override);
-        let own: Map<String, Value> =
-            own.map(|config| (config.name.clone(), config.value.clone().into())).collect();
-        described.push((topic, own, partitions));
-    }
-    match format {
-        Format::Json => {
-            let objects = described.iter().map(|(topic, configs, partitions)| {
-                json!({
-                    "topic": topic.name,
-                    "topic_id": topic.id.to_string(),
-                    "internal": topic.is_internal,
-                    "replication_factor": topic.replication_factor(),
-                    "configs": configs,
-                    "partitions": partitions.to_json(),
-                })
-            });
-            print_json(&objects.collect())
-        }
-        Format::Table => {
-            let mut out = io::stdout().lock();
-            for (topic, configs, partitions) in described {
-                let configs: Vec<_> = configs
-                    .iter()
-                    .map(|(name, value)| format!("  {name}={}", value.as_str().unwrap_or_default()))
-                    .collect();
-                let (count, replicas) = (topic.partitions.len(), topic.replication_factor());
-                writeln!(
-                    out,
-                    "{}  id={}  partitions={count}  replication={replicas}{}",
-                    topic.name,
-                    topic.id,
-                    configs.concat()
-                )?;
-                partitions.write(&mut out, "  ")?;
-            }
-            Ok(())
-        }
-    }
+    table.print_or(format, if patterns.is_empty() { "there are no topics" } else { "no topic matches" })
 }
 
 async fn create(
@@ -297,7 +215,7 @@ async fn delete(
         let deleted = admin.delete_topic(&name).await;
         outcomes.add(&name, "deleted", deleted);
     }
-    outcomes.print(format)
+    outcomes.print_or(format, "no topic matches")
 }
 
 async fn alter(

@@ -16,20 +16,18 @@ use crate::select;
 use crate::table::{Format, Table};
 use crate::utc::Timestamp;
 
+const NO_MATCH: &str = "no transactional id matches";
+const NONE_HANGS: &str = "found no hanging transaction";
+
 pub type Args = Actions<Action>;
 
 #[derive(clap::Subcommand)]
 pub enum Action {
     /// List transactional ids
-    #[command(after_help = "Example:\n  ottla transactions list 'billing-*' --state ongoing")]
     List(Filter),
     /// Describe transactional ids with the start time and the partitions of their open transactions
-    #[command(after_help = "Example:\n  ottla transactions describe --state ongoing")]
     Describe(Filter),
     /// Find transactions that are open in a partition, but that no coordinator will end
-    #[command(
-        after_help = "Examples:\n  ottla transactions find-hanging\n  ottla transactions find-hanging orders:0-3"
-    )]
     FindHanging {
         /// Topics with optional partitions: orders, orders:0,3-5 [default: all topics]
         #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
@@ -39,8 +37,6 @@ pub enum Action {
         broker: Option<i32>,
     },
     /// Abort the open transactions of transactional ids and fence their producers, or abort hanging transactions
-    #[command(after_help = "Examples:\n  ottla transactions abort billing-1\n  \
-        ottla transactions abort --hanging\n  ottla transactions abort --hanging orders:0 --start-offset 4711")]
     Abort {
         /// Transactional ids, or patterns with * and ?
         #[arg(value_name = "ID", required_unless_present = "hanging")]
@@ -104,7 +100,7 @@ async fn list(admin: &Admin, filter: &Filter, format: Format) -> Result<()> {
             transaction.producer_id.0.into(),
         ]);
     }
-    table.print(format)
+    table.print_or(format, NO_MATCH)
 }
 
 async fn describe(admin: &Admin, filter: &Filter, format: Format) -> Result<()> {
@@ -139,7 +135,7 @@ async fn describe(admin: &Admin, filter: &Filter, format: Format) -> Result<()> 
             transactions::partitions(&described).iter().map(TopicPartition::to_string).collect(),
         ]);
     }
-    failures.or(table.print(format))
+    failures.or(table.print_or(format, NO_MATCH))
 }
 
 async fn find_hanging(
@@ -162,12 +158,13 @@ async fn find_hanging(
             (last >= 0).then(|| Timestamp(last).to_string()).into(),
         ]);
     }
-    failures.or(table.print(format))
+    failures.or(table.print_or(format, NONE_HANGS))
 }
 
 /// Returns the hanging transactions of the selected partitions. A partition without a leader is reported as a failure,
 /// and does not hide the others.
 async fn search(admin: &Admin, topics: &[Selection], broker: Option<i32>) -> Result<(Vec<Open>, Failures)> {
+    let topics = &selection::match_globs(admin, topics).await?;
     let metadata = selection::metadata_for(admin, topics).await?;
     selection::require_brokers(&metadata, broker)?;
     let leader = |of: &TopicPartition| metadata.partition(&of.topic, of.partition)?.leader;
@@ -214,7 +211,7 @@ async fn abort_hanging(
             None => outcomes.add(&name(&open), "unchanged", anyhow::Ok(())),
         }
     }
-    failures.or(outcomes.print(format))
+    failures.or(outcomes.print_or(format, NONE_HANGS))
 }
 
 async fn abort(admin: &Admin, patterns: &[Glob], consent: &Consent, format: Format) -> Result<()> {
@@ -235,5 +232,5 @@ async fn abort(admin: &Admin, patterns: &[Glob], consent: &Consent, format: Form
             described => outcomes.add(&id, "unchanged", described.map(drop)),
         }
     }
-    outcomes.print(format)
+    outcomes.print_or(format, NO_MATCH)
 }

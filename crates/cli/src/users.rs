@@ -23,6 +23,7 @@ pub enum Action {
     },
     /// Create a user, or change its password
     Set {
+        /// The user name
         user: String,
         #[command(flatten)]
         mechanisms: Mechanisms,
@@ -34,6 +35,7 @@ pub enum Action {
     },
     /// Delete the SCRAM credentials of users; their ACLs, quotas, tokens and open connections remain
     Delete {
+        /// The user names
         #[arg(required = true)]
         users: Vec<String>,
         #[command(flatten)]

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use crate::connect::{self, Options};
 use crate::exit::{self, Reported};
+use crate::print::labelled;
 use crate::table::{Format, print_json};
 
 /// The time between two checks with `--wait`.
@@ -45,7 +46,7 @@ pub fn run(connection: &Options, args: &Args) -> Result<()> {
         loop {
             let outcome = async {
                 if admin.is_none() {
-                    admin = Some(connection.admin_with(&config).await?);
+                    admin = Some(connection.unwatched_admin(&config).await?);
                 }
                 check(admin.as_ref().expect("the client was just created"), args).await
             };
@@ -58,7 +59,7 @@ pub fn run(connection: &Options, args: &Args) -> Result<()> {
             match obstacle.filter(|_| Instant::now() < deadline) {
                 None => return outcome?.print(connection.output),
                 Some(obstacle) if obstacle != announced => {
-                    eprintln!("waiting: {obstacle}");
+                    labelled("waiting", &obstacle);
                     announced = obstacle;
                 }
                 Some(_) => {}

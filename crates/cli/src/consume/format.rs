@@ -1,9 +1,13 @@
-//! The `--format` template for printed records, in kcat's syntax.
+//! The `--format` template for printed records, in kcat's syntax with named fields such as `%{time}` added.
 
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use ottla_client::RecordRef;
+
+use crate::utc::Timestamp;
 
 /// A part of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,13 +16,35 @@ enum Field {
     Partition,
     Offset,
     Timestamp,
-    Key,
+    /// The timestamp in ISO 8601.
+    Time,
+    Key(Encoding),
     KeyLength,
-    Value,
+    Value(Encoding),
     ValueLength,
     /// The value's length in four bytes, big-endian.
     ValueFrame,
     Headers,
+}
+
+/// How the bytes of a key or value are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Encoding {
+    Raw,
+    Hex,
+    Base64,
+}
+
+impl Encoding {
+    /// Writes the bytes, or else the text `null`.
+    fn write(self, bytes: Option<&[u8]>, null: &str, out: &mut impl Write) -> io::Result<()> {
+        match (bytes, self) {
+            (None, _) => out.write_all(null.as_bytes()),
+            (Some(bytes), Self::Raw) => out.write_all(bytes),
+            (Some(bytes), Self::Hex) => bytes.iter().try_for_each(|byte| write!(out, "{byte:02x}")),
+            (Some(bytes), Self::Base64) => out.write_all(STANDARD.encode(bytes).as_bytes()),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +59,7 @@ pub struct Template(Vec<Part>);
 
 impl Default for Template {
     fn default() -> Self {
-        Self(vec![Part::Field(Field::Value), Part::Text(b"\n".into())])
+        Self(vec![Part::Field(Field::Value(Encoding::Raw)), Part::Text(b"\n".into())])
     }
 }
 
@@ -46,7 +72,7 @@ impl FromStr for Template {
         let mut rest = text.chars();
         while let Some(character) = rest.next() {
             match character {
-                '%' => match field(rest.next())? {
+                '%' => match field(&mut rest)? {
                     None => plain.push(b'%'),
                     Some(field) => {
                         if !plain.is_empty() {
@@ -66,26 +92,47 @@ impl FromStr for Template {
     }
 }
 
-/// Returns the field for the letter after `%`, or `None` for a percent sign.
-fn field(letter: Option<char>) -> Result<Option<Field>, String> {
-    let field = match letter {
+/// Parses the field after `%`. Returns `None` for a percent sign.
+fn field(rest: &mut std::str::Chars<'_>) -> Result<Option<Field>, String> {
+    let field = match rest.next() {
         Some('%') => return Ok(None),
         Some('t') => Field::Topic,
         Some('p') => Field::Partition,
         Some('o') => Field::Offset,
         Some('T') => Field::Timestamp,
-        Some('k') => Field::Key,
+        Some('k') => Field::Key(Encoding::Raw),
         Some('K') => Field::KeyLength,
-        Some('s') => Field::Value,
+        Some('s' | 'v') => Field::Value(Encoding::Raw),
         Some('S') => Field::ValueLength,
         Some('R') => Field::ValueFrame,
         Some('h') => Field::Headers,
+        Some('{') => {
+            let (name, after) = rest.as_str().split_once('}').ok_or("%{ has no closing brace")?;
+            *rest = after.chars();
+            named_field(name)?
+        }
         Some(letter) => {
-            return Err(format!("unknown field %{letter}; expected %t %p %o %T %k %K %s %S %R %h or %%"));
+            return Err(format!(
+                "unknown field %{letter}; expected %t %p %o %T %k %K %s %S %R %h or %%, or %{{time}} and so on"
+            ));
         }
         None => return Err("the format ends with %; write %% for a percent sign".into()),
     };
     Ok(Some(field))
+}
+
+fn named_field(name: &str) -> Result<Field, String> {
+    Ok(match name {
+        "time" => Field::Time,
+        "key:hex" => Field::Key(Encoding::Hex),
+        "key:base64" => Field::Key(Encoding::Base64),
+        "value:hex" => Field::Value(Encoding::Hex),
+        "value:base64" => Field::Value(Encoding::Base64),
+        _ => {
+            let names = "time, key:hex, key:base64, value:hex or value:base64";
+            return Err(format!("unknown field %{{{name}}}; expected {names} in the braces"));
+        }
+    })
 }
 
 /// Parses the escape after a backslash: one character, or `x` and two hexadecimal digits.
@@ -112,9 +159,22 @@ pub fn escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
 }
 
 impl Template {
+    /// Returns advice if the format looks like one of rpk's, which means something else here.
+    pub fn advice(&self) -> Option<&'static str> {
+        let is_encoding = |part: &Part| matches!(part, Part::Text(text) if text.starts_with(b"{hex}") || text.starts_with(b"{base64}"));
+        match &self.0[..] {
+            [Part::Text(text)] if text.eq_ignore_ascii_case(b"json") => {
+                Some("this format prints the word json for each record; use --output json for JSON")
+            }
+            parts if parts.iter().any(is_encoding) => Some(
+                "braces after a field are printed as text; write %{value:hex} or %{key:base64} to encode",
+            ),
+            _ => None,
+        }
+    }
+
     /// Writes a record, with the text `null` in place of a null key or value.
     pub fn write(&self, record: &RecordRef<'_>, null: &str, out: &mut impl Write) -> io::Result<()> {
-        let bytes = |bytes: Option<_>| bytes.unwrap_or(null.as_bytes());
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i32);
         for part in &self.0 {
             match part {
@@ -123,9 +183,10 @@ impl Template {
                 Part::Field(Field::Partition) => write!(out, "{}", record.partition())?,
                 Part::Field(Field::Offset) => write!(out, "{}", record.offset().0)?,
                 Part::Field(Field::Timestamp) => write!(out, "{}", record.timestamp().0)?,
-                Part::Field(Field::Key) => out.write_all(bytes(record.key()))?,
+                Part::Field(Field::Time) => write!(out, "{}", Timestamp(record.timestamp().0))?,
+                Part::Field(Field::Key(encoding)) => encoding.write(record.key(), null, out)?,
                 Part::Field(Field::KeyLength) => write!(out, "{}", length(record.key()))?,
-                Part::Field(Field::Value) => out.write_all(bytes(record.value()))?,
+                Part::Field(Field::Value(encoding)) => encoding.write(record.value(), null, out)?,
                 Part::Field(Field::ValueLength) => write!(out, "{}", length(record.value()))?,
                 Part::Field(Field::ValueFrame) => out.write_all(&length(record.value()).to_be_bytes())?,
                 Part::Field(Field::Headers) => {
@@ -166,6 +227,8 @@ mod tests {
     fn errors_list_the_valid_alternatives() {
         let error = |text: &str| text.parse::<Template>().unwrap_err();
         assert!(error("%x").contains("unknown field %x; expected %t"));
+        assert!(error("%{date}").contains("unknown field %{date}; expected time, key:hex"));
+        assert!(error("%{time").contains("no closing brace"));
         assert!(error("100%").contains("write %% for a percent sign"));
         assert!(error(r"\q").contains("unknown escape \\q"));
         assert!(error(r"\x1").contains("two hexadecimal digits"));

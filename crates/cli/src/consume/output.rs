@@ -1,7 +1,7 @@
 //! The destination of `ottla consume`: formats records, counts them against `--count` and shows the progress.
 
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -11,10 +11,11 @@ use ottla_client::{RecordRef, Records};
 use rustix::event::{self, PollFd, PollFlags, Timespec};
 use rustix::fs::{FileType, fstat};
 
-use super::Args;
 use super::format::Template;
+use super::{Args, decode};
 use crate::exit::Reported;
 use crate::interrupt::Interrupt;
+use crate::print::labelled;
 use crate::progress;
 use crate::table::Format;
 
@@ -27,17 +28,51 @@ pub struct Output {
     /// Whether the user has requested an end, so that a signal leaves the output incomplete.
     is_bounded: bool,
     printed: u64,
-    template: Option<Template>,
+    layout: Layout,
     null: String,
     out: Box<dyn Write>,
     /// Whether the output is stdout, which its reader may close.
     to_stdout: bool,
     progress: Option<indicatif::ProgressBar>,
+    /// Whether a person is to be told when the end of the partitions is reached.
+    pub notes_end: bool,
+}
+
+/// How a record is printed.
+enum Layout {
+    Template(Template),
+    Json,
+    Decoded,
+}
+
+impl Layout {
+    fn of(args: &Args) -> Self {
+        let internal = args.topics.iter().filter(|selected| decode::applies_to(&selected.topic)).count();
+        match (args.connection.output, &args.format) {
+            _ if args.decode => Self::Decoded,
+            (Format::Json, _) => Self::Json,
+            (Format::Table, Some(template)) => {
+                template.advice().into_iter().for_each(|advice| labelled("hint", advice));
+                Self::Template(template.clone())
+            }
+            (format, None)
+                if internal == args.topics.len() && format.is_for_person() && args.to.is_none() =>
+            {
+                Self::Decoded
+            }
+            (Format::Table, None) => {
+                if internal > 0 {
+                    note!("the records of internal topics are binary; --decode prints their fields");
+                }
+                Self::Template(Template::default())
+            }
+        }
+    }
 }
 
 impl Output {
-    /// Opens the output. `total` is the expected number of records.
-    pub fn open(args: &Args, total: Option<u64>) -> Result<Self> {
+    /// Opens the output. `total` is the expected number of records, and `has_end` whether reading stops at an offset.
+    pub fn open(args: &Args, total: Option<u64>, has_end: bool) -> Result<Self> {
         // Show progress only when writing to a file. Output on a terminal, also through a pipe, would garble it.
         let (out, unseen): (Box<dyn Write>, bool) = match &args.to {
             Some(file) => {
@@ -46,19 +81,16 @@ impl Output {
             }
             None => (Box::new(BufWriter::new(io::stdout())), is_file(io::stdout())),
         };
-        let template = match (args.connection.output, &args.format) {
-            (Format::Json, _) => None,
-            (Format::Table, template) => Some(template.clone().unwrap_or_default()),
-        };
         Ok(Self {
             count: args.count,
-            is_bounded: args.until_end || args.count.is_some(),
+            is_bounded: has_end || args.count.is_some(),
             printed: 0,
-            template,
+            layout: Layout::of(args),
             null: args.null.clone(),
             out,
             to_stdout: args.to.is_none(),
             progress: unseen.then(|| progress::bar("records", total)),
+            notes_end: !unseen && io::stderr().is_terminal(),
         })
     }
 
@@ -88,9 +120,10 @@ impl Output {
 
     /// Writes a record to the buffer.
     pub fn write(&mut self, record: &RecordRef<'_>) -> Result<()> {
-        match &self.template {
-            Some(template) => template.write(record, &self.null, &mut self.out)?,
-            None => envelope::write(&record.to_shared(), &mut self.out)?,
+        match &self.layout {
+            Layout::Template(template) => template.write(record, &self.null, &mut self.out)?,
+            Layout::Decoded if decode::applies_to(record.topic()) => decode::write(record, &mut self.out)?,
+            Layout::Json | Layout::Decoded => envelope::write(&record.to_shared(), &mut self.out)?,
         }
         self.printed += 1;
         Ok(())

@@ -1,41 +1,138 @@
-//! The syntax of `ottla consume --offset`.
+//! The syntax of `ottla consume --offset`: where to start, and where to stop.
+
+use std::collections::BTreeMap;
 
 use ottla_admin::start::Start;
+use ottla_client::Consumer;
 use ottla_client::consumer::OffsetSpec;
-use ottla_model::Millis;
+use ottla_model::{Millis, Offset, TopicPartition};
 
 use crate::utc::Timestamp;
 
-pub fn parse(text: &str) -> Result<Start, String> {
-    let number = |text: &str| text.parse::<u64>().ok().and_then(|number| i64::try_from(number).ok());
+/// The records to read from each partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Range {
+    pub start: Option<Start>,
+    pub stop: Option<Stop>,
+}
+
+/// The first record that is not read. It is never past the end that the partition has when reading starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    End,
+    Offset(Offset),
+    /// The first record at or after this time.
+    Time(Millis),
+}
+
+impl Stop {
+    /// Returns the offset at which to stop in each partition.
+    pub async fn offsets(
+        self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
+    ) -> ottla_client::Result<BTreeMap<TopicPartition, Offset>> {
+        let mut ends = consumer.end_offsets(partitions).await?;
+        match self {
+            Self::End => {}
+            Self::Offset(offset) => ends.values_mut().for_each(|end| *end = offset.min(*end)),
+            Self::Time(time) => {
+                let times: Vec<_> = partitions.iter().map(|partition| (partition.clone(), time)).collect();
+                for (partition, found) in consumer.offsets_for_times(&times).await? {
+                    ends.entry(partition).and_modify(|end| *end = found.offset.min(*end));
+                }
+            }
+        }
+        Ok(ends)
+    }
+}
+
+/// Parses `START`, `START:STOP` or `:STOP`, or kcat's `s@TIME` and `e@TIME`.
+pub fn parse(text: &str) -> Result<Range, String> {
+    if let Some(time) = text.strip_prefix("e@") {
+        return Ok(Range { start: None, stop: Some(Stop::Time(millis(time)?)) });
+    }
+    let text = text.strip_prefix('s').filter(|rest| rest.starts_with('@')).unwrap_or(text);
+    let error = match start(text) {
+        Ok(start) => return Ok(Range { start: Some(start), stop: None }),
+        Err(error) => error,
+    };
+    // A time has colons too. The last one that separates two valid parts is the right one.
+    let split = |(at, _): (usize, &str)| {
+        let start = if at == 0 { None } else { Some(start(&text[..at]).ok()?) };
+        Some(Range { start, stop: Some(stop(&text[at + 1..])?) })
+    };
+    text.rmatch_indices(':').find_map(split).ok_or(error)
+}
+
+fn millis(time: &str) -> Result<Millis, String> {
+    Ok(Millis(time.parse::<Timestamp>()?.0))
+}
+
+fn number(text: &str) -> Option<i64> {
+    text.parse::<u64>().ok().and_then(|number| i64::try_from(number).ok())
+}
+
+fn start(text: &str) -> Result<Start, String> {
     let found = match (text, text.split_at_checked(1)) {
-        ("beginning" | "earliest", _) => Some(Start::Spec(OffsetSpec::Earliest)),
-        ("end" | "latest", _) => Some(Start::Spec(OffsetSpec::Latest)),
-        (_, Some(("@", time))) => Some(Start::Spec(OffsetSpec::At(Millis(time.parse::<Timestamp>()?.0)))),
+        ("beginning" | "earliest" | "start" | "oldest", _) => Some(Start::Spec(OffsetSpec::Earliest)),
+        ("end" | "latest" | "newest", _) => Some(Start::Spec(OffsetSpec::Latest)),
+        (_, Some(("@", time))) => Some(Start::Spec(OffsetSpec::At(millis(time)?))),
         (_, Some(("-", count))) => number(count).map(Start::BeforeEnd),
         _ => number(text).map(Start::Checked),
     };
-    found.ok_or_else(|| "expected beginning, end, N, -N (N records before the end) or @TIME".into())
+    found.ok_or_else(|| {
+        "expected beginning, end, N, -N (N records before the end) or @TIME, or a range such as 5:10".into()
+    })
+}
+
+fn stop(text: &str) -> Option<Stop> {
+    match start(text).ok()? {
+        Start::Spec(OffsetSpec::Latest) => Some(Stop::End),
+        Start::Spec(OffsetSpec::At(time)) => Some(Stop::Time(time)),
+        Start::Checked(offset) => Some(Stop::Offset(Offset(offset))),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const TIME: Millis = Millis(1_700_000_000_123);
+    const AT_TIME: Start = Start::Spec(OffsetSpec::At(TIME));
+
     #[test]
     fn start_is_a_word_an_offset_a_distance_or_a_time() {
-        let time = Start::Spec(OffsetSpec::At(Millis(1_700_000_000_123)));
         for (text, start) in [
             ("beginning", Start::Spec(OffsetSpec::Earliest)),
+            ("start", Start::Spec(OffsetSpec::Earliest)),
             ("end", Start::Spec(OffsetSpec::Latest)),
             ("17", Start::Checked(17)),
             ("-10", Start::BeforeEnd(10)),
-            ("@1700000000123", time),
-            ("@2023-11-14T22:13:20.123Z", time),
+            ("@1700000000123", AT_TIME),
+            ("s@1700000000123", AT_TIME),
+            ("@2023-11-14T22:13:20.123Z", AT_TIME),
         ] {
-            assert_eq!(parse(text), Ok(start), "{text}");
+            assert_eq!(parse(text), Ok(Range { start: Some(start), stop: None }), "{text}");
         }
-        for wrong in ["", "-", "start", "1.5", "@", "@soon", "99999999999999999999"] {
+        for wrong in ["", "-", "soon", "1.5", "@", "@soon", "99999999999999999999"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn range_is_split_at_the_colon_that_is_not_part_of_a_time() {
+        for (text, start, stop) in [
+            ("5:10", Some(Start::Checked(5)), Stop::Offset(Offset(10))),
+            (":end", None, Stop::End),
+            ("e@1700000000123", None, Stop::Time(TIME)),
+            ("@2023-11-14T22:13:20.123Z:7", Some(AT_TIME), Stop::Offset(Offset(7))),
+            ("@2023-11-14T22:13:20.123:@2023-11-14T23:13:20.123+01:00", Some(AT_TIME), Stop::Time(TIME)),
+        ] {
+            assert_eq!(parse(text), Ok(Range { start, stop: Some(stop) }), "{text}");
+        }
+        for wrong in [":", "5:", "5:-1", "5:beginning", "1:2:3", "e@"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }
     }

@@ -5,10 +5,11 @@
 use anyhow::{Context, Result};
 use ottla_admin::selection;
 use ottla_client::config::CONSUMER;
-use ottla_client::{Acknowledgement, ShareConsumer};
+use ottla_client::{Acknowledgement, ShareConsumer, Waiting};
 
 use super::Args;
 use super::output::{Output, POLL};
+use super::range::Range;
 use crate::exit::usage;
 use crate::interrupt::Interrupt;
 
@@ -25,7 +26,7 @@ pub enum Ack {
 
 pub async fn run(args: &Args, group: &str) -> Result<()> {
     for (is_given, reason) in [
-        (args.offset.is_some(), "--offset does not apply; use `ottla groups reset --share`"),
+        (args.range()? != Range::default(), "--offset does not apply; use `ottla groups reset --share`"),
         (args.until_end, "--until-end does not apply, because records are delivered again; use --count"),
         (args.read_committed, "--read-committed does not apply; set the group config share.isolation.level"),
     ] {
@@ -42,15 +43,12 @@ pub async fn run(args: &Args, group: &str) -> Result<()> {
     let mut config = args.connection.config(&[CONSUMER], &own)?;
     config.set("group.id", group)?.set("share.acknowledgement.mode", "explicit")?;
     let admin = args.connection.admin_with(&config).await?;
-    selection::partitions(&*selection::metadata_for(&admin, &args.topics).await?, &args.topics)?;
+    let wanted = selection::resolve(&admin, &args.topics).await?;
     let mut consumer = ShareConsumer::with_client(admin.client().clone(), &config)?;
-    consumer.subscribe(args.whole_topics()?)?;
+    consumer.subscribe(args.whole_topics(&wanted)?)?;
     consumer.set_acknowledgement_callback(|acknowledged| {
         if let Err(error) = &acknowledged.result {
-            eprintln!(
-                "warning: printed records of {} may be delivered again: {error}",
-                acknowledged.partition
-            );
+            warning!("printed records of {} may be delivered again: {error}", acknowledged.partition);
         }
     });
     let acknowledgement = match args.ack {
@@ -58,7 +56,8 @@ pub async fn run(args: &Args, group: &str) -> Result<()> {
         Some(Ack::Release) => Acknowledgement::Release,
         Some(Ack::Reject) => Acknowledgement::Reject,
     };
-    let read = read(&mut consumer, Output::open(args, args.count)?, acknowledgement).await;
+    let joining = admin.client().waiting(&format!("joining share group {group}"));
+    let read = read(&mut consumer, Output::open(args, args.count, false)?, acknowledgement, joining).await;
     // Even after an error, acknowledge what was printed and leave the group.
     let closed = consumer.close().await;
     read?;
@@ -69,10 +68,13 @@ async fn read(
     consumer: &mut ShareConsumer,
     mut output: Output,
     acknowledgement: Acknowledgement,
+    joining: Waiting,
 ) -> Result<()> {
+    let mut joining = Some(joining);
     let mut interrupt = Interrupt::listen().context("install signal handlers")?;
     while !output.is_full() {
         let Some(records) = output.next(&mut interrupt, consumer.poll(POLL)).await? else { break };
+        drop(joining.take_if(|_| !consumer.assignment().is_empty()));
         let mut written = 0;
         for record in &records {
             if output.is_full() {

@@ -35,7 +35,12 @@ impl Topic {
         // A bare file name is in the current directory.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let dir = path.parent().and_then(Path::file_name).and_then(|name| name.to_str()).unwrap_or_default();
-        match dir.rsplit_once('-').map_or(dir, |(topic, _)| topic) {
+        Self::named(dir.rsplit_once('-').map_or(dir, |(topic, _)| topic))
+    }
+
+    /// Returns the kind of the topic with this name.
+    pub fn named(topic: &str) -> Self {
+        match topic {
             "__cluster_metadata" => Self::Metadata,
             "__consumer_offsets" => Self::ConsumerOffsets,
             "__transaction_state" => Self::TransactionState,

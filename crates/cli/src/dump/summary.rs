@@ -27,6 +27,14 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Returns the number of files that were read.
+    pub fn files(&self) -> u64 {
+        let indexes = self.offset_indexes + self.time_indexes + self.transaction_indexes;
+        let snapshots = self.producer_snapshots + self.metadata_snapshots;
+        let checkpoints = self.leader_epoch_checkpoints + self.offset_checkpoints;
+        self.segments + indexes + snapshots + checkpoints + self.partition_metadata_files + self.other_files
+    }
+
     pub fn fields(&self) -> Value {
         json!({
             "logDirectories": self.log_directories,

@@ -11,7 +11,7 @@ use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::exit::Failures;
-use crate::table::{Format, Table, print_json};
+use crate::table::{Format, Severity, Table, print_json};
 
 const PARTITION: &[&str] =
     &["topic", "partition", "committed_offset", "log_end_offset", "lag", "member_id", "client_id", "host"];
@@ -31,7 +31,11 @@ const STREAMS_MEMBER: &[&str] = &[
 
 pub async fn run(admin: &Admin, patterns: &[Glob], members: bool, format: Format) -> Result<()> {
     let (mut described, mut failures) = (Vec::new(), Failures::default());
-    for group in &groups::list(admin, patterns).await? {
+    let listed = groups::list(admin, patterns).await?;
+    if listed.is_empty() {
+        note!("{}", if patterns.is_empty() { "there are no groups" } else { "no group matches" });
+    }
+    for group in &listed {
         described.extend(failures.check(&group.id, Described::fetch(admin, group).await));
     }
     let printed = match format {
@@ -90,6 +94,8 @@ impl Described {
                 word(|member| &member.client_id),
                 word(|member| &member.host),
             ]);
+            partitions.mark_if(lag > Some(0), Severity::Warning);
+            partitions.mark_if(row.end.is_none(), Severity::Error);
         }
         partitions.total(&["committed_offset", "log_end_offset", "lag"]);
         let members = members(&view);

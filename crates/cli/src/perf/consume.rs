@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use ottla_client::Consumer;
 use ottla_client::config::CONSUMER;
 use ottla_client::consumer::OffsetSpec;
@@ -11,6 +11,7 @@ use ottla_model::{Offset, TopicPartition};
 
 use super::{Histogram, Report};
 use crate::connect::Options;
+use crate::interrupt::Interrupt;
 use crate::progress;
 
 /// How long a poll may wait before the positions are compared with the end offsets.
@@ -18,6 +19,7 @@ const POLL: Duration = Duration::from_millis(200);
 
 #[derive(clap::Args)]
 pub struct Args {
+    /// The topic's name
     topic: String,
     /// The number of records to read [default: all records in the topic]
     #[arg(short = 'n', long, value_parser = clap::value_parser!(u64).range(1..))]
@@ -43,11 +45,12 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let wanted = args.records.unwrap_or(there);
     let progress = progress::bar("records", Some(wanted));
     let (mut records, mut bytes, mut latencies) = (0, 0, Histogram::default());
+    let interrupt = Interrupt::listen().context("install signal handlers")?;
     let begun = Instant::now();
     let mut elapsed = Duration::ZERO;
     let timeout = Duration::from_secs(args.timeout);
     let mut polled = begun;
-    while records < wanted {
+    while records < wanted && interrupt.status().is_none() {
         let batch = consumer.poll(POLL.min(timeout)).await?;
         if batch.is_empty() {
             let is_late = polled.elapsed() >= timeout;

@@ -2,15 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use ottla_client::config::{CONSUMER, PRODUCER};
 use ottla_client::consumer::OffsetSpec;
 use ottla_client::{Producer, Record};
 
 use super::{Histogram, Report, produce};
 use crate::connect::Options;
-use crate::progress;
+use crate::interrupt::Interrupt;
 use crate::utc::Timestamp;
+use crate::{progress, quantity};
 
 /// How long to wait for one record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,12 +20,13 @@ const MARK_BYTES: usize = 16;
 
 #[derive(clap::Args)]
 pub struct Args {
+    /// The topic's name
     topic: String,
     /// The number of records to send
     #[arg(short = 'n', long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
     /// The size of each value in bytes, at least 16
-    #[arg(short, long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(16..))]
+    #[arg(short, long, default_value_t = 100, value_parser = size)]
     size: u32,
     /// Create the topic with this many partitions if it does not exist
     #[arg(long, value_name = "PARTITIONS", value_parser = clap::value_parser!(i32).range(1..))]
@@ -33,6 +35,11 @@ pub struct Args {
     /// same id
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
+}
+
+fn size(text: &str) -> Result<u32, String> {
+    let size = u32::try_from(quantity::size(text)?).ok().filter(|size| *size as usize >= MARK_BYTES);
+    size.ok_or_else(|| format!("expected at least {MARK_BYTES} bytes and less than 4GiB"))
 }
 
 pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
@@ -60,9 +67,11 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let mut value = produce::value(args.size as usize);
     let progress = progress::bar("records", Some(args.records));
     let mut latencies = Histogram::default();
+    let interrupt = Interrupt::listen().context("install signal handlers")?;
     let begun = Instant::now();
-    for number in 0..args.records {
-        value[..MARK_BYTES].copy_from_slice(format!("{:016x}", own.wrapping_add(number)).as_bytes());
+    let mut records = 0;
+    while records < args.records && interrupt.status().is_none() {
+        value[..MARK_BYTES].copy_from_slice(format!("{:016x}", own.wrapping_add(records)).as_bytes());
         let sent = Instant::now();
         if is_transactional {
             producer.begin_transaction()?;
@@ -73,7 +82,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         }
         loop {
             if sent.elapsed() > RECORD_TIMEOUT {
-                bail!("record {} was not received within {} s", number + 1, RECORD_TIMEOUT.as_secs());
+                bail!("record {} was not received within {} s", records + 1, RECORD_TIMEOUT.as_secs());
             }
             let records = consumer.poll(RECORD_TIMEOUT).await?;
             if records.iter().any(|record| record.value() == Some(&value[..])) {
@@ -82,11 +91,12 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
         }
         latencies.record(sent.elapsed());
         receipt.await?;
-        progress.set_position(number + 1);
+        records += 1;
+        progress.set_position(records);
     }
     let elapsed = begun.elapsed();
     drop(progress);
     consumer.close().await?;
-    let bytes = args.records * u64::from(args.size);
-    Ok(Report { records: args.records, bytes, elapsed, latency_of: "end to end", latencies })
+    let bytes = records * u64::from(args.size);
+    Ok(Report { records, bytes, elapsed, latency_of: "end to end", latencies })
 }

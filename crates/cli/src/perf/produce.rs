@@ -11,17 +11,19 @@ use tokio::sync::mpsc;
 
 use super::{Histogram, Report};
 use crate::connect::Options;
-use crate::progress;
+use crate::interrupt::Interrupt;
+use crate::{progress, quantity, waiting};
 
 #[derive(clap::Args)]
 pub struct Args {
+    /// The topic's name
     topic: String,
     /// The number of records to send
-    #[arg(short = 'n', long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'n', long, alias = "num-records", default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
-    /// The size of each value in bytes
-    #[arg(short, long, default_value_t = 100)]
-    size: usize,
+    /// The size of each value in bytes, such as 100 or 1KiB
+    #[arg(short, long, alias = "record-size", default_value_t = 100, value_parser = quantity::size)]
+    size: u64,
     /// The highest rate, in records per second
     #[arg(short, long, value_parser = clap::value_parser!(u64).range(1..))]
     rate: Option<u64>,
@@ -53,17 +55,19 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     let admin = connection.admin_with(&config).await?;
     super::partitions(&admin, &args.topic, args.create).await?;
     let producer = Producer::new(&config)?;
+    waiting::watch(producer.client(), &config);
     let is_transactional = super::init_transactions(&producer, &config).await?;
     // The start of the open transaction.
     let mut open = None;
-    let (receipts, waiting) = mpsc::unbounded_channel();
+    let (receipts, pending) = mpsc::unbounded_channel();
     let arrivals = Arc::new(Arrivals::default());
     let watched = Arc::clone(&arrivals);
-    let watcher = std::thread::spawn(move || watched.watch(waiting));
-    let value = value(args.size);
+    let watcher = std::thread::spawn(move || watched.watch(pending));
+    let value = value(usize::try_from(args.size)?);
     let progress = progress::bar("records", Some(args.records));
+    let interrupt = Interrupt::listen().context("install signal handlers")?;
     let begun = Instant::now();
-    for count in 0..args.records {
+    for count in (0..args.records).take_while(|_| interrupt.status().is_none()) {
         if let Some(rate) = args.rate {
             let due = begun + Duration::from_secs_f64(count as f64 / rate as f64);
             tokio::time::sleep_until(due.into()).await;
@@ -101,7 +105,7 @@ pub async fn run(connection: &Options, args: &Args) -> Result<Report> {
     }
     flushed?;
     let latencies = arrivals.latencies.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let bytes = delivered * args.size as u64;
+    let bytes = delivered * args.size;
     Ok(Report { records: delivered, bytes, elapsed, latency_of: "acknowledgement", latencies })
 }
 

@@ -1,4 +1,4 @@
-//! Reads the records of `ottla produce` from files, lines or JSON.
+//! Reads the records of `ottla produce` from arguments, files, lines or JSON.
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal};
@@ -10,9 +10,10 @@ use indicatif::ProgressBar;
 
 use super::input::{Input, OwnedRecord};
 use super::{Args, envelope};
-use crate::exit::{Reported, Usage};
+use crate::exit::{Reported, Usage, with_hint};
 use crate::interrupt::Interrupt;
 use crate::progress;
+use crate::table::Format;
 
 /// A record and its position in the input, such as `record 7` or a file name.
 pub type Placed = (String, OwnedRecord);
@@ -20,7 +21,7 @@ pub type Placed = (String, OwnedRecord);
 /// The opened input. It has not been read yet.
 pub struct Source {
     args: Args,
-    /// The stream of lines, which is unused if the arguments name files.
+    /// The stream of lines, which is unused if the arguments have files or values.
     stream: File,
 }
 
@@ -35,9 +36,15 @@ impl Source {
         Ok(Self { args: args.clone(), stream })
     }
 
+    /// Returns whether a person types the records.
+    pub fn is_typed(&self) -> bool {
+        self.args.files.is_empty() && self.args.values.is_empty() && self.stream.is_terminal()
+    }
+
     /// Returns a progress bar. It is hidden if the input is typed, because it would get in the way.
     pub fn progress(&self) -> ProgressBar {
-        match self.args.files.is_empty() && self.stream.is_terminal() {
+        // The lines of JSON would garble it.
+        match self.is_typed() || (self.args.connection.output == Format::Json && io::stdout().is_terminal()) {
             true => ProgressBar::hidden(),
             false => progress::bar("records", None),
         }
@@ -46,7 +53,14 @@ impl Source {
     /// Returns the records. After a signal the next item is an error with the signal's exit code, and a line that the
     /// signal cuts short is dropped. The caller must stop at the first error.
     pub fn records(self, interrupt: Interrupt) -> Box<dyn Iterator<Item = Result<Placed>>> {
+        if self.is_typed() && self.args.delimiter.is_none() {
+            note!("type one record per line for {}; Ctrl-D ends the input", self.args.topic);
+        }
         let Self { args, stream } = self;
+        if !args.values.is_empty() {
+            let values = args.values.clone().into_iter().zip(1_u64..);
+            return Box::new(values.map(move |(value, number)| read_line(&args, value.into_bytes(), number)));
+        }
         if !args.files.is_empty() {
             return Box::new(args.files.into_iter().map(move |file| match interrupt.status() {
                 Some(status) => Err(Reported(status).into()),
@@ -64,7 +78,15 @@ impl Source {
 }
 
 fn read_file(file: &Path, null: Option<&str>) -> Result<Placed> {
-    let value = std::fs::read(file).map_err(|error| Usage(format!("read {}: {error}", file.display())))?;
+    let value = std::fs::read(file).map_err(|error| {
+        let unread = Usage(format!("read {}: {error}", file.display()));
+        match error.kind() {
+            io::ErrorKind::NotFound => {
+                with_hint(unread, "an argument names a file; use --value to send text")
+            }
+            _ => unread.into(),
+        }
+    })?;
     Ok((file.display().to_string(), OwnedRecord::of_line(value, None, null)))
 }
 

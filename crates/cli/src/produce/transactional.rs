@@ -11,9 +11,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Args;
+use super::receipts::Echo;
 use super::source::{Placed, Source};
 use crate::exit::{self, Reported, usage};
 use crate::interrupt::Interrupt;
+use crate::print::labelled;
+use crate::waiting;
 
 /// The most records that have been read but not passed to the producer.
 const READ_AHEAD_MAX: usize = 64;
@@ -34,12 +37,22 @@ pub async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
     }
     let source = Source::open(args)?;
     let producer = Producer::new(config)?;
+    waiting::watch(producer.client(), config);
     let id = config.text("transactional.id");
     producer.init_transactions().await.with_context(|| format!("initialize transactional id {id}"))?;
     let interrupt = Interrupt::listen().context("install signal handlers")?;
     let (failed, failures) = mpsc::channel(1);
-    let mut sender =
-        Sender { args, producer, timeout, failed, failures, open: None, committed: Committed::default() };
+    let echo = Echo::of(args, &source);
+    let mut sender = Sender {
+        args,
+        echo,
+        producer,
+        timeout,
+        failed,
+        failures,
+        open: None,
+        committed: Committed::default(),
+    };
     let outcome = match sender.run(source, interrupt).await {
         Ok(()) => {
             eprintln!("{}", sender.committed);
@@ -54,6 +67,7 @@ pub async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
 
 struct Sender<'a> {
     args: &'a Args,
+    echo: Echo,
     producer: Producer,
     /// The value of `transaction.timeout.ms`.
     timeout: Duration,
@@ -130,11 +144,10 @@ impl Sender<'_> {
         let begin =
             || Transaction { begun: Instant::now(), records: 0, last: String::new(), is_in_doubt: false };
         let open = self.open.get_or_insert_with(begin);
-        let (failed, own_place) = (self.failed.clone(), place.clone());
-        let done = move |result: Result<_, Error>| {
-            if let Err(error) = result {
-                let _ = failed.try_send(anyhow!(error).context(own_place));
-            }
+        let (failed, own_place, echo) = (self.failed.clone(), place.clone(), self.echo);
+        let done = move |result: Result<_, Error>| match result {
+            Ok(stored) => echo.delivered(&stored),
+            Err(error) => drop(failed.try_send(anyhow!(error).context(own_place))),
         };
         let headers = self.args.headers_of(&own);
         if let Err(error) = self.producer.send_with(self.args.record(&own, &headers), done).await {
@@ -169,22 +182,23 @@ impl Sender<'_> {
     /// Reports the error, aborts the open transaction, and reports which records are committed.
     async fn fail(&mut self, error: &anyhow::Error) -> Reported {
         match error.is::<Reported>() {
-            true => eprintln!("error: stopped by a signal"),
+            true => labelled("error", "stopped by a signal"),
             false => exit::report(error),
         }
         if let Some(open) = self.open.take() {
             if open.begun.elapsed() >= self.timeout {
-                eprintln!(
-                    "error: the transaction was open for longer than transaction.timeout.ms ({}); raise that with -X, \
-                     or use --commit-ms",
-                    self.timeout.as_millis()
+                let ms = self.timeout.as_millis();
+                let advice = "raise that with -X, or use --commit-ms";
+                let late = format!(
+                    "the transaction was open for longer than transaction.timeout.ms ({ms}); {advice}"
                 );
+                labelled("error", late);
             }
-            eprintln!("error: {}", self.abort(&open).await);
+            labelled("error", self.abort(&open).await);
         }
         match &self.committed.last {
-            Some(last) => eprintln!("error: {}, up to {last}", self.committed),
-            None => eprintln!("error: no commit was acknowledged"),
+            Some(last) => labelled("error", format_args!("{}, up to {last}", self.committed)),
+            None => labelled("error", "no commit was acknowledged"),
         }
         Reported(exit::code(error))
     }

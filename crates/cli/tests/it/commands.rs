@@ -18,12 +18,19 @@ use tempfile::NamedTempFile;
 
 use crate::{stderr, stdout};
 
-fn broker() -> TestBroker {
+pub fn broker() -> TestBroker {
     block_on(TestBroker::builder().property("group.initial.rebalance.delay.ms", 0).start())
 }
 
-/// Builds a command for this cluster from arguments separated by spaces.
+/// Builds a command like [`with_notes`] that prints no notes, because a busy machine would add some about waiting.
 pub fn command(bootstrap: &str, words: &str) -> Command {
+    let mut command = with_notes(bootstrap, words);
+    command.env("OTTLA_QUIET", "1");
+    command
+}
+
+/// Builds a command for this cluster from arguments separated by spaces.
+pub fn with_notes(bootstrap: &str, words: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.env("OTTLA_BOOTSTRAP", bootstrap).args(words.replace("{bootstrap}", bootstrap).split(' '));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -39,6 +46,20 @@ pub fn prints(bootstrap: &str, words: &str) -> String {
     let output = run(bootstrap, words);
     assert!(output.status.success(), "{words}: {}", stderr(&output));
     stdout(&output).to_owned()
+}
+
+/// Checks the exit code of a command and that its stderr contains `remark`. Returns its stdout.
+#[track_caller]
+pub fn remarks(bootstrap: &str, words: &str, code: i32, remark: &str) -> String {
+    let output = with_notes(bootstrap, words).output().expect("run a command");
+    assert_eq!(output.status.code(), Some(code), "{words}: {}", stderr(&output));
+    assert!(stderr(&output).contains(remark), "{words}: {}", stderr(&output));
+    stdout(&output).to_owned()
+}
+
+/// Returns the JSON output of a command that must succeed.
+pub fn json(bootstrap: &str, words: &str) -> serde_json::Value {
+    serde_json::from_str(&prints(bootstrap, &format!("{words} --output json"))).expect("the output is JSON")
 }
 
 /// Sends lines to a topic.
@@ -207,10 +228,10 @@ fn destructive_commands_require_confirmation() {
     produce(&bootstrap, "produce t", "one\n");
     prints(&bootstrap, "groups reset g t --to-latest --yes");
     for (words, question) in [
-        ("records delete t --before end", "delete all records of 1 partitions"),
+        ("records delete t --before end", "delete all records of 1 partition of t"),
         ("groups delete g", "delete g with all offsets"),
-        ("groups delete-offsets g t", "delete the offsets of g for 1 partitions"),
-        ("reassign cancel t", "cancel the reassignment of 1 partitions"),
+        ("groups delete-offsets g t", "delete the offsets of g for 1 partition of t"),
+        ("reassign cancel t", "cancel the reassignment of 1 partition of t"),
         ("quorum remove-voter 1 YWJjZGVmZ2hpamtsbW5vcA", "remove controller 1 from the voters"),
         ("cluster unregister 1", "unregister broker 1"),
     ] {

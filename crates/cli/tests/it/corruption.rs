@@ -164,14 +164,25 @@ fn verify_counts_what_it_checked_and_names_what_it_skipped() {
 }
 
 #[test]
-fn verify_finds_no_fault_in_a_running_node_and_warns_of_an_empty_directory() {
+fn verify_finds_no_fault_in_a_running_node() {
     let home = with_files(&STOPPED);
     let node = home.start(&OVERRIDES);
     run(&node, "groups reset readers orders --to-offset 200 --yes");
     let (lines, summary) = verify(&home.data());
     assert_eq!(summary["faults"], 0, "{lines:#?}");
-    let (lines, _) = verify(Home::new().path());
-    assert_eq!(lines[0]["reason"], "the directory contains no log");
+}
+
+#[test]
+fn dump_fails_if_it_finds_nothing_to_read() {
+    let home = Home::new();
+    fs::write(home.path().join("notes.txt"), "").unwrap();
+    let (lines, summary) = verify(home.path());
+    assert_eq!(lines[0]["reason"], "the directory contains no log, so nothing was checked");
+    assert_eq!((&summary["faults"], &summary["segments"]), (&json!(1), &json!(0)));
+    for (path, cause) in [(home.path().to_owned(), "found no log"), (home.data(), "No such file")] {
+        let output = ottla(["dump".as_ref(), path.as_os_str()]);
+        assert!(output.status.code() == Some(1) && stderr(&output).contains(cause), "{output:?}");
+    }
 }
 
 #[test]

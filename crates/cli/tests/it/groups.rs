@@ -8,8 +8,7 @@ use ottla_protocol::api::streams_group_heartbeat::{
 use ottla_testing::TestBroker;
 use serde_json::{Value, json};
 
-use crate::commands::{prints, produce, run, start, terminate};
-use crate::stderr;
+use crate::commands::{self, prints, produce, remarks, start, terminate};
 
 /// Starts a broker with the topic `t`, whose only partition has the records 0 to 4 in one batch.
 fn broker() -> (TestBroker, String) {
@@ -31,15 +30,7 @@ fn broker() -> (TestBroker, String) {
 
 /// Returns the first object of a command's JSON output, or null.
 fn first(bootstrap: &str, words: &str) -> Value {
-    let printed = prints(bootstrap, &format!("{words} --output json"));
-    serde_json::from_str::<Value>(&printed).expect("JSON")[0].clone()
-}
-
-#[track_caller]
-fn assert_fails(bootstrap: &str, words: &str, code: i32, message: &str) {
-    let output = run(bootstrap, words);
-    assert_eq!(output.status.code(), Some(code), "{words}: {}", stderr(&output));
-    assert!(stderr(&output).contains(message), "{words}: {}", stderr(&output));
+    commands::json(bootstrap, words)[0].clone()
 }
 
 #[test]
@@ -64,7 +55,7 @@ fn share_consumer_acknowledges_exactly_the_records_that_it_prints() {
 fn share_consumer_releases_the_records_that_it_cannot_write() {
     let (_broker, bootstrap) = broker();
     prints(&bootstrap, "groups reset q t --share --to-earliest --yes");
-    assert_fails(&bootstrap, "consume t -g q --share -O /dev/full", 1, "No space left");
+    remarks(&bootstrap, "consume t -g q --share -O /dev/full", 1, "No space left");
     assert_eq!(prints(&bootstrap, "consume t -g q --share -n 5"), "0\n1\n2\n3\n4\n");
 }
 
@@ -89,13 +80,13 @@ fn share_group_is_described_reset_and_deleted() {
     let group = first(&bootstrap, "groups describe q");
     assert_eq!(group["members"][0]["assignment"], json!(["t-0"]));
     assert_eq!(group["partitions"][0]["client_id"], "ottla");
-    assert_fails(&bootstrap, "groups reset q --to-earliest --yes", 1, "group q is Stable");
-    assert_fails(&bootstrap, "groups delete-offsets q t --yes", 1, "NON_EMPTY_GROUP");
-    assert_fails(&bootstrap, "groups remove-members q --all --yes", 1, "members cannot be removed");
+    remarks(&bootstrap, "groups reset q --to-earliest --yes", 1, "group q is Stable");
+    remarks(&bootstrap, "groups delete-offsets q t --yes", 1, "NON_EMPTY_GROUP");
+    remarks(&bootstrap, "groups remove-members q --all --yes", 1, "members cannot be removed");
     assert!(terminate(member).status.success());
     assert_eq!(first(&bootstrap, "groups describe q")["lag"], 0);
 
-    assert_fails(&bootstrap, "groups delete-offsets q t:0 --yes", 2, "name t without partitions");
+    remarks(&bootstrap, "groups delete-offsets q t:0 --yes", 2, "name t without partitions");
     assert_eq!(prints(&bootstrap, "groups delete-offsets q t --yes"), "deleted t\n");
     assert_eq!(first(&bootstrap, "groups describe q")["partitions"], json!([]));
     assert_eq!(prints(&bootstrap, "groups delete q --yes"), "deleted q\n");
@@ -117,7 +108,7 @@ fn options_and_groups_of_another_type_are_rejected() {
         ("consume missing -g q --share", 1, "topic missing does not exist"),
         ("consume t -g g --share", 1, "not a share group"),
     ] {
-        assert_fails(&bootstrap, words, code, message);
+        remarks(&bootstrap, words, code, message);
     }
 }
 
@@ -128,9 +119,9 @@ fn static_member_of_a_consumer_group_is_removed_by_its_instance_id() {
     assert_eq!(prints(&bootstrap, consume), "0\n1\n2\n3\n4\n");
     assert_eq!(first(&bootstrap, "groups list --type share,consumer")["group"], "g");
     assert_eq!(first(&bootstrap, "groups list --type classic"), Value::Null);
-    assert_fails(&bootstrap, "groups reset g --to-earliest --yes", 1, "stop its members first");
-    assert_fails(&bootstrap, "groups remove-members g one two --yes", 1, "group g has no member two");
-    assert_fails(&bootstrap, "groups remove-members g one", 2, "pass --yes");
+    remarks(&bootstrap, "groups reset g --to-earliest --yes", 1, "stop its members first");
+    remarks(&bootstrap, "groups remove-members g one two --yes", 1, "group g has no member two");
+    remarks(&bootstrap, "groups remove-members g one", 2, "pass --yes");
     assert_eq!(prints(&bootstrap, "groups remove-members g one --yes"), "removed one\n");
     assert_eq!(first(&bootstrap, "groups reset g --to-earliest --yes")["old_offset"], 5);
 }

@@ -4,7 +4,7 @@ use ottla_client::blocking::block_on;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::Value;
 
-use crate::commands::{prints, run};
+use crate::commands::{prints, run, with_notes};
 use crate::{stderr, stdout};
 
 #[test]
@@ -39,7 +39,8 @@ fn health_keeps_waiting_for_a_cluster_that_is_down_and_then_exits_with_3() {
     let mut broker = block_on(TestBroker::start());
     let bootstrap = broker.bootstrap_servers();
     block_on(broker.stop());
-    let output = run(&bootstrap, "cluster health --wait 1s -X default.api.timeout.ms=200");
+    let output =
+        with_notes(&bootstrap, "cluster health --wait 1s -X default.api.timeout.ms=200").output().unwrap();
     assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
     assert!(stderr(&output).starts_with("waiting: cannot reach a Kafka broker at "), "{}", stderr(&output));
 }

@@ -38,6 +38,16 @@ impl Home {
         command
     }
 
+    /// A shell command in this directory, with `ottla` on the path.
+    pub fn shell(&self, script: &str) -> Command {
+        let directory =
+            Path::new(env!("CARGO_BIN_EXE_ottla")).parent().expect("the binary is in a directory");
+        let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap_or_default());
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).current_dir(self.path()).env("PATH", path).env_remove("OTTLA_LOG");
+        command
+    }
+
     /// Starts a node and waits until it logs its listeners.
     pub fn start(&self, arguments: &[&str]) -> Node {
         let mut node = Node::spawn(&mut self.command(arguments));
@@ -58,7 +68,11 @@ impl Home {
         assert_eq!(output.status.code(), Some(1), "{stderr}");
         assert!(!stderr.contains("panicked") && !stderr.contains("backtrace"), "{stderr}");
         let errors: Vec<_> = stderr.lines().filter(|line| line.starts_with("error: ")).collect();
-        assert_eq!(stderr.lines().last(), errors.last().copied(), "{stderr}");
+        assert_eq!(
+            stderr.lines().rfind(|line| !line.starts_with("hint: ")),
+            errors.last().copied(),
+            "{stderr}"
+        );
         errors.join("\n")
     }
 

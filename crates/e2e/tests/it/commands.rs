@@ -126,6 +126,7 @@ fn shell(
     command.arg("-c").arg(script).current_dir(home).env("PATH", format!("{}:{path}", bin.display()));
     // Progress is not drawn on a terminal of unknown type.
     command.env("OTTLA_BOOTSTRAP", bootstrap).env("WEB", web).env("TERM", "xterm");
+    command.env("XDG_CONFIG_HOME", home).env_remove("NO_COLOR");
     let output = process::output(command, LIMIT)?;
     if implementation != Implementation::Ottla {
         wire::await_applied(bootstrap)?;
@@ -168,6 +169,7 @@ fn json_fields() -> Result<()> {
             ensure!(status == 0, "{script} on {:?}: {stderr}", node.implementation());
             Ok(stdout)
         };
+        run("mkdir -p ottla/clusters && touch ottla/clusters/prod.properties")?;
         run("ottla topics create cmd-j -p 1")?;
         run("echo k:v | ottla produce cmd-j -K :")?;
         run("ottla consume cmd-j -g cmd-j -n 1")?;
@@ -184,12 +186,15 @@ fn json_fields() -> Result<()> {
             ("groups describe`", "groups describe cmd-j"),
             ("transactions list`", "transactions list cmd-j"),
             ("transactions describe`", "transactions describe cmd-j"),
+            ("produce`", "produce cmd-j --value v"),
             ("consume`", "consume cmd-j -n 1"),
             ("offsets`", "offsets cmd-j"),
             ("offsets --at`", "offsets cmd-j --at end"),
             ("configs describe`", "configs describe topic cmd-j --all"),
             ("log-dirs describe`", "log-dirs describe"),
             ("log-dirs describe --replicas`", "log-dirs describe --replicas -t cmd-j"),
+            ("cluster health`", "cluster health --wait --timeout 30s"),
+            ("cluster list`", "cluster list"),
             ("cluster id`", "cluster id"),
             ("cluster brokers`", "cluster brokers"),
             ("quorum describe`", "quorum describe"),
@@ -358,7 +363,15 @@ fn moves_and_voters() -> Result<()> {
             "echo '{\"version\":1,\"partitions\":[{\"topic\":\"cmd-c\",\"partition\":0,\"replicas\":[1,3]}]}' > plan",
         )?;
         lines.prints("ottla reassign execute plan --throttle 1000", "moving cmd-c-0\n")?;
-        lines.prints("ottla reassign list | tail -n 1 | tr -s ' '", "cmd-c 0 1,3,2 3 2\n")?;
+        lines.prints(
+            "ottla reassign list | tail -n 1 | tr -s ' ' | cut -d ' ' -f -5",
+            "cmd-c 0 1,3,2 3 2\n",
+        )?;
+        // The progress bar on a terminal counts bytes.
+        lines.run(
+            "(until grep -qs 'iB copied' said; do sleep 0.1; done; printf '\\003') | \
+             script -qfc 'exec ottla reassign wait' said > /dev/null",
+        )?;
         lines.prints("ottla reassign cancel --yes", "cancelled cmd-c-0\n")?;
         lines.run("ottla reassign throttle none")?;
         lines.until("ottla topics describe cmd-c --output json", r#""configs": {}"#)?;
@@ -367,10 +380,10 @@ fn moves_and_voters() -> Result<()> {
 
         let address = cluster.node(3).address().ip();
         let directory = "e2eDirectory3AAAAAAAAA";
-        lines.prints(&format!("ottla quorum remove-voter 3 {directory} --yes"), "removed 3\n")?;
+        lines.prints(&format!("ottla quorum remove-voter 3 {directory} --yes"), "removed voter 3\n")?;
         lines.until("ottla quorum describe replication", "^ *3 .*observer")?;
         let endpoint = format!("--endpoint CONTROLLER://{address}:9093");
-        lines.prints(&format!("ottla quorum add-voter 3 {directory} {endpoint}"), "added 3\n")?;
+        lines.prints(&format!("ottla quorum add-voter 3 {directory} {endpoint}"), "added voter 3\n")?;
         lines.until("ottla quorum describe replication", r"^ *3 .*\(follower\|leader\)")?;
     }
     Ok(())
@@ -385,10 +398,10 @@ fn levels_rise() -> Result<()> {
         let before = lines.run(level)?;
         lines.prints(
             "ottla features upgrade metadata.version=33 --dry-run",
-            "possible metadata.version=33\n",
+            "metadata.version can be upgraded to level 33; nothing was changed\n",
         )?;
         lines.prints(level, &before)?;
-        lines.prints("ottla features upgrade metadata.version=33", "upgraded metadata.version=33\n")?;
+        lines.prints("ottla features upgrade metadata.version=4.4-IV2", "upgraded metadata.version=33\n")?;
         lines.until(level, "^33$")?;
     }
     Ok(())

@@ -51,7 +51,7 @@ const EVERYWHERE: &[(&str, &str)] = &[
     ("ottla cluster brokers", "1 127.0.0.1"),
     ("ottla log-dirs describe -r -t cmd", "cmd 1 0 0 no"),
     ("ottla features describe", "FEATURE"),
-    ("ottla topics grow cmd --partitions 3", "grown cmd"),
+    ("ottla topics grow cmd --partitions 3", "cmd now has 3 partitions"),
 ];
 
 /// Commands that need a later release: the first tested release on which each works, a part of its output there, and a

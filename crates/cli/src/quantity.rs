@@ -1,0 +1,89 @@
+//! Parses sizes and durations with units, such as `1GiB` and `7d`.
+
+/// Decimal and binary units. A lone `K`, `M` or `G` is rejected, because tools disagree about its meaning.
+const SIZES: &[(&str, u64)] = &[
+    ("", 1),
+    ("b", 1),
+    ("kb", 1000),
+    ("mb", 1000_u64.pow(2)),
+    ("gb", 1000_u64.pow(3)),
+    ("tb", 1000_u64.pow(4)),
+    ("kib", 1 << 10),
+    ("mib", 1 << 20),
+    ("gib", 1 << 30),
+    ("tib", 1 << 40),
+];
+
+const DURATIONS_MS: &[(&str, u64)] = &[
+    ("ms", 1),
+    ("s", 1000),
+    ("m", 60_000),
+    ("min", 60_000),
+    ("h", 3_600_000),
+    ("d", 86_400_000),
+    ("w", 604_800_000),
+];
+
+/// Returns the number times its unit, if that is a whole number.
+fn scaled(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let (_, factor) = units.iter().find(|(name, _)| *name == unit)?;
+    let (whole, fraction) = number.trim_end().split_once('.').unwrap_or((number.trim_end(), ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let divisor = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let product = digits.checked_mul(u128::from(*factor)).filter(|product| product % divisor == 0)?;
+    u64::try_from(product / divisor).ok()
+}
+
+/// Parses a number of bytes: `4096`, `50MB` or `1.5GiB`.
+pub fn size(text: &str) -> Result<u64, String> {
+    scaled(&text.to_lowercase(), SIZES).ok_or_else(|| "expected a size such as 4096, 50MB or 1.5GiB".into())
+}
+
+/// Parses a positive number of bytes per second, with or without `/s`.
+pub fn rate(text: &str) -> Result<u64, String> {
+    let rate = size(text.strip_suffix("/s").unwrap_or(text)).ok().filter(|rate| *rate > 0);
+    rate.ok_or_else(|| "expected bytes per second, such as 1000000 or 50MB".into())
+}
+
+/// Converts a value with a unit to the number that Kafka expects, if the name of the config or quota says that it is in
+/// milliseconds or bytes. Any other value is returned as it is, for the broker to judge.
+pub fn config_value(name: &str, value: &str) -> String {
+    let number = if name.ends_with(".ms") {
+        // `1M` could be a month.
+        scaled(value, DURATIONS_MS)
+    } else if name.ends_with(".throttled.rate") || name.ends_with("_byte_rate") {
+        rate(value).ok()
+    } else if name.split('.').any(|word| word == "bytes") {
+        size(value).ok()
+    } else {
+        None
+    };
+    number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn config_values_are_converted_only_if_the_unit_fits_the_name() {
+        for (name, value, expected) in [
+            ("retention.ms", "7d", "604800000"),
+            ("retention.ms", "1.5 h", "5400000"),
+            ("retention.bytes", "1GB", "1000000000"),
+            ("segment.bytes", "1.5gib", "1610612736"),
+            ("producer_byte_rate", "2MiB/s", "2097152"),
+        ] {
+            assert_eq!(config_value(name, value), expected);
+        }
+        for value in ["-1", "5", "1M", "1GB", "0.5ms", "d", "1,5h", "1e3s", "99999999999999999999w"] {
+            assert_eq!(config_value("retention.ms", value), value);
+        }
+        for value in ["-1", "1G", "7d", "1.5", "1.2.3MB", "MB", "", "1é"] {
+            assert_eq!(config_value("retention.bytes", value), value);
+        }
+        assert_eq!(config_value("cleanup.policy", "7d"), "7d");
+    }
+}
