@@ -1,20 +1,27 @@
 //! The binary `ottla` as its users see it: arguments in, lines and an exit code out.
 
+mod clusters;
 mod commands;
 mod corruption;
 mod damage;
 mod dev;
+mod docs;
 mod dump;
 mod format;
 mod groups;
+mod habits;
 mod health;
 mod input;
 mod logs;
 mod node;
+mod records;
 mod released;
+mod remarks;
 mod security;
 mod server;
 mod transactions;
+mod units;
+mod waiting;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -45,6 +52,29 @@ fn version_and_help_name_the_commands() {
     assert!(help.status.success());
     for command in ["server", "dev", "format", "info", "random-uuid", "dump"] {
         assert!(stdout(&help).contains(&format!("\n  {command} ")), "{}", stdout(&help));
+    }
+}
+
+#[test]
+fn help_and_manual_pages_have_examples_and_offer_controllers_only_where_they_work() {
+    let help = |words: &str| stdout(&ottla(words.split(' ').chain(["--help"]))).to_owned();
+    assert!(help("groups reset").contains("Examples:\n  ottla groups reset billing orders --to-earliest"));
+    assert!(stdout(&ottla(["--help"])).contains("`ottla kafka-topics --help`"));
+    for (words, is_offered) in [
+        ("quorum describe", true),
+        ("cluster id", true),
+        ("cluster brokers", false),
+        ("topics list", false),
+        ("consume", false),
+    ] {
+        assert_eq!(help(words).contains("--bootstrap-controller <"), is_offered, "{words}");
+    }
+    let pages = tempfile::tempdir().unwrap();
+    assert!(ottla(["man".as_ref(), pages.path().as_os_str()]).status.success());
+    let pages: Vec<_> = pages.path().read_dir().unwrap().map(|page| page.unwrap().path()).collect();
+    assert!(pages.len() > 58, "{pages:?}");
+    for page in pages {
+        assert!(std::fs::read_to_string(&page).unwrap().contains(".SH EXAMPLES\n.nf\n\\&"), "{page:?}");
     }
 }
 

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
+use crate::commands::prints;
 use crate::node::{Home, Node, replace};
 use crate::{ottla, stderr, stdout};
 
@@ -120,6 +121,56 @@ fn a_port_in_use_is_named() {
         home.startup_error(&["--override", &listeners]),
         format!("error: cannot listen on {address}: the port is in use by another process")
     );
+}
+
+#[test]
+fn default_node_moves_to_another_port_or_address() {
+    let home = Home::new();
+    let ottla = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+        command.current_dir(home.path()).env_remove("OTTLA_LOG");
+        command.args(["--override", "http.listener=127.0.0.1:0"]).args(arguments);
+        command
+    };
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let failed = ottla(&["--port", &taken.local_addr().unwrap().port().to_string()]).output().unwrap();
+    assert!(
+        stderr(&failed).ends_with("another process\nhint: choose another port with --port\n"),
+        "{failed:?}"
+    );
+    assert!(!home.data().exists(), "a start that fails formats nothing");
+    for arguments in [["--port", "0"], ["--override", "listeners=PLAINTEXT://127.0.0.1:0"]] {
+        let mut node = Node::spawn(&mut ottla(&arguments));
+        node.wait_for("(CONTROLLER)");
+        assert!(!node.log.contains(":9092 ") && !node.log.contains(":9093 "), "{}", node.log);
+        prints(node.address(), "topics create t --if-not-exists");
+        assert!(node.stop(Signal::TERM).success());
+    }
+}
+
+#[test]
+fn file_of_zookeeper_mode_gets_one_error_that_names_the_mode() {
+    let output = ottla([
+        "server",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/input/server/zookeeper-era.properties"),
+    ]);
+    let errors: Vec<_> = stderr(&output).lines().filter(|line| line.starts_with("error: ")).collect();
+    assert!(matches!(errors[..], [error] if error.contains("Ottla takes over KRaft clusters")), "{errors:?}");
+}
+
+#[test]
+fn unformatted_node_prints_a_format_command_that_works() {
+    let home = Home::new();
+    let properties = "node.id=1\nprocess.roles=broker,controller\nlog.dirs=data\ncontroller.listener.names=CONTROLLER\n\
+                      listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
+                      controller.quorum.bootstrap.servers=127.0.0.1:0\n";
+    fs::write(home.path().join("my node.properties"), properties).unwrap();
+    let server = "ottla server 'my node.properties'";
+    let failed = home.shell(server).output().unwrap();
+    let format = stderr(&failed).lines().find_map(|line| line.strip_prefix("hint: for a new cluster, run: "));
+    let formatted = home.shell(format.unwrap_or_else(|| panic!("{failed:?}"))).output().unwrap();
+    assert!(formatted.status.success(), "{formatted:?}");
+    Node::spawn(&mut home.shell(&format!("exec {server}"))).wait_for("(CONTROLLER)");
 }
 
 #[test]
