@@ -16,7 +16,7 @@ use crate::payload::{self, Size};
 use crate::report::{Report, Target};
 use crate::subject::{Implementation, Subject};
 use crate::throughput::{self, Load, Run};
-use crate::{Options, cluster, foreign, groups, security, topic_changes, transactions};
+use crate::{Options, cluster, foreign, groups, metrics, security, topic_changes, transactions};
 
 const OTHERS: [&str; 6] = ["latency", "sync", "foreign", "restart", "memory", "startup"];
 
@@ -52,6 +52,10 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
         report.note_failure(implementation, outcome);
         if implementation == Implementation::Ottla && options.wants(topic_changes::CELL) {
             let outcome = topic_changes::run(home, ottla, options, &mut report);
+            report.note_failure(implementation, outcome);
+        }
+        if implementation == Implementation::Ottla {
+            let outcome = metrics::run(home, ottla, options, &mut report);
             report.note_failure(implementation, outcome);
         }
         let outcome = transactions::run(implementation, home, ottla, options, &mut report);

@@ -21,6 +21,7 @@ mod groups;
 mod latency;
 mod limit;
 mod load;
+mod metrics;
 mod payload;
 mod report;
 mod security;
@@ -115,6 +116,7 @@ fn main() -> Result<()> {
     if options.list {
         let others = [topic_changes::CELL]
             .into_iter()
+            .chain(metrics::CELLS)
             .chain(transactions::CELLS)
             .chain(groups::CELLS)
             .chain(security::CELLS)

@@ -53,9 +53,9 @@ pub fn run(home: &Path, ottla: &Path, options: &Options, report: &mut Report) ->
 
 /// Creates the topics with the numbers `from..to`, with one partition each. Their names have dots, because only such
 /// names are checked for collisions.
-fn fill(connection: &mut Connection, from: usize, to: usize) -> Result<()> {
+pub fn fill(connection: &mut Connection, from: usize, to: usize) -> Result<()> {
     let topic = |number| CreatableTopic {
-        name: format!("app.t-{number}").as_str().into(),
+        name: topic_name(number).as_str().into(),
         num_partitions: 1,
         replication_factor: 1,
         ..CreatableTopic::default()
@@ -68,6 +68,11 @@ fn fill(connection: &mut Connection, from: usize, to: usize) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns the name of a topic that [`fill`] creates.
+pub fn topic_name(number: usize) -> String {
+    format!("app.t-{number}")
 }
 
 /// Returns the mean CPU time of each of [`OPERATIONS`] in microseconds. The node responds only after it has applied a
