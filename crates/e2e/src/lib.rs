@@ -20,6 +20,7 @@ pub mod network;
 pub mod node;
 pub mod old_broker;
 pub mod process;
+pub mod prometheus;
 pub mod recording;
 pub mod scenario;
 pub mod scripts;

@@ -22,6 +22,8 @@ pub enum Need {
     Frameworks,
     /// MIT Kerberos, and a build of Ottla with the feature `gssapi`.
     Kerberos,
+    /// A Prometheus server, and promtool.
+    Prometheus,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -35,6 +37,7 @@ impl fmt::Display for Need {
             Need::ReleaseBuild => "a release build",
             Need::Frameworks => "Kafka Streams and Kafka Connect",
             Need::Kerberos => "Kerberos",
+            Need::Prometheus => "Prometheus",
             Need::Time => "more time",
         })
     }

@@ -19,6 +19,7 @@ mod hostile;
 mod intruders;
 mod leaders;
 mod mixed;
+mod monitoring;
 mod needs;
 mod old_brokers;
 mod operations;
@@ -72,6 +73,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),
+    ("monitoring", monitoring::TESTS),
     ("hostile", hostile::TESTS),
 ];
 

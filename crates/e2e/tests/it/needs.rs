@@ -1,7 +1,7 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Frameworks, Kerberos, LibrdkafkaBuild, ReleaseBuild, Root, Time,
+    self, ApacheKafka, Frameworks, Kerberos, LibrdkafkaBuild, Prometheus, ReleaseBuild, Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -57,6 +57,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),
+    ("monitoring::prometheus", Prometheus),
     ("hostile::limits_*", ReleaseBuild),
     ("operations::migration", ApacheKafka),
 ];

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, KDC};
+use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, KDC, PROMETHEUS};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -56,7 +56,7 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Tiers::Both, &[], rustdoc),
     Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
     part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC], || {
+    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC, PROMETHEUS], || {
         e2e::run(&e2e::Args { full: true, arguments: vec![] })
     }),
     part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),

@@ -54,6 +54,9 @@ pub const KDC: &[Prerequisite] = &[
     Probe("kadmin.local (krb5-admin-server)", "test -x /usr/sbin/kadmin.local"),
 ];
 
+/// For the black-box test of the metrics, the dashboard and the alert rules.
+pub const PROMETHEUS: &[Prerequisite] = &[Program("prometheus"), Program("promtool")];
+
 /// For building and running the tests of librdkafka.
 pub const LIBRDKAFKA: &[Prerequisite] = &[
     Program("g++"),
