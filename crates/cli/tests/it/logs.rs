@@ -1,9 +1,11 @@
-//! The levels and formats of a node's log.
+//! The levels and formats of a node's log, and the HTTP address in it.
+
+use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::node::Home;
+use crate::node::{Home, Node};
 use crate::stderr;
 
 #[test]
@@ -40,4 +42,23 @@ fn every_line_of_a_json_log_is_an_object_including_a_fatal_error() {
         line["level"] == "ERROR" && line["message"].as_str().unwrap().contains("num.partitions=0"),
         "{line}"
     );
+}
+
+#[test]
+fn node_without_a_file_uses_port_9404_unless_the_listener_is_turned_off() {
+    let home = Home::new();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(["--override", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]);
+    let mut node = Node::spawn(command.current_dir(home.path()).env_remove("OTTLA_LOG"));
+    node.wait_for("(CONTROLLER)");
+    assert!(node.stop(Signal::TERM).success());
+    // Another process on this machine may have the port.
+    let outcomes = [
+        "serving HTTP at http://127.0.0.1:9404",
+        "no metrics and no console: cannot listen on 127.0.0.1:9404",
+    ];
+    assert!(outcomes.iter().any(|line| node.log.contains(line)), "{}", node.log);
+
+    let node = home.start(&["--override", "http.listener="]);
+    assert!(!node.log.contains("HTTP") && !node.log.contains("no metrics"), "{}", node.log);
 }
