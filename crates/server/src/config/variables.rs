@@ -12,6 +12,8 @@ use ottla_model::properties::parse;
 use ottla_model::text::decode_as_java;
 
 use super::error::ServerConfigError;
+use super::fragments;
+use super::loading::{self, BUILT_IN, DEFAULT_PROPERTIES};
 use super::node::ServerConfig;
 use super::properties::Properties;
 use super::support::definition;
@@ -94,7 +96,7 @@ impl Variables {
         unapplied.map(|(variable, ..)| variable).collect()
     }
 
-    /// Like [`super::load`], with the variables between the file and the overrides. Without `file`, the mounted file
+    /// Like [`loading::load`], with the variables between the file and the overrides. Without `file`, the mounted file
     /// is read if it exists. The node is a single one if neither sets a config other than `http.*`.
     pub fn load(
         &self,
@@ -105,13 +107,13 @@ impl Variables {
         // A file that cannot be reached is an error, because it may contain security configs.
         let is_mounted = mounted.try_exists().unwrap_or(true);
         let file = file.or(is_mounted.then_some(mounted.as_path()));
-        let mut properties = file.map(super::parse_file).transpose()?.unwrap_or_default();
+        let mut properties = file.map(loading::parse_file).transpose()?.unwrap_or_default();
         let mut warnings = Vec::new();
-        super::fragments::remove(&mut properties, &mut warnings);
+        fragments::remove(&mut properties, &mut warnings);
         let is_kafka_config = |name: &str| definition(name).is_some() && !name.starts_with("http.");
         if properties.iter().next().is_none() && !self.configs().any(|(_, name, _)| is_kafka_config(&name)) {
-            properties = Properties::parse(super::BUILT_IN, super::DEFAULT_PROPERTIES)?;
-            SINGLE_NODE.iter().for_each(|(name, value)| properties.set(super::BUILT_IN, name, value));
+            properties = Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?;
+            SINGLE_NODE.iter().for_each(|(name, value)| properties.set(BUILT_IN, name, value));
         }
         for (variable, name, value) in self.configs() {
             properties.set(variable, &name, &unescape(variable, value)?);
@@ -119,7 +121,7 @@ impl Variables {
         self.derive_listeners(&mut properties)?;
         self.read_secret_files(&mut properties, &mut warnings)?;
         let has_roles = properties.get("process.roles").is_some();
-        super::complete(properties, warnings, overrides).map_err(|mut error| {
+        loading::complete(properties, warnings, overrides).map_err(|mut error| {
             let note = "note: set KAFKA_PROCESS_ROLES and the other required variables; the single-node defaults \
                         apply only if no variable or file sets a config";
             error.problems.extend((!has_roles).then(|| note.to_owned()));
@@ -374,7 +376,7 @@ mod tests {
     fn only_known_configs_with_another_value_are_unapplied() {
         let variables =
             ["KAFKA_NODE_ID=1", "KAFKA_LOG_DIRS=/a", "KAFKA_BROKER_RACK=a", "KAFKA_HOME=/b", "KAFKA_OPTS=c"];
-        let (config, _) = super::super::load(None, &[]).unwrap();
+        let (config, _) = loading::load(None, &[]).unwrap();
         assert_eq!(
             Root::with(&[]).variables(&[&variables]).unapplied(&config),
             ["KAFKA_BROKER_RACK", "KAFKA_LOG_DIRS"]

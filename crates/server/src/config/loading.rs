@@ -1,0 +1,112 @@
+//! Reads a node's properties from a file or the built-in defaults, applies the overrides, and validates the result.
+
+use std::path::Path;
+
+use ottla_model::text::decode_as_java;
+
+use super::error::ServerConfigError;
+use super::node::ServerConfig;
+use super::properties::{self, Properties};
+use super::providers::{self, Reference, Unresolved};
+use super::{encoding, fragments, rules, security, support};
+
+/// The place of [`DEFAULT_PROPERTIES`] in messages.
+pub(super) const BUILT_IN: &str = "built-in default";
+
+/// The properties used when no file is given: one node with both roles, listening on loopback only.
+pub const DEFAULT_PROPERTIES: &str = "\
+node.id=1
+process.roles=broker,controller
+listeners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093
+controller.listener.names=CONTROLLER
+controller.quorum.bootstrap.servers=127.0.0.1:9093
+log.dirs=./ottla-data
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.initial.rebalance.delay.ms=0
+";
+
+/// Reads the file (or the built-in properties) and applies the `--override name=value` arguments on top.
+///
+/// Returns the warnings for the caller to log.
+pub fn load(
+    file: Option<&Path>,
+    overrides: &[String],
+) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
+    let mut properties = match file {
+        None => Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?,
+        Some(path) => parse_file(path)?,
+    };
+    let mut warnings = Vec::new();
+    fragments::remove(&mut properties, &mut warnings);
+    complete(properties, warnings, overrides)
+}
+
+/// Applies the overrides, resolves the references to config providers, and validates the result.
+pub(super) fn complete(
+    mut properties: Properties,
+    mut warnings: Vec<String>,
+    overrides: &[String],
+) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
+    for argument in overrides {
+        let Some((name, value)) = argument.split_once('=') else {
+            let shown = if properties::names_secret(argument) { "[hidden]" } else { argument };
+            return Err(ServerConfigError::one(format!("--override {shown}: expected name=value")));
+        };
+        properties.set("--override", name.trim(), value.trim());
+    }
+    let Unresolved { problems, if_secured } = providers::resolve(&mut properties, &mut warnings);
+    if !problems.is_empty() {
+        return Err(ServerConfigError { problems });
+    }
+    if !if_secured.is_empty() && security::may_be_secured(&properties) {
+        return Err(ServerConfigError { problems: if_secured.iter().map(Reference::problem).collect() });
+    }
+    warnings.extend(if_secured.iter().map(Reference::warning));
+    encoding::keep_utf8_directories(&mut properties, &mut warnings);
+    match ServerConfig::from_properties(&properties) {
+        Ok((config, ignored)) => Ok((config, [warnings, ignored].concat())),
+        // A reference that was not replaced, or a misread character, may be the cause of the errors.
+        Err(mut error) => {
+            error.problems.extend(warnings.iter().map(|warning| format!("note: {warning}")));
+            Err(error)
+        }
+    }
+}
+
+/// Reads a node's file for a tool that needs only some of its configs. Validates nothing and uses no providers.
+pub fn read_unchecked(file: &Path) -> Result<Properties, ServerConfigError> {
+    let mut properties = parse_file(file)?;
+    encoding::keep_utf8_directories(&mut properties, &mut Vec::new());
+    Ok(properties)
+}
+
+pub(super) fn parse_file(path: &Path) -> Result<Properties, ServerConfigError> {
+    let name = path.display().to_string();
+    let bytes = std::fs::read(path)
+        .map_err(|error| ServerConfigError::one(format!("cannot read {name}: {error}")))?;
+    Properties::parse(&name, &decode_as_java(&bytes))
+}
+
+impl ServerConfig {
+    /// Validates the properties and converts them to types. The warnings name ignored configs.
+    pub fn from_properties(properties: &Properties) -> Result<(Self, Vec<String>), ServerConfigError> {
+        let mut problems = support::wrong_values(properties);
+        if !problems.is_empty() {
+            return Err(ServerConfigError { problems });
+        }
+        let config = Self::typed(properties, &mut problems);
+        rules::check(&config, properties, &mut problems);
+        support::reject_unsupported(&config, properties, &mut problems);
+        match problems.is_empty() {
+            true => {
+                let warnings = support::warnings(&config, properties);
+                Ok((config, warnings))
+            }
+            false => Err(ServerConfigError { problems }),
+        }
+    }
+}
