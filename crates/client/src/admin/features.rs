@@ -1,8 +1,9 @@
-//! Feature levels of the cluster, such as `metadata.version`.
+//! Feature levels of the cluster, such as `metadata.version`, and the API versions of its nodes.
 
 use std::collections::BTreeMap;
 
-use ottla_protocol::api::api_versions::ApiVersionsResponse;
+use ottla_model::NodeId;
+use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsResponse};
 use ottla_protocol::api::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::{Admin, checked};
@@ -45,8 +46,24 @@ pub struct FeatureUpdate {
 impl Admin {
     /// Returns the finalized feature levels, and the levels that one arbitrary node supports.
     pub async fn describe_features(&self) -> Result<Features> {
+        self.describe_features_at(Target::Any).await
+    }
+
+    /// Returns the finalized feature levels as this node knows them, and the levels that it supports.
+    pub async fn describe_features_of(&self, node: NodeId) -> Result<Features> {
+        self.metadata().await?;
+        self.describe_features_at(Target::Node(node)).await
+    }
+
+    /// Returns the API versions that a node of [`Self::metadata`] supports. The request is not retried.
+    pub async fn api_versions(&self, node: NodeId) -> Result<Vec<ApiVersion>> {
+        let response = self.client.request(Target::Node(node), probe()).await?;
+        checked(response.error_code).map(|()| response.api_keys)
+    }
+
+    async fn describe_features_at(&self, target: Target) -> Result<Features> {
         let check = |response: &ApiVersionsResponse| checked(response.error_code);
-        let response = self.request(Target::Any, probe(), check).await?;
+        let response = self.request(target, probe(), check).await?;
         let supported = response
             .supported_features
             .into_iter()

@@ -23,6 +23,13 @@ use crate::state::reset_policy::OffsetSpec;
 /// The result of one lookup; `None` if no record matches.
 type Found = Result<Option<OffsetAndTimestamp>>;
 
+/// The treatment of a partition that fresh metadata does not contain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unknown {
+    Fail,
+    Retry,
+}
+
 impl Admin {
     /// Looks up an offset of each partition at its leader. The result is `Ok(None)` if no record matches `spec`.
     ///
@@ -36,11 +43,26 @@ impl Admin {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
     ) -> BTreeMap<TopicPartition, Found> {
+        let send = |leader, requested: Vec<_>| self.list_offsets_at(leader, requested.into_iter(), spec);
+        self.request_leaders(partitions, Unknown::Fail, "listing offsets", send).await
+    }
+
+    /// Calls `send` concurrently for each leader with its partitions, and again for those with a retriable error.
+    async fn request_leaders<'a, T, F>(
+        &self,
+        partitions: &'a [TopicPartition],
+        unknown: Unknown,
+        what: &str,
+        send: impl Fn(NodeId, Vec<&'a TopicPartition>) -> F,
+    ) -> BTreeMap<TopicPartition, Result<T>>
+    where
+        F: Future<Output = Result<BTreeMap<TopicPartition, Result<T>>>>,
+    {
         let found = Mutex::new(BTreeMap::new());
         let attempt = async |_| {
             let metadata = self.metadata().await?;
             let last = Mutex::new(None);
-            let settle = |place: &TopicPartition, result: Found| match result {
+            let settle = |place: &TopicPartition, result: Result<T>| match result {
                 Err(error) if error.is_retriable() => *last.lock() = Some(error),
                 result => drop(found.lock().insert(place.clone(), result)),
             };
@@ -48,17 +70,19 @@ impl Admin {
             for place in partitions {
                 match leader(&metadata, place) {
                     _ if found.lock().contains_key(place) => {}
-                    // The metadata is fresh, so retrying would not help.
-                    Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                    Err(error)
+                        if unknown == Unknown::Fail
+                            && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+                    {
                         found.lock().insert(place.clone(), Err(error));
                     }
                     Err(error) => settle(place, Err(error)),
                     Ok(leader) => leaders.entry(leader).or_default().push(place),
                 }
             }
-            let settle = &settle;
+            let (settle, send) = (&settle, &send);
             at_once(leaders.into_iter().map(|(leader, requested)| async move {
-                let mut response = self.list_offsets_at(leader, requested.iter().copied(), spec).await;
+                let mut response = send(leader, requested.clone()).await;
                 for place in requested {
                     settle(
                         place,
@@ -72,7 +96,7 @@ impl Admin {
             .await;
             last.into_inner().map_or(Ok(()), Err)
         };
-        let ended = self.client.retry(self.client.api_timeout(), "listing offsets", attempt).await;
+        let ended = self.client.retry(self.client.api_timeout(), what, attempt).await;
         let mut found = found.into_inner();
         if let Err(error) = ended {
             for place in partitions {
@@ -143,6 +167,46 @@ impl Admin {
         };
         let response = self.request_leader(partition, request, check).await?;
         Ok(Offset(response.topics[0].partitions[0].low_watermark))
+    }
+
+    /// Deletes the records below an offset in each partition, with one request per leader. Offset -1 stands for the
+    /// high watermark. Returns the new log start offsets.
+    ///
+    /// # Errors
+    /// Each partition has its own result. As in the Java client, a partition that does not exist or has no leader is
+    /// retried until `default.api.timeout.ms` has passed, and then fails with [`Error::TimedOut`].
+    pub async fn delete_records_of(
+        &self,
+        before: &BTreeMap<TopicPartition, Offset>,
+    ) -> BTreeMap<TopicPartition, Result<Offset>> {
+        let partitions: Vec<_> = before.keys().cloned().collect();
+        let send = |leader, requested| self.delete_records_at(leader, requested, before);
+        self.request_leaders(&partitions, Unknown::Retry, "deleting records", send).await
+    }
+
+    async fn delete_records_at(
+        &self,
+        leader: NodeId,
+        partitions: Vec<&TopicPartition>,
+        before: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<BTreeMap<TopicPartition, Result<Offset>>> {
+        let mut request = DeleteRecordsRequest { topics: Vec::new(), timeout_ms: self.timeout_ms() };
+        for (name, indexes) in by_topic(partitions) {
+            let partitions = indexes.into_iter().map(|partition_index| DeleteRecordsPartition {
+                partition_index,
+                offset: before[&TopicPartition::new(name, partition_index)].0,
+            });
+            request.topics.push(DeleteRecordsTopic { name: name.into(), partitions: partitions.collect() });
+        }
+        let response: DeleteRecordsResponse = self.client.request(Target::Node(leader), request).await?;
+        let mut starts = BTreeMap::new();
+        for topic in response.topics {
+            for partition in topic.partitions {
+                let start = checked(partition.error_code).map(|()| Offset(partition.low_watermark));
+                starts.insert(TopicPartition::new(topic.name.as_str(), partition.partition_index), start);
+            }
+        }
+        Ok(starts)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{Millis, NodeId, Offset, ProducerId, TopicPartition, Uuid};
+use ottla_protocol::api::api_versions::ApiVersion;
 
 use super::block_on;
 use crate::admin::*;
@@ -73,6 +74,7 @@ calls! {
     delete_group(id: &str) -> Result<()>;
     list_offsets(partitions: &[TopicPartition], spec: OffsetSpec) -> BTreeMap<TopicPartition, Result<Option<OffsetAndTimestamp>>>;
     delete_records(partition: &TopicPartition, before: Option<Offset>) -> Result<Offset>;
+    delete_records_of(before: &BTreeMap<TopicPartition, Offset>) -> BTreeMap<TopicPartition, Result<Offset>>;
     alter_partition_reassignments(changes: &BTreeMap<TopicPartition, Option<Vec<NodeId>>>, replication_factor: ReplicationFactorChange) -> Result<PartitionResults>;
     list_partition_reassignments(partitions: Option<&[TopicPartition]>) -> Result<BTreeMap<TopicPartition, OngoingReassignment>>;
     elect_leaders(kind: ElectionType, partitions: Option<&[TopicPartition]>) -> Result<PartitionResults>;
@@ -99,6 +101,8 @@ calls! {
     renew_delegation_token(hmac: &Secret, period: Option<Duration>) -> Result<Millis>;
     expire_delegation_token(hmac: &Secret, after: Option<Duration>) -> Result<Millis>;
     describe_features() -> Result<Features>;
+    describe_features_of(node: NodeId) -> Result<Features>;
+    api_versions(node: NodeId) -> Result<Vec<ApiVersion>>;
     update_features(updates: &[FeatureUpdate], validate_only: bool) -> Result<()>;
     describe_cluster() -> Result<ClusterDescription>;
     describe_quorum() -> Result<QuorumDescription>;
