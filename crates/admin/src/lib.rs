@@ -13,6 +13,7 @@ pub mod groups;
 pub mod health;
 pub mod json;
 pub mod offsets;
+pub mod partition_file;
 pub mod pattern;
 pub mod quorum;
 pub mod reassign;

@@ -52,12 +52,10 @@ pub struct ReassignmentFile {
 impl ReassignmentFile {
     /// Parses a file.
     pub fn parse(text: &str, dialect: Dialect) -> Result<Self> {
-        let number = |value: &Value| i32::try_from(value.as_i64()?).ok();
         let document = document(text)?;
         let mut file = Self::default();
         for entry in entries(&document, "partitions") {
-            let partition =
-                TopicPartition::new(field(entry, "topic", string)?, field(entry, "partition", number)?);
+            let partition = partition(entry)?;
             let replicas: Vec<i32> =
                 field(entry, "replicas", |ids| ids.as_array()?.iter().map(number).collect())?;
             if dialect == Dialect::BrokersOnly {
@@ -151,6 +149,11 @@ fn invalid<T>(message: String) -> Result<T> {
 fn document(text: &str) -> Result<Value> {
     let parsed = crate::json::first_document(text.as_bytes());
     let (value, _) = parsed.map_err(|error| FileError::Format(error.to_string()))?;
+    check_version(value)
+}
+
+/// Returns the document if its `version` is 1 or absent.
+pub(crate) fn check_version(value: Value) -> Result<Value> {
     match value.get("version").map_or(Some(1), Value::as_i64) {
         Some(1) => Ok(value),
         _ => Err(FileError::Format(format!("Not supported version field value {}", value["version"]))),
@@ -161,9 +164,18 @@ fn entries<'a>(value: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> 
     value.get(name).and_then(Value::as_array).into_iter().flatten()
 }
 
-fn field<T>(entry: &Value, name: &str, read: impl Fn(&Value) -> Option<T>) -> Result<T> {
+pub(crate) fn field<T>(entry: &Value, name: &str, read: impl Fn(&Value) -> Option<T>) -> Result<T> {
     let value = entry.get(name).ok_or_else(|| FileError::Field(format!("No such field exists: `{name}`")))?;
     read(value).ok_or_else(|| FileError::Field(format!("`{name}` has an invalid value: {value}")))
+}
+
+/// Reads the fields `topic` and `partition` of an entry.
+pub(crate) fn partition(entry: &Value) -> Result<TopicPartition> {
+    Ok(TopicPartition::new(field(entry, "topic", string)?, field(entry, "partition", number)?))
+}
+
+fn number(value: &Value) -> Option<i32> {
+    i32::try_from(value.as_i64()?).ok()
 }
 
 fn string(value: &Value) -> Option<String> {
