@@ -22,6 +22,8 @@ use content::Topic;
 use log_dir::LogDirCheck;
 use output::Output;
 use partition::{PartitionCheck, name_of};
+pub use segment::{Entry, SegmentFile};
+pub use side_files::{IndexFile, base_offset};
 use summary::Summary;
 
 use crate::exit;

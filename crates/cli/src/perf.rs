@@ -16,7 +16,8 @@ use ottla_client::{Admin, ClientConfig, Consumer, Producer};
 use ottla_model::{ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
-use self::histogram::Histogram;
+pub use self::histogram::Histogram;
+pub use self::produce::value as random_letters;
 use crate::connect::{self, Actions};
 use crate::exit::Reported;
 use crate::interrupt;

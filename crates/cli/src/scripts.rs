@@ -4,15 +4,26 @@
 //! kafka-topics …`) selects the script. Each script has one module, and prints what Apache Kafka's tool prints.
 
 mod acls;
+mod broker_api_versions;
+mod cluster;
 mod configs;
 mod console;
+mod consumer_perf_test;
+mod date_format;
 mod delegation_tokens;
+mod delete_records;
+mod dump_log;
+mod features;
 mod get_offsets;
 mod groups;
 mod java;
+mod leader_election;
+mod log_dirs;
 mod metadata_quorum;
 mod options;
+mod producer_perf_test;
 mod reassign_partitions;
+mod record_json;
 mod server_start;
 mod session;
 mod storage;
@@ -34,6 +45,8 @@ struct Script {
     bare: &'static str,
     /// Its own options, in addition to [`COMMON`].
     options: &'static [&'static str],
+    /// The options with which it connects to a cluster; empty if it does not.
+    connection: &'static str,
     /// The prefix of the error for an unknown option.
     complaint: &'static str,
     run: fn(&Options) -> Outcome,
@@ -87,13 +100,27 @@ const SCRIPTS: &[Script] = &[
         &[reassign_partitions::OPTIONS],
         reassign_partitions::run,
     ),
+    Script::new("kafka-delete-records", DELETE_RECORDS, &[delete_records::OPTIONS], delete_records::run),
+    Script::new("kafka-log-dirs", LOG_DIRS, &[log_dirs::OPTIONS], log_dirs::run),
+    Script::new("kafka-leader-election", ELECTION, &[leader_election::OPTIONS], leader_election::run),
+    Script::new("kafka-broker-api-versions", API_VERSIONS, &[], broker_api_versions::run),
+    Script::new(
+        "kafka-consumer-perf-test",
+        CONSUMER_PERF,
+        &[consumer_perf_test::OPTIONS],
+        consumer_perf_test::run,
+    ),
+    Script { connection: "", ..Script::new("kafka-dump-log", DUMP_LOG, &[dump_log::OPTIONS], dump_log::run) },
 ];
 
 type Words = fn(&[String]) -> Outcome;
 
 /// Scripts that parse their own arguments.
 const OTHERS: &[(&str, Words)] = &[
+    ("kafka-cluster", cluster::run),
+    ("kafka-features", features::run),
     ("kafka-metadata-quorum", metadata_quorum::run),
+    ("kafka-producer-perf-test", producer_perf_test::run),
     ("kafka-server-start", server_start::run),
     ("kafka-storage", storage::run),
     ("kafka-transactions", transactions::run),
@@ -118,13 +145,26 @@ const ACLS: &str = "This tool helps to manage acls on kafka.";
 const TOKENS: &str = "This tool helps to create, renew, expire, or describe delegation tokens.";
 const REASSIGN: &str = "This tool helps to move topic partitions between replicas.";
 const OFFSETS: &str = "An interactive shell for getting topic-partition offsets.";
+const DELETE_RECORDS: &str =
+    "This tool helps to delete records of the given partitions down to the specified offset.";
+const LOG_DIRS: &str = "This tool helps to query log directory usage on the specified brokers.";
+const ELECTION: &str = "This tool attempts to elect a new leader for a set of topic partitions. The type of \
+                        elections supported are preferred replicas and unclean replicas.";
+const API_VERSIONS: &str = "This tool helps to retrieve broker version information.";
+const CONSUMER_PERF: &str = "This tool is used to verify the consumer performance.";
+const DUMP_LOG: &str = "This tool helps to parse a log file and dump its contents to the console, useful for \
+                        debugging a seemingly corrupt log segment.";
+
+/// The options of every script that connects to a cluster.
+const CONNECTION: &str = "
+    --bootstrap-server <host:port>  The bootstrap brokers; required
+    --command-config <file>         A properties file with client configs
+";
 
 /// The options of every script.
 const COMMON: &str = "
-    --bootstrap-server <host:port>  The bootstrap brokers; required
-    --command-config <file>         A properties file with client configs
-    --help                          Print this help and exit
-    --version                       Print the version and exit
+    --help     Print this help and exit
+    --version  Print the version and exit
 ";
 
 /// Runs the script that the command line names; `None` if it names none.
@@ -182,11 +222,11 @@ impl Script {
         options: &'static [&'static str],
         run: fn(&Options) -> Outcome,
     ) -> Self {
-        Self { name, about, bare: about, options, complaint: "", run }
+        Self { name, about, bare: about, options, connection: CONNECTION, complaint: "", run }
     }
 
     fn run(&self, arguments: &[String]) -> ExitCode {
-        let table = Table::new(&[self.options, &[COMMON]].concat());
+        let table = Table::new(&[self.options, &[self.connection, COMMON]].concat());
         let outcome = match Options::parse(&table, arguments) {
             Err(wrong) => Err(Exit::Failed(format!("{}{wrong}", self.complaint))),
             // Apache Kafka's tools treat both as usage errors, with status 1.

@@ -1,7 +1,7 @@
 //! Segments and metadata snapshots: a file of batches, read one at a time.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Seek};
 use std::path::Path;
 
 use anyhow::Result;
@@ -225,6 +225,14 @@ impl SegmentFile {
         let file = File::open(path)?;
         let size = file.metadata()?.len();
         Ok(Self { file: BufReader::with_capacity(1 << 20, file), size, position: 0 })
+    }
+
+    /// Continues reading at `position`, or at the end of a shorter file.
+    pub fn seek(&mut self, position: u64) -> io::Result<()> {
+        self.position = position.min(self.size);
+        // A relative seek keeps the buffer.
+        let current = self.file.stream_position()?;
+        self.file.seek_relative(self.position as i64 - current as i64)
     }
 
     /// Reads one batch. After [`Entry::Broken`] nothing follows.

@@ -1,7 +1,9 @@
 //! Java details that show in the output of Apache Kafka's tools: exception names, their messages and `HashMap` order.
 
 use ottla_client::Error;
-use ottla_client::model::ErrorCode;
+use ottla_client::model::{ErrorCode, TopicPartition};
+
+use super::options::Exit;
 
 /// Returns the message that the Java client gives an error: the broker's, or the default for the code.
 pub fn message(error: &Error) -> String {
@@ -18,10 +20,16 @@ pub fn exception(error: &Error) -> String {
         Error::Broker { code, .. } => class(*code),
         Error::TimedOut { .. } | Error::Disconnected { .. } => "TimeoutException".into(),
         Error::Authentication { .. } => "AuthenticationException".into(),
+        Error::RecordTooLarge { .. } => "RecordTooLargeException".into(),
         Error::Unsupported { .. } => "UnsupportedVersionException".into(),
         _ => return format!("org.apache.kafka.common.KafkaException: {}", message(error)),
     };
     format!("org.apache.kafka.common.errors.{class}: {}", message(error))
+}
+
+/// Returns the failure of a script whose request has failed.
+pub fn request_failed(error: Error) -> Exit {
+    Exit::Failed(exception(&error))
 }
 
 /// Returns the client's error behind an error of `ottla_admin`, or else the error itself.
@@ -38,6 +46,7 @@ pub fn class(code: ErrorCode) -> String {
         ErrorCode::RequestTimedOut => "Timeout".to_owned(),
         ErrorCode::NonEmptyGroup => "GroupNotEmpty".to_owned(),
         ErrorCode::MessageTooLarge => "RecordTooLarge".to_owned(),
+        ErrorCode::KafkaStorageError => "KafkaStorage".to_owned(),
         ErrorCode::DelegationTokenAuthDisabled => "DelegationTokenDisabled".to_owned(),
         ErrorCode::DelegationTokenRequestNotAllowed => "UnsupportedByAuthentication".to_owned(),
         other => format!("{other:?}").replace("AuthorizationFailed", "Authorization"),
@@ -74,6 +83,9 @@ fn text(code: ErrorCode) -> String {
              authenticated channels."
         }
         ErrorCode::InvalidPrincipalType => "Supplied principalType is not supported.",
+        ErrorCode::PolicyViolation => "Request parameters do not satisfy the configured policy.",
+        ErrorCode::PreferredLeaderNotAvailable => "The preferred leader was not available.",
+        ErrorCode::EligibleLeadersNotAvailable => "Eligible topic partition leaders are not available.",
         other => other.name(),
     };
     text.to_owned()
@@ -105,18 +117,44 @@ pub fn hash_order<T>(items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
 }
 
 /// Sorts items into the iteration order of a Java `HashMap` with this initial capacity, which is 16 by default.
-pub fn hash_order_with<T>(capacity: usize, mut items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+pub fn hash_order_with<T>(capacity: usize, items: Vec<T>, key: impl Fn(&T) -> &str) -> Vec<T> {
+    hash_order_by(capacity, items, |item| string_hash(key(item)))
+}
+
+/// Sorts items like [`hash_order_with`], given the `hashCode` of each key.
+pub fn hash_order_by<T>(capacity: usize, mut items: Vec<T>, hash: impl Fn(&T) -> u32) -> Vec<T> {
     let mut buckets = items.len().max(capacity).next_power_of_two();
     if items.len() * 4 > buckets * 3 {
         buckets *= 2;
     }
-    items.sort_by_key(|item| {
-        let hash = key(item)
-            .encode_utf16()
-            .fold(0_u32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    items.sort_by_cached_key(|item| {
+        let hash = hash(item);
         (hash ^ (hash >> 16)) as usize & (buckets - 1)
     });
     items
+}
+
+/// The initial capacity of a `HashMap` that is created without one.
+pub const DEFAULT_CAPACITY: usize = 16;
+
+/// Returns `String.hashCode`.
+fn string_hash(text: &str) -> u32 {
+    combine_hashes(0, text.encode_utf16().map(u32::from))
+}
+
+/// Returns `TopicPartition.hashCode`.
+pub fn partition_hash(partition: &TopicPartition) -> u32 {
+    combine_hashes(1, [partition.partition as u32, string_hash(&partition.topic)])
+}
+
+/// Combines hashes as most of Java's classes do.
+fn combine_hashes(seed: u32, hashes: impl IntoIterator<Item = u32>) -> u32 {
+    hashes.into_iter().fold(seed, |sum, hash| sum.wrapping_mul(31).wrapping_add(hash))
+}
+
+/// Formats an `OptionalLong`.
+pub fn optional_long(value: Option<i64>) -> String {
+    value.map_or("OptionalLong.empty".into(), |value| format!("OptionalLong[{value}]"))
 }
 
 #[cfg(test)]

@@ -10,9 +10,10 @@ use ottla_client::admin::VoterEndpoint;
 use ottla_client::blocking::block_on;
 use ottla_client::model::{NodeId, Uuid};
 
+use super::java::{self, request_failed};
 use super::options::{Exit, Outcome};
 use super::session::{self, properties_of};
-use super::{java, storage, table};
+use super::{storage, table};
 use crate::utc::Timestamp;
 
 /// This tool describes kraft metadata quorum status.
@@ -75,10 +76,11 @@ pub fn run(words: &[String]) -> Outcome {
         Some(file) => properties_of(&file.display().to_string())?,
         None => Vec::new(),
     };
-    let admin = match arguments.bootstrap_controller.as_deref() {
-        Some(controllers) => session::at_controllers(controllers, properties)?,
-        None => session::at_brokers(arguments.bootstrap_server.as_deref(), properties)?,
-    };
+    let admin = session::at(
+        arguments.bootstrap_server.as_deref(),
+        arguments.bootstrap_controller.as_deref(),
+        properties,
+    )?;
     match arguments.command {
         Command::Describe { status: true, replication: true, .. } => {
             failed("Only one of --status or --replication should be specified with describe sub-command")
@@ -105,10 +107,6 @@ pub fn run(words: &[String]) -> Outcome {
 
 fn failed(message: impl Into<String>) -> Outcome {
     Err(Exit::Failed(message.into()))
-}
-
-fn request_failed(error: ottla_client::Error) -> Exit {
-    Exit::Failed(java::exception(&error))
 }
 
 fn quorum(admin: &Admin) -> Outcome<QuorumView> {

@@ -13,6 +13,18 @@ pub fn open(options: &Options) -> Outcome<Admin> {
     }
 }
 
+/// Creates an admin client for the controllers if they are given, and otherwise for the brokers.
+pub fn at(
+    brokers: Option<&str>,
+    controllers: Option<&str>,
+    settings: Vec<(String, String)>,
+) -> Outcome<Admin> {
+    match controllers {
+        Some(controllers) => at_controllers(controllers, settings),
+        None => at_brokers(brokers, settings),
+    }
+}
+
 /// Creates an admin client for these brokers.
 pub fn at_brokers(bootstrap: Option<&str>, settings: Vec<(String, String)>) -> Outcome<Admin> {
     Admin::new(&config(bootstrap, settings, &[])?).map_err(|error| Exit::Failed(error.to_string()))
@@ -29,8 +41,25 @@ pub fn at_controllers(controllers: &str, settings: Vec<(String, String)>) -> Out
 
 /// Reads the file of `--command-config`.
 pub fn file(options: &Options) -> Outcome<Vec<(String, String)>> {
-    let Some(path) = options.value("command-config")? else { return Ok(Vec::new()) };
-    properties_of(path)
+    optional_file(options.value("command-config")?)
+}
+
+/// Reads a properties file if there is one.
+pub fn optional_file(path: Option<&str>) -> Outcome<Vec<(String, String)>> {
+    path.map_or(Ok(Vec::new()), properties_of)
+}
+
+/// Reads the text file that a required option names.
+pub fn text_of(options: &Options, name: &str) -> Outcome<String> {
+    let path = options.value(name)?.unwrap_or_default();
+    crate::text::read(path).map_err(|error| Exit::Failed(format!("Unable to read file {path}: {error}")))
+}
+
+/// Prints the notice that several tools give about the old name of an option.
+pub fn print_deprecation(old: &str, new: &str) {
+    println!(
+        "Option --{old} has been deprecated and will be removed in a future version. Use --{new} instead."
+    );
 }
 
 /// Reads a properties file.

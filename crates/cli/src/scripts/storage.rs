@@ -58,11 +58,20 @@ pub fn run(words: &[String]) -> Outcome {
     outcome.map_err(|error| Exit::Failed(exit::text(&error)))
 }
 
-fn version_mapping(release: Option<String>) -> Outcome {
+/// Returns the metadata version of a release, such as `4.0` or `4.0-IV3`.
+pub fn metadata_version(release: &str) -> Outcome<MetadataVersion> {
+    MetadataVersion::from_name(release).ok_or_else(|| {
+        let names =
+            (MetadataVersion::MIN.0..=MetadataVersion::LATEST.0).map(|level| MetadataVersion(level).name());
+        let names = names.collect::<Vec<_>>().join(", ");
+        Exit::Failed(format!("Unknown metadata.version '{release}'. Supported metadata.version are: {names}"))
+    })
+}
+
+/// Prints the default feature levels of a release, or of the latest one.
+pub fn version_mapping(release: Option<String>) -> Outcome {
     let release = release.unwrap_or_else(|| MetadataVersion::LATEST.name());
-    let Some(version) = MetadataVersion::from_name(&release) else {
-        return Err(Exit::Failed(format!("Unknown metadata.version '{release}'")));
-    };
+    let version = metadata_version(&release)?;
     println!("{METADATA_VERSION}={} ({release})", version.0);
     for feature in features::SUPPORTED.iter().filter(|feature| feature.name != METADATA_VERSION) {
         println!("{}={}", feature.name, feature.default_level(version));
@@ -70,7 +79,8 @@ fn version_mapping(release: Option<String>) -> Outcome {
     Ok(())
 }
 
-fn feature_dependencies(text: &str) -> Outcome {
+/// Prints the dependencies of `NAME=LEVEL`.
+pub fn feature_dependencies(text: &str) -> Outcome {
     let failed = |message| Err(Exit::Failed(message));
     let (name, level) = text.split_once('=').unwrap_or((text, ""));
     let Ok(number) = level.parse::<i16>() else {

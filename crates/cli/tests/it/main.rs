@@ -17,6 +17,7 @@ mod node;
 mod records;
 mod released;
 mod remarks;
+mod scripts;
 mod security;
 mod server;
 mod transactions;

@@ -2,23 +2,15 @@
 
 use std::io::{Result, Write};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use ottla_client::RecordRef;
-use ottla_client::protocol::records::group::{GroupRecordKey, GroupRecordValue};
-use ottla_client::protocol::records::share::{ShareRecordKey, ShareRecordValue};
-use ottla_client::protocol::records::transaction::{TransactionRecordKey, TransactionRecordValue};
-use ottla_client::protocol::schema::{DefaultValue, MessageSchema, StructSchema, Type};
-use ottla_client::protocol::{DecodeError, Decoder, Tree};
-use serde_json::{Map, Value, json};
+use ottla_client::protocol::DecodeError;
+use serde_json::{Value, json};
 
-type Schemas = &'static [&'static MessageSchema];
+use super::super::record_json::{self, Coordinator};
 
 /// The records of one coordinator.
 pub struct Internal {
-    keys: Schemas,
-    values: Schemas,
+    coordinator: Coordinator,
     /// The types of keys whose records are printed.
     types: &'static [i16],
     /// What a key's type is called.
@@ -28,23 +20,13 @@ pub struct Internal {
 impl Internal {
     /// The formatter of this name.
     pub fn new(name: &str) -> Option<Self> {
-        let of = |keys, values, types, type_name| Some(Self { keys, values, types, type_name });
+        let of = |coordinator, types, type_name| Some(Self { coordinator, types, type_name });
         match name {
-            "OffsetsMessageFormatter" => {
-                of(GroupRecordKey::SCHEMAS, GroupRecordValue::SCHEMAS, &[0, 1], "type")
-            }
-            "GroupMetadataMessageFormatter" => {
-                of(GroupRecordKey::SCHEMAS, GroupRecordValue::SCHEMAS, &[2], "type")
-            }
-            "ShareGroupMessageFormatter" => {
-                of(GroupRecordKey::SCHEMAS, GroupRecordValue::SCHEMAS, &[10, 11, 12, 13, 14, 15], "type")
-            }
-            "TransactionLogMessageFormatter" => {
-                of(TransactionRecordKey::SCHEMAS, TransactionRecordValue::SCHEMAS, &[0], "type")
-            }
-            "ShareGroupStateMessageFormatter" => {
-                of(ShareRecordKey::SCHEMAS, ShareRecordValue::SCHEMAS, &[0, 1], "version")
-            }
+            "OffsetsMessageFormatter" => of(Coordinator::GROUP, &[0, 1], "type"),
+            "GroupMetadataMessageFormatter" => of(Coordinator::GROUP, &[2], "type"),
+            "ShareGroupMessageFormatter" => of(Coordinator::GROUP, &[10, 11, 12, 13, 14, 15], "type"),
+            "TransactionLogMessageFormatter" => of(Coordinator::TRANSACTION, &[0], "type"),
+            "ShareGroupStateMessageFormatter" => of(Coordinator::SHARE, &[0, 1], "version"),
             _ => None,
         }
     }
@@ -67,83 +49,24 @@ impl Internal {
         value: Option<&[u8]>,
     ) -> std::result::Result<Option<Value>, DecodeError> {
         let Some(key) = key else { return Ok(None) };
-        let mut key = Decoder::new(Bytes::copy_from_slice(key));
-        let record_type = key.i16()?;
-        let of_type =
-            |schemas: Schemas| schemas.iter().find(|schema| schema.api_key == Some(record_type)).copied();
-        let (true, Some(keys), Some(values)) =
-            (self.types.contains(&record_type), of_type(self.keys), of_type(self.values))
-        else {
+        let record_type = record_json::record_type(key)?;
+        if !self.types.contains(&record_type) {
             return Ok(None);
-        };
-        let data = |schema: &MessageSchema, decoder: &mut Decoder, version| {
-            Ok(of_struct(schema.body, schema.decode(decoder, version)?.tree(version)))
-        };
-        let key = json!({(self.type_name): record_type, "data": data(keys, &mut key, 0)?});
-        let value = match value {
-            Some(value) => {
-                let mut value = Decoder::new(Bytes::copy_from_slice(value));
-                let version = value.i16()?;
-                json!({"version": version, "data": data(values, &mut value, version)?})
-            }
-            None => Value::Null,
-        };
-        Ok(Some(json!({"key": key, "value": value})))
-    }
-}
-
-/// Converts a struct to JSON with Java's field names. Tagged fields are omitted if they have their default value.
-fn of_struct(schema: &StructSchema, tree: Tree) -> Value {
-    let Tree::Struct(values) = tree else { return Value::Null };
-    let mut fields = Map::new();
-    for (name, value) in values {
-        let Some(field) = schema.fields.iter().find(|field| field.name == name) else { continue };
-        if field.tag.is_none() || !is_default(&value, field.default) {
-            let (first, rest) = name.split_at(1);
-            fields.insert(first.to_lowercase() + rest, of_value(&field.ty, value));
         }
-    }
-    Value::Object(fields)
-}
-
-fn of_value(ty: &Type, tree: Tree) -> Value {
-    match (ty, tree) {
-        (Type::Struct(schema), tree) => of_struct(schema, tree),
-        (Type::Array(ty), Tree::Array(values)) => {
-            values.into_iter().map(|value| of_value(ty, value)).collect()
-        }
-        (_, Tree::Bool(value)) => value.into(),
-        (_, Tree::Int(value)) => value.into(),
-        (_, Tree::Float(value)) => value.into(),
-        (_, Tree::Uuid(value)) => value.to_string().into(),
-        (_, Tree::String(value)) => value.as_str().into(),
-        (_, Tree::Bytes(value)) => STANDARD.encode(value).into(),
-        (_, Tree::Null | Tree::Array(_) | Tree::Struct(_)) => Value::Null,
-    }
-}
-
-fn is_default(tree: &Tree, default: DefaultValue) -> bool {
-    match (tree, default) {
-        (Tree::Null, _) => default == DefaultValue::Null,
-        (Tree::Int(value), DefaultValue::Int(default)) => *value == default,
-        (Tree::Bool(value), DefaultValue::Bool(default)) => *value == default,
-        (_, DefaultValue::Null) => false,
-        (Tree::Bool(value), _) => !value,
-        (Tree::Int(value), _) => *value == 0,
-        (Tree::Float(value), _) => *value == 0.0,
-        (Tree::Uuid(value), _) => value.is_zero(),
-        (Tree::String(value), _) => value.as_str().is_empty(),
-        (Tree::Bytes(value), _) => value.is_empty(),
-        (Tree::Array(values), _) => values.is_empty(),
-        (Tree::Struct(_), _) => false,
+        Ok(self.coordinator.decode(key, value)?.map(|record| {
+            let value = record.value.map(|(version, data)| json!({"version": version, "data": data}));
+            json!({"key": {(self.type_name): record_type, "data": record.key}, "value": value})
+        }))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use ottla_client::model::Uuid;
     use ottla_client::protocol::records::group::{
-        GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue,
+        GroupMetadataKey, GroupMetadataValue, GroupRecordKey, GroupRecordValue, OffsetCommitKey,
+        OffsetCommitValue,
     };
 
     use super::*;

@@ -1,0 +1,252 @@
+//! `kafka-consumer-perf-test`: reads records as a group member, and prints the throughput as CSV.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use ottla_client::Consumer;
+use ottla_client::blocking::block_on;
+use ottla_client::config::CONSUMER;
+use ottla_client::consumer::{Rebalance, RebalanceListener};
+use ottla_client::model::TopicPartition;
+
+use super::java::request_failed;
+use super::options::{Exit, Options, Outcome};
+use super::producer_perf_test::{MIB, NO_METRICS};
+use super::{date_format, session};
+
+pub const OPTIONS: &str = "
+    --topic <name>                   The topic to read
+    --include <pattern>              A regular expression for the topics to read
+    --num-records <count>            The number of records to read; required
+    --messages <count>               Deprecated name of --num-records
+    --group <id>                     The group id (default: a generated one)
+    --from-latest                    Start at the log end offset if the group has no committed offset
+    --timeout [ms]                   Stop if no record arrives for this long (default: 10000)
+    --fetch-size <bytes>             max.partition.fetch.bytes (default: 1048576)
+    --socket-buffer-size <bytes>     receive.buffer.bytes (default: 2097152)
+    --command-property <name=value>  A consumer config; may be repeated
+    --consumer.config <file>         Deprecated name of --command-config
+    --show-detailed-stats            Print a line for each reporting interval instead of the total
+    --reporting-interval <ms>        The reporting interval (default: 5000)
+    --date-format <pattern>          The format of times, which are in UTC (default: yyyy-MM-dd HH:mm:ss:SSS)
+    --hide-header                    Do not print the names of the columns
+    --print-metrics                  Not supported
+";
+
+const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, \
+                       fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
+const POLL: Duration = Duration::from_millis(100);
+
+/// The parameters of a measurement.
+struct Test<'a> {
+    records: u64,
+    timeout: Duration,
+    /// The reporting interval, with `--show-detailed-stats`.
+    interval: Option<Duration>,
+    date_format: &'a str,
+}
+
+/// The totals at one moment.
+#[derive(Clone, Copy)]
+struct Progress {
+    at: Instant,
+    records: u64,
+    bytes: u64,
+    /// The time spent waiting for an assignment.
+    joining: Duration,
+}
+
+pub fn run(options: &Options) -> Outcome {
+    let test = Test::new(options)?;
+    if !options.has("hide-header") {
+        println!(
+            "{}, {COLUMNS}",
+            if test.interval.is_some() { "time, threadId" } else { "start.time, end.time" }
+        );
+    }
+    let config = session::config(options.value("bootstrap-server")?, settings(options)?, CONSUMER)?;
+    let mut consumer = Consumer::new(&config).map_err(request_failed)?;
+    let joins = Joins::new();
+    consumer.set_listener(joins.clone());
+    let subscribed = match options.value("topic")? {
+        Some(topic) => consumer.subscribe([topic]),
+        None => consumer.subscribe_pattern(options.value("include")?.unwrap_or_default()),
+    };
+    subscribed.map_err(request_failed)?;
+    let measured = test.measure(&mut consumer, &joins);
+    measured.and(block_on(consumer.close()).map_err(request_failed))
+}
+
+fn settings(options: &Options) -> Outcome<Vec<(String, String)>> {
+    let file = options.value("consumer.config")?.or(options.value("command-config")?);
+    let mut settings = vec![("client.id".to_owned(), "perf-consumer-client".to_owned())];
+    settings.extend(session::optional_file(file)?);
+    let generated = format!("perf-consumer-{}", ottla_runtime::random::u64() % 100_000);
+    let fixed = [
+        ("group.id", options.value("group")?.unwrap_or(&generated)),
+        ("receive.buffer.bytes", options.value("socket-buffer-size")?.unwrap_or("2097152")),
+        ("max.partition.fetch.bytes", options.value("fetch-size")?.unwrap_or("1048576")),
+        ("auto.offset.reset", if options.has("from-latest") { "latest" } else { "earliest" }),
+        ("check.crcs", "false"),
+    ];
+    let given = options.values("command-property").map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    settings.extend(given.chain(fixed).map(|(name, value)| (name.to_owned(), value.to_owned())));
+    Ok(settings)
+}
+
+impl<'a> Test<'a> {
+    fn new(options: &'a Options) -> Outcome<Self> {
+        options.require(&["bootstrap-server"])?;
+        for [one, other] in [["topic", "include"], ["messages", "num-records"]] {
+            if options.has(one) == options.has(other) {
+                return Err(format!(
+                    "Exactly one of the following arguments is required: [{one}], [{other}]"
+                )
+                .into());
+            }
+        }
+        options.exclude("consumer.config", &["command-config"])?;
+        if options.has("print-metrics") {
+            return Err(Exit::Failed(NO_METRICS.into()));
+        }
+        for (old, new) in [("messages", "num-records"), ("consumer.config", "command-config")] {
+            if options.has(old) {
+                println!("Warning: --{old} is deprecated. Use --{new} instead.");
+            }
+        }
+        let interval = Duration::from_millis(options.number("reporting-interval")?.unwrap_or(5000));
+        if interval.is_zero() {
+            return Err(Exit::Failed("Reporting interval must be greater than 0.".into()));
+        }
+        let test = Self {
+            records: options.number("messages")?.or(options.number("num-records")?).unwrap_or_default(),
+            timeout: Duration::from_millis(options.number("timeout")?.unwrap_or(10_000)),
+            interval: options.has("show-detailed-stats").then_some(interval),
+            date_format: options.value("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS"),
+        };
+        test.now()?;
+        Ok(test)
+    }
+
+    fn now(&self) -> Outcome<String> {
+        date_format::format(self.date_format, Timestamp::now())
+            .map_err(|cause| Exit::Failed(format!("--date-format {}: {cause}", self.date_format)))
+    }
+
+    fn measure(&self, consumer: &mut Consumer, joins: &Joins) -> Outcome {
+        let start_time = self.now()?;
+        let start = Progress { at: Instant::now(), records: 0, bytes: 0, joining: Duration::ZERO };
+        let (mut now, mut reported, mut received_at) = (start, start, start.at);
+        while now.records < self.records && now.at - received_at <= self.timeout {
+            let records = block_on(consumer.poll(POLL)).map_err(request_failed)?;
+            (now.at, now.joining) = (Instant::now(), joins.lock().total);
+            for record in &records {
+                received_at = now.at;
+                now.records += 1;
+                now.bytes += [record.key(), record.value()]
+                    .iter()
+                    .flatten()
+                    .map(|part| part.len() as u64)
+                    .sum::<u64>();
+            }
+            if !records.is_empty() && self.interval.is_some_and(|interval| now.at - reported.at >= interval) {
+                println!("{}, 0, {}", self.now()?, now.columns_since(reported));
+                reported = now;
+            }
+        }
+        if now.records < self.records {
+            println!(
+                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. You can \
+                 use the --timeout option to increase the timeout.",
+                self.timeout.as_millis()
+            );
+        }
+        if self.interval.is_none() {
+            println!("{start_time}, {}, {}", self.now()?, now.columns_since(start));
+        }
+        Ok(())
+    }
+}
+
+impl Progress {
+    /// Formats [`COLUMNS`]: the totals, and the rates and times since `earlier`.
+    fn columns_since(self, earlier: Self) -> String {
+        let (elapsed, joining) = (self.at - earlier.at, self.joining - earlier.joining);
+        let fetching = elapsed.saturating_sub(joining);
+        let (mib, records) =
+            ((self.bytes - earlier.bytes) as f64 / MIB, (self.records - earlier.records) as f64);
+        let rate =
+            |amount: f64, time: Duration| if time.is_zero() { 0.0 } else { amount / time.as_secs_f64() };
+        format!(
+            "{:.4}, {:.4}, {}, {:.4}, {}, {}, {:.4}, {:.4}",
+            self.bytes as f64 / MIB,
+            rate(mib, elapsed),
+            self.records,
+            rate(records, elapsed),
+            joining.as_millis(),
+            fetching.as_millis(),
+            rate(mib, fetching),
+            rate(records, fetching)
+        )
+    }
+}
+
+/// A rebalance listener that adds up the time for which the consumer has no partitions.
+#[derive(Clone)]
+struct Joins(Arc<Mutex<JoinState>>);
+
+struct JoinState {
+    assigned: BTreeSet<TopicPartition>,
+    /// The time of the last change of the assignment.
+    changed_at: Instant,
+    total: Duration,
+}
+
+impl Joins {
+    fn new() -> Self {
+        let state =
+            JoinState { assigned: BTreeSet::new(), changed_at: Instant::now(), total: Duration::ZERO };
+        Self(Arc::new(Mutex::new(state)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, JoinState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RebalanceListener for Joins {
+    async fn assigned(&mut self, _: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
+        let state = &mut *self.lock();
+        if state.assigned.is_empty() {
+            state.total += state.changed_at.elapsed();
+        }
+        state.assigned.extend(partitions.iter().cloned());
+        state.changed_at = Instant::now();
+    }
+
+    async fn revoked(&mut self, _: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
+        let mut state = self.lock();
+        state.assigned.retain(|partition| !partitions.contains(partition));
+        state.changed_at = Instant::now();
+    }
+
+    async fn lost(&mut self, rebalance: &mut Rebalance<'_>, partitions: &[TopicPartition]) {
+        self.revoked(rebalance, partitions).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_have_totals_and_the_rates_of_the_interval() {
+        let earlier = Progress { at: Instant::now(), records: 100, bytes: 1 << 20, joining: Duration::ZERO };
+        let at = earlier.at + Duration::from_secs(4);
+        let now = Progress { at, records: 300, bytes: 3 << 20, joining: Duration::from_secs(3) };
+        assert_eq!(now.columns_since(earlier), "3.0000, 0.5000, 300, 50.0000, 3000, 1000, 2.0000, 200.0000");
+        assert_eq!(now.columns_since(now), "3.0000, 0.0000, 300, 0.0000, 0, 0, 0.0000, 0.0000");
+    }
+}

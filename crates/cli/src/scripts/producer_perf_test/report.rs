@@ -1,0 +1,133 @@
+//! The progress lines and summaries of `kafka-producer-perf-test`.
+
+use std::time::{Duration, Instant};
+
+use super::MIB;
+use crate::perf::Histogram;
+
+/// The statistics of a run.
+pub struct Report {
+    interval: Duration,
+    total: Period,
+    /// The period since the last progress line.
+    window: Period,
+    /// The period after the warmup, once that has ended.
+    steady: Option<Period>,
+    /// Whether the next progress line is the first of the steady state.
+    announces_steady_state: bool,
+}
+
+/// The records that were acknowledged since some moment.
+struct Period {
+    start: Instant,
+    records: u64,
+    bytes: u64,
+    latencies: Histogram,
+}
+
+impl Report {
+    pub fn new(interval: Duration) -> Self {
+        Self {
+            interval,
+            total: Period::new(),
+            window: Period::new(),
+            steady: None,
+            announces_steady_state: false,
+        }
+    }
+
+    pub fn begin_steady_state(&mut self) {
+        (self.window, self.steady, self.announces_steady_state) = (Period::new(), Some(Period::new()), true);
+    }
+
+    /// Counts an acknowledged record, and prints the progress if the interval has passed.
+    pub fn record(&mut self, sent: Instant, bytes: usize) {
+        let now = Instant::now();
+        self.total.add(now - sent, bytes);
+        match &mut self.steady {
+            // A late acknowledgement from the warmup counts only in the total.
+            Some(steady) if sent < steady.start => return,
+            Some(steady) => steady.add(now - sent, bytes),
+            None => {}
+        }
+        self.window.add(now - sent, bytes);
+        if now - self.window.start >= self.interval {
+            if std::mem::take(&mut self.announces_steady_state) {
+                println!("In steady state.");
+            }
+            println!("{}", self.window.progress(now));
+            self.window = Period::new();
+        }
+    }
+
+    pub fn print_totals(&self) {
+        let now = Instant::now();
+        println!("{}", self.total.summary("records", now));
+        if let Some(steady) = &self.steady {
+            println!("{}", steady.summary("steady state records", now));
+        }
+    }
+}
+
+impl Period {
+    fn new() -> Self {
+        Self { start: Instant::now(), records: 0, bytes: 0, latencies: Histogram::default() }
+    }
+
+    fn add(&mut self, latency: Duration, bytes: usize) {
+        self.records += 1;
+        self.bytes += bytes as u64;
+        self.latencies.record(latency);
+    }
+
+    /// Returns the records and the MiB per second, and the mean and the highest latency in milliseconds.
+    fn figures(&self, now: Instant) -> [f64; 4] {
+        let seconds = (now - self.start).as_secs_f64().max(1e-9);
+        let (mean_ms, max_ms) = (self.latencies.mean() / 1000.0, self.latencies.percentile(100.0) / 1000.0);
+        [self.records as f64 / seconds, self.bytes as f64 / MIB / seconds, mean_ms, max_ms]
+    }
+
+    fn progress(&self, now: Instant) -> String {
+        let [rate, mib, mean, max] = self.figures(now);
+        format!(
+            "{} records sent, {rate:.1} records/sec ({mib:.2} MB/sec), {mean:.1} ms avg latency, {max:.1} ms max \
+             latency.",
+            self.records
+        )
+    }
+
+    fn summary(&self, label: &str, now: Instant) -> String {
+        let [rate, mib, mean, max] = self.figures(now);
+        let percentiles = [50.0, 95.0, 99.0, 99.9]
+            .map(|percent| format!("{} ms {percent}th", self.latencies.percentile(percent) as u64 / 1000));
+        format!(
+            "{} {label} sent, {rate:.6} records/sec ({mib:.2} MB/sec), {mean:.2} ms avg latency, {max:.2} ms max \
+             latency, {}.",
+            self.records,
+            percentiles.join(", ")
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_have_the_units_and_decimals_of_apache_kafkas_tool() {
+        let mut period = Period::new();
+        for ms in [1, 1, 1, 2] {
+            period.add(Duration::from_millis(ms), 1 << 19);
+        }
+        let now = period.start + Duration::from_secs(4);
+        assert_eq!(
+            period.summary("records", now),
+            "4 records sent, 1.000000 records/sec (0.50 MB/sec), 1.25 ms avg latency, 2.00 ms max latency, 1 ms 50th, \
+             2 ms 95th, 2 ms 99th, 2 ms 99.9th."
+        );
+        assert_eq!(
+            period.progress(now),
+            "4 records sent, 1.0 records/sec (0.50 MB/sec), 1.2 ms avg latency, 2.0 ms max latency."
+        );
+    }
+}
