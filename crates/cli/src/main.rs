@@ -41,6 +41,7 @@ mod exit;
 mod habits;
 mod help;
 mod interrupt;
+mod node_label;
 mod outcomes;
 mod password;
 mod progress;

@@ -25,6 +25,7 @@ mod producer_perf_test;
 mod reassign_partitions;
 mod record_json;
 mod server_start;
+mod server_stop;
 mod session;
 mod storage;
 mod table;
@@ -122,6 +123,7 @@ const OTHERS: &[(&str, Words)] = &[
     ("kafka-metadata-quorum", metadata_quorum::run),
     ("kafka-producer-perf-test", producer_perf_test::run),
     ("kafka-server-start", server_start::run),
+    ("kafka-server-stop", server_stop::run),
     ("kafka-storage", storage::run),
     ("kafka-transactions", transactions::run),
 ];

@@ -102,6 +102,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
         storage::format_if_new(&RealDisk, &config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
+    let _label = crate::node_label::publish(&config);
     let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
     let http_runtime = config.http.as_ref().map(|_| start_runtime("ottla-http", 1)).transpose()?;

@@ -20,6 +20,8 @@ mod remarks;
 mod scripts;
 mod security;
 mod server;
+#[cfg(target_os = "linux")]
+mod server_scripts;
 mod transactions;
 mod units;
 mod waiting;
