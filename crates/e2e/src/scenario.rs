@@ -194,6 +194,7 @@ impl Scenario {
         let mut differences = Vec::new();
         for ((step, mut actual), mut expected) in self.steps.iter().zip(actual).zip(expected.0.clone()) {
             if tools == Tools::Ottla {
+                expected.stdout = scripts::as_of_4_4(&expected.stdout);
                 for output in [&mut expected, &mut actual] {
                     output.stderr = scripts::messages(&output.stderr, &output.stdout);
                 }

@@ -2,6 +2,8 @@
 //! binary in place of the Java tools. Output and exit codes must match those of Apache's tools, against an Ottla node
 //! and, in the full tier, against an Apache Kafka node.
 
+mod dump_log;
+
 use std::fs;
 use std::time::Duration;
 
@@ -34,6 +36,11 @@ pub const TESTS: &[Named] = &[
     ("storage", storage),
     ("security", security),
     ("transactions", || compare("transactions")),
+    ("cluster", || compare("cluster")),
+    ("records_and_log_dirs", || compare("offsets")),
+    ("admin_use", || compare("scripts-admin")),
+    ("perf_use", || compare("scripts-perf")),
+    ("dump_log", dump_log::equals_apaches_on_golden_files),
 ];
 
 fn compare(name: &str) -> Result<()> {
