@@ -58,6 +58,10 @@ fn explain(health: &Health, bootstrap: &[&str]) -> Vec<String> {
         return unreachable(health).take(PROBLEMS_MAX).map(line).collect();
     }
     let mut lines: Vec<_> = health.problems().into_iter().take(PROBLEMS_MAX).map(|(_, text)| text).collect();
+    if matches!(health.quorum, Quorum::Missing) && unreachable(health).next().is_none() {
+        // The most serious problem comes first. Nothing else points to a lost quorum, so it may only be slow.
+        lines[0] = format!("no active controller has responded within {} s", TIMEOUT.as_secs());
+    }
     if let Some((id, ..)) = unreachable(health).next()
         && is_of_brokers
         && !matches!(health.quorum, Quorum::Missing)

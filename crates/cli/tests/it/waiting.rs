@@ -1,6 +1,6 @@
 //! Commands say what they are waiting for and why, and do not present a broken cluster as healthy.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::time::Duration;
 
 use ottla_client::blocking::block_on;
@@ -44,6 +44,14 @@ fn lost_quorum_is_reported_by_commands_that_wait_and_by_those_that_print_stale_m
 }
 
 #[test]
+fn slow_controller_is_not_reported_as_lost() {
+    let broker = broker();
+    broker.inject(Fault::on(ApiKey::DescribeQuorum).delay(Duration::from_secs(600)));
+    let bootstrap = broker.bootstrap_servers();
+    remarks(&bootstrap, "cluster brokers", 0, "warning: no active controller has responded within 2 s\n");
+}
+
+#[test]
 fn wrong_advertised_address_is_named() {
     // A port that is bound but not listening refuses connections.
     let closed = TcpSocket::new_v4().unwrap();
@@ -69,7 +77,16 @@ fn producer_reports_its_last_failure_and_a_signal_while_it_waits() {
     let bootstrap = broker.bootstrap_servers();
     prints(&bootstrap, "topics create t -p 1");
     broker.inject(Fault::on(ApiKey::Produce).error(ErrorCode::NotEnoughReplicas));
-    let mut producer = follow(&bootstrap, "produce t --value a");
+    // The input stays open, so that the wait ends before the command does.
+    let (input, mut lines) = std::io::pipe().unwrap();
+    let mut producer = Node::spawn(with_notes(&bootstrap, "produce t").stdin(input));
+    writeln!(lines, "a").unwrap();
+    producer.wait_for("waiting: ");
+    broker.heal();
+    producer.wait_for("note: no longer waiting, after ");
+
+    broker.inject(Fault::on(ApiKey::Produce).error(ErrorCode::NotEnoughReplicas));
+    let mut producer = follow(&bootstrap, "produce t --value b");
     producer.wait_for("NOT_ENOUGH_REPLICAS");
     assert!(producer.log.contains("waiting: delivering records has taken "), "{}", producer.log);
     producer.signal(Signal::TERM);
