@@ -6,6 +6,7 @@
 
 mod advice;
 mod default_node;
+mod from_env;
 
 use std::future::pending;
 use std::num::NonZero;
@@ -34,6 +35,9 @@ pub struct Args {
     /// An Apache Kafka server.properties [default: a single node with its data in ./ottla-data]
     #[arg(conflicts_with = "port")]
     file: Option<PathBuf>,
+    /// Read configs from KAFKA_* variables, and format on the first start, as the apache/kafka image does
+    #[arg(long, conflicts_with = "port")]
+    from_env: bool,
     #[command(flatten)]
     node: DefaultArgs,
 }
@@ -63,13 +67,16 @@ pub struct Options {
 
 impl From<DefaultArgs> for Args {
     fn from(node: DefaultArgs) -> Self {
-        Self { file: None, node }
+        Self { file: None, from_env: false, node }
     }
 }
 
 pub fn run(args: Args) -> Result<()> {
     let (file, DefaultArgs { port, options }) = (args.file.as_deref(), args.node);
     terminal_log::start(&options.log_level, options.log_format)?;
+    if args.from_env {
+        return from_env::run(file, &options.overrides);
+    }
     let overrides = match file {
         None => default_node::overrides(port, &options.overrides),
         Some(_) => options.overrides,
@@ -91,17 +98,30 @@ pub fn start<Stop: Future<Output = &'static str>>(
     if file.is_none() && !config.static_broker.contains_key(HTTP_LISTENER) {
         config.http = Some(HttpConfig::unconfigured());
     }
-    raise_descriptors_max();
-    let environment =
-        Environment { system_properties: SystemProperties::from_env(), ..Environment::default() };
+    from_env::warn_of_unapplied(&config);
     if file.is_none() && !storage::has_formatted_directory(&RealDisk, &config)? {
-        // The node checks its key stores and JAAS entries too, but only after the directory has been formatted.
-        Security::new(&Arc::new(config.clone()), environment.system_properties.clone(), &environment.network)
-            .load()?;
+        check_security(&config)?;
         default_node::check_ports(&config).map_err(|error| advice::add(error.into(), file, overrides))?;
         storage::format_if_new(&RealDisk, &config)?;
         info!("formatted the log directory for a new single-node cluster");
     }
+    run_formatted(config, ready).map_err(|error| advice::add(error, file, overrides))
+}
+
+/// Loads the key stores and JAAS entries. The node does that too, but only after its directories have been formatted.
+fn check_security(config: &ServerConfig) -> Result<()> {
+    let network = Environment::default().network;
+    Ok(Security::new(&Arc::new(config.clone()), SystemProperties::from_env(), &network).load()?)
+}
+
+/// Like [`start`], for a node whose configs are loaded and whose directories are formatted.
+fn run_formatted<Stop: Future<Output = &'static str>>(
+    mut config: ServerConfig,
+    ready: impl FnOnce(&RunningNode) -> Result<Stop>,
+) -> Result<()> {
+    raise_descriptors_max();
+    let environment =
+        Environment { system_properties: SystemProperties::from_env(), ..Environment::default() };
     let _label = crate::node_label::publish(&config);
     let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;
@@ -114,7 +134,7 @@ pub fn start<Stop: Future<Output = &'static str>>(
     let outcome = runtime.block_on(serve(environment, config, ready));
     // A thread that is blocked on the network or a disk must not keep the process alive.
     [runtime, quorum_runtime].into_iter().chain(http_runtime).for_each(Runtime::shutdown_background);
-    outcome.map_err(|error| advice::add(error, file, overrides))
+    outcome
 }
 
 /// Raises the open file limit to the hard limit, as a JVM does. Connections soon exhaust the usual 1,024.

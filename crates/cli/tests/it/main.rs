@@ -8,6 +8,7 @@ mod dev;
 mod docs;
 mod dump;
 mod format;
+mod from_env;
 mod groups;
 mod habits;
 mod health;

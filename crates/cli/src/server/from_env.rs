@@ -1,0 +1,68 @@
+//! `ottla server --from-env`: starts a node as the apache/kafka container image does.
+
+use std::future::pending;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use ottla_commit_log::{RealDisk, read_meta_properties};
+use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables};
+use ottla_server::storage::{self, FormatOptions};
+use tracing::{info, warn};
+
+pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
+    let variables = Variables::from_env();
+    let (config, warnings) = variables.load(file, overrides)?;
+    for warning in warnings {
+        warn!("{warning}");
+    }
+    match storage::has_formatted_directory(&RealDisk, &config)? {
+        true => check_cluster_id(&config, variables.cluster_id())?,
+        false => format(&config, variables.cluster_id().unwrap_or(DEFAULT_CLUSTER_ID))?,
+    }
+    super::run_formatted(config, |_| {
+        // Testcontainers waits for these words from Apache Kafka's log.
+        info!("the node is ready: Transitioning from RECOVERY to RUNNING");
+        Ok(pending())
+    })
+}
+
+/// Warns about the variables that only `--from-env` would apply.
+pub fn warn_of_unapplied(config: &ServerConfig) {
+    let names = Variables::from_env().unapplied(config).join(", ");
+    if !names.is_empty() {
+        warn!("ignoring {names}: only `ottla server --from-env` reads configs from KAFKA_* variables");
+    }
+}
+
+fn format(config: &ServerConfig, cluster_id: &str) -> Result<()> {
+    // In an environment file, a comment after the id becomes part of it. The id cannot be changed later.
+    ensure!(
+        !cluster_id.contains(char::is_whitespace),
+        "CLUSTER_ID contains whitespace; set it to an id from `ottla random-uuid` and nothing else"
+    );
+    // If each controller made itself the only voter, a cluster of three would become three clusters.
+    ensure!(
+        !config.roles.controller || !config.quorum.voters.is_empty(),
+        "cannot format {} without the voters: set KAFKA_CONTROLLER_QUORUM_VOTERS, or run `ottla format` first for a \
+         dynamic quorum",
+        config.metadata_log_dir.display()
+    );
+    super::check_security(config)?;
+    let options = FormatOptions { cluster_id: cluster_id.to_owned(), ..FormatOptions::default() };
+    storage::format(&RealDisk, config, &options, ottla_runtime::clock::now(), storage::random_id)?;
+    info!("formatted the log directories for cluster {cluster_id}");
+    Ok(())
+}
+
+fn check_cluster_id(config: &ServerConfig, expected: Option<&str>) -> Result<()> {
+    let directory = &config.metadata_log_dir;
+    if let (Some(expected), Some(found)) = (expected, read_meta_properties(&RealDisk, directory)?) {
+        let found = found.cluster_id;
+        ensure!(
+            found == expected,
+            "{} belongs to cluster {found}, but CLUSTER_ID is {expected}",
+            directory.display()
+        );
+    }
+    Ok(())
+}

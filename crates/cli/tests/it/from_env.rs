@@ -1,0 +1,93 @@
+//! `ottla server --from-env`, and `KAFKA_*` variables without that option.
+
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use crate::node::{Home, Node};
+use crate::{ottla, stderr, stdout};
+
+const READY: &str = "Transitioning from RECOVERY to RUNNING";
+
+/// The only voter never connects to its own address.
+const VARIABLES: [(&str, &str); 7] = [
+    ("KAFKA_NODE_ID", "7"),
+    ("KAFKA_PROCESS_ROLES", "broker,controller"),
+    ("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+    ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+    ("KAFKA_CONTROLLER_QUORUM_VOTERS", "7@127.0.0.1:0"),
+    ("KAFKA_LOG_DIRS", "ottla-data"),
+    ("KAFKA_HTTP_LISTENER", "127.0.0.1:0"),
+];
+
+fn command(home: &Home) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.current_dir(home.path()).args(["server", "--from-env"]).env_clear().envs(VARIABLES);
+    command
+}
+
+fn start(command: &mut Command) -> Node {
+    let mut node = Node::spawn(command);
+    node.wait_for(READY);
+    node
+}
+
+fn startup_error(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
+    stderr(&output).to_owned()
+}
+
+#[test]
+fn first_start_formats_and_later_starts_keep_the_data_of_the_same_cluster() {
+    let home = Home::new();
+    let mut node = start(command(&home).env("CLUSTER_ID", "first"));
+    assert!(
+        node.log.contains("node 7 of cluster first") && node.log.contains("serving HTTP"),
+        "{}",
+        node.log
+    );
+    assert!(!node.log.contains("WARN"), "{}", node.log);
+    assert!(ottla(["topics", "create", "kept", "-b", node.address()]).status.success());
+    assert!(node.stop(Signal::TERM).success());
+
+    let error = startup_error(command(&home).env("CLUSTER_ID", "second"));
+    assert_eq!(error, "error: ottla-data belongs to cluster first, but CLUSTER_ID is second\n");
+    let node = start(&mut command(&home));
+    assert!(stdout(&ottla(["topics", "list", "-b", node.address()])).contains("kept"));
+}
+
+#[test]
+fn cluster_id_defaults_to_that_of_the_apache_image() {
+    let home = Home::new();
+    let node = start(&mut command(&home));
+    assert!(node.log.contains("node 7 of cluster 5L6g3nShT-eMCtK--X86sw"), "{}", node.log);
+}
+
+#[test]
+fn cluster_id_with_a_comment_is_rejected_before_formatting() {
+    let home = Home::new();
+    let error = startup_error(command(&home).env("CLUSTER_ID", "first # staging"));
+    assert!(error.contains("CLUSTER_ID contains whitespace") && !home.data().exists(), "{error}");
+}
+
+#[test]
+fn dynamic_quorum_starts_only_on_formatted_directories() {
+    let home = Home::new();
+    let mut dynamic = command(&home);
+    dynamic.env_remove("KAFKA_CONTROLLER_QUORUM_VOTERS").env("KAFKA_NODE_ID", "1");
+    dynamic.env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", "127.0.0.1:0");
+    let error = startup_error(&mut dynamic);
+    assert!(error.contains("set KAFKA_CONTROLLER_QUORUM_VOTERS") && !home.data().exists(), "{error}");
+    home.used();
+    start(&mut dynamic);
+}
+
+#[test]
+fn variables_get_a_warning_and_are_not_applied_without_the_option() {
+    let home = Home::new();
+    let mut node = Node::spawn(home.command(&[]).env("KAFKA_NODE_ID", "7").env("KAFKA_HOME", "/opt/kafka"));
+    node.wait_for("(CONTROLLER)");
+    let warning = "WARN ignoring KAFKA_NODE_ID: only `ottla server --from-env`";
+    assert!(node.log.contains(warning) && node.log.contains("node 1 of cluster"), "{}", node.log);
+}
