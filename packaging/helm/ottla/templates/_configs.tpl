@@ -1,0 +1,88 @@
+{{/* The chart's Kafka configs as YAML. Takes the root context as `root`, and `role`. */}}
+{{- define "ottla.configs" -}}
+{{- $values := .root.Values -}}
+{{- $domain := include "ottla.domain" .root -}}
+{{- $isController := eq .role "controller" -}}
+{{- $voters := list -}}
+{{- range until (int $values.controllers) -}}
+{{- $voters = append $voters (printf "%d@%s-controller-%d.%s:9093" . (include "ottla.name" $.root) . $domain) -}}
+{{- end -}}
+{{- $protocol := print (ternary "SASL_" "" $values.sasl.enabled) (ternary "SSL" "PLAINTEXT" $values.tls.enabled) -}}
+{{- $replicas := min 3 (add $values.controllers $values.brokers) -}}
+{{- $minIsr := max 1 (sub $replicas 1) -}}
+process.roles: broker{{ if $isController }},controller{{ end }}
+controller.quorum.voters: {{ join "," $voters }}
+listeners: CLIENT://:9092,INTERNAL://:9094{{ if $isController }},CONTROLLER://:9093{{ end }}
+advertised.listeners: CLIENT://$(POD_NAME).{{ $domain }}:9092,INTERNAL://$(POD_NAME).{{ $domain }}:9094
+listener.security.protocol.map: CLIENT:{{ $protocol }},INTERNAL:{{ $protocol }},CONTROLLER:{{ $protocol }}
+controller.listener.names: CONTROLLER
+inter.broker.listener.name: INTERNAL
+http.listener: {{ ternary "https" "http" $values.tls.enabled }}://0.0.0.0:9404
+{{- /* The root of a volume may contain lost+found. */}}
+log.dirs: /var/lib/kafka/data/logs
+default.replication.factor: {{ $replicas }}
+min.insync.replicas: {{ $minIsr }}
+offsets.topic.replication.factor: {{ $replicas }}
+transaction.state.log.replication.factor: {{ $replicas }}
+transaction.state.log.min.isr: {{ $minIsr }}
+share.coordinator.state.topic.replication.factor: {{ $replicas }}
+share.coordinator.state.topic.min.isr: {{ $minIsr }}
+
+{{- if or $values.tls.enabled $values.sasl.enabled }}
+config.providers: dir
+config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+config.providers.dir.param.allowed.paths: /etc/kafka/secrets
+{{- end }}
+
+{{- if $values.tls.enabled }}
+ssl.truststore.type: PEM
+ssl.truststore.location: /etc/kafka/secrets/tls/ca.crt
+ssl.keystore.type: PEM
+{{- if $values.tls.keystore }}
+ssl.keystore.location: /etc/kafka/secrets/tls/{{ $values.tls.keystore }}
+{{- else }}
+ssl.keystore.key: ${dir:/etc/kafka/secrets/tls:tls.key}
+ssl.keystore.certificate.chain: ${dir:/etc/kafka/secrets/tls:tls.crt}
+{{- end }}
+{{- if not $values.sasl.enabled }}
+listener.name.internal.ssl.client.auth: required
+listener.name.controller.ssl.client.auth: required
+{{- end }}
+{{- end }}
+
+{{- if $values.sasl.enabled }}
+{{- $plain := "org.apache.kafka.common.security.plain.PlainLoginModule required" }}
+{{- $scram := "org.apache.kafka.common.security.scram.ScramLoginModule required" }}
+{{- $admin := quote "${dir:/etc/kafka/secrets/sasl:admin-password}" }}
+{{- $node := quote "${dir:/etc/kafka/secrets/sasl:node-password}" }}
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users: User:node;User:admin
+sasl.enabled.mechanisms: PLAIN
+sasl.mechanism.inter.broker.protocol: PLAIN
+sasl.mechanism.controller.protocol: PLAIN
+{{- range list "internal" "controller" }}
+listener.name.{{ . }}.plain.sasl.jaas.config: {{ $plain }} username="node" password={{ $node }} user_node={{ $node }};
+{{- end }}
+listener.name.client.sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+listener.name.client.plain.sasl.jaas.config: {{ $plain }} user_admin={{ $admin }};
+listener.name.client.scram-sha-256.sasl.jaas.config: {{ $scram }};
+listener.name.client.scram-sha-512.sasl.jaas.config: {{ $scram }};
+{{- end }}
+{{- end -}}
+
+{{/* The chart's and the user's configs as the variables of `ottla server --from-env`. Takes the same arguments. */}}
+{{- define "ottla.variables" -}}
+{{- $configs := include "ottla.configs" . | fromYaml -}}
+{{- with $configs.Error }}{{ fail . }}{{ end -}}
+{{- range $name, $value := .root.Values.config -}}
+{{- if and (kindIs "float64" $value) (ge $value 9007199254740992.0) -}}
+{{- fail (printf "put the value of config %s in quotes: Helm rounds such a large number" $name) -}}
+{{- end -}}
+{{- $_ := set $configs $name $value -}}
+{{- end -}}
+{{- range $name, $value := $configs }}
+- name: KAFKA_{{ $name | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}
+  {{- /* JSON writes a large number without an exponent. The node reads a backslash as an escape. */}}
+  value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | quote }}
+{{- end -}}
+{{- end -}}

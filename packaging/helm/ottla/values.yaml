@@ -1,0 +1,72 @@
+image:
+  # The repository to which you pushed the image. The default finds an image that is loaded on the machines.
+  repository: ottla
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The nodes that are both controller and broker, with ids from 0. The number cannot change after the installation.
+controllers: 3
+# Further nodes that are only brokers, with ids from 100. Reassign their partitions before you lower the number.
+# An upgrade does not restart them: delete their pods one at a time.
+brokers: 0
+
+# Default: derived from the namespace and the release name.
+clusterId: ""
+clusterDomain: cluster.local
+
+# Kafka configs by name, such as `log.retention.hours: 24`. They override the chart's.
+# Kubernetes expands `$(POD_NAME)` in a value, and turns `$$` into `$`.
+config: {}
+# Further variables, in the form of a container's `env`.
+env: []
+
+storage:
+  size: 10Gi
+  # Default: the cluster's default class.
+  className: ""
+
+# TLS on every listener, including HTTP. Without SASL, the nodes authenticate each other by their certificate.
+tls:
+  enabled: false
+  # A Secret with tls.key, tls.crt and ca.crt. The certificate must be valid for the Service, and for
+  # *.NAME-nodes.NAMESPACE.svc.CLUSTER-DOMAIN. The nodes read tls.key and tls.crt when they start.
+  secretName: ""
+  # An entry of that Secret with both key and certificates, to use instead. The nodes reload it when it changes.
+  keystore: ""
+
+# Logins and ACLs. The super user `admin` logs in with PLAIN, and creates SCRAM users with `ottla users set`.
+sasl:
+  enabled: false
+  # A Secret with admin-password and node-password. Neither may contain a quote, a backslash or a line break.
+  secretName: ""
+
+# The node derives its memory budgets from the limit. The page cache counts towards it too.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# The time for a restarted broker to rejoin the ISR before a rolling update stops the next one.
+minReadySeconds: 30
+terminationGracePeriodSeconds: 300
+disruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# Default: prefer a different machine for each pod.
+affinity: {}
