@@ -3,6 +3,7 @@
 //! The prerequisites of all selected parts are checked first. The standard tier stops at the first failure. The full
 //! tier takes much longer, so it continues and lists all failures at the end.
 
+mod cargo_users;
 mod parts;
 pub mod prerequisite;
 

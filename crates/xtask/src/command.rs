@@ -34,8 +34,13 @@ pub fn run(command: &mut Command) -> Result<()> {
 
 /// Runs a command and shows its output only if it fails.
 pub fn run_quietly(command: &mut Command) -> Result<()> {
+    stdout(command).map(drop)
+}
+
+/// Runs a command and returns its stdout. Shows its output if it fails.
+pub fn stdout(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("start {command:?}"))?;
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "{command:?} failed with {}\n{stdout}{stderr}", output.status);
-    Ok(())
+    Ok(stdout.into_owned())
 }

@@ -3,6 +3,7 @@
 mod bench;
 mod ci;
 mod command;
+mod dist;
 mod e2e;
 mod faults;
 mod fuzz;
@@ -23,6 +24,8 @@ enum Task {
     Ci(ci::Args),
     /// Check the project's own rules, such as dependency order, purity and file sizes
     Tidy,
+    /// Build the static binary, and package it as a tarball, a .deb and an OCI image
+    Dist(dist::Args),
     /// Run the black-box tests
     E2e(e2e::Args),
     /// Measure Apache Kafka, Ottla and the machine's limit under the same load (see its --help)
@@ -46,6 +49,7 @@ fn main() -> ExitCode {
         Task::Ci(args) => ci::run(&args),
         Task::Tidy => tidy::run(),
         Task::Bench(args) => bench::run(&args),
+        Task::Dist(args) => dist::run(&args),
         Task::E2e(args) => e2e::run(&args),
         Task::Fuzz(args) => fuzz::run(&args),
         Task::Faults(args) => faults::run(&args),

@@ -4,8 +4,9 @@ use std::process::Command;
 
 use anyhow::Result;
 
+use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, KDC, PROMETHEUS};
+use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -56,7 +57,7 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Tiers::Both, &[], rustdoc),
     Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
     part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC, PROMETHEUS], || {
+    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS], || {
         e2e::run(&e2e::Args { full: true, arguments: vec![] })
     }),
     part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),
@@ -75,6 +76,8 @@ pub const PARTS: &[Part] = &[
         run(&mut cargo("clippy --quiet --workspace --all-targets --features ottla-cli/gssapi -- -D warnings"))
     }),
     part("fuzz", Tiers::Full, &[&[Program("g++")]], fuzz::check),
+    part("install", Tiers::Full, &[&[Program("git")]], cargo_users::install),
+    part("package", Tiers::Full, &[&[Program("git")]], cargo_users::package),
     part("semver", Tiers::Full, &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]], semver),
 ];
 
@@ -94,7 +97,11 @@ fn eight_threads() -> Result<()> {
 }
 
 fn shellcheck() -> Result<()> {
-    run(Command::new("shellcheck").arg(".ci/run").current_dir(command::root()))
+    let debian = ["postinst", "prerm", "postrm"].map(|name| format!("packaging/debian/{name}"));
+    run(Command::new("shellcheck")
+        .args([".ci/run", "packaging/docker/run"])
+        .args(debian)
+        .current_dir(command::root()))
 }
 
 fn ruff() -> Result<()> {

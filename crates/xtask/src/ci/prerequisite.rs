@@ -57,6 +57,27 @@ pub const KDC: &[Prerequisite] = &[
 /// For the black-box test of the metrics, the dashboard and the alert rules.
 pub const PROMETHEUS: &[Prerequisite] = &[Program("prometheus"), Program("promtool")];
 
+/// For building the container image.
+pub const IMAGE: &[Prerequisite] = &[
+    Probe("bash-static", "test -x /bin/bash-static"),
+    Probe("busybox-static", "test -x /bin/busybox && ! ldd /bin/busybox"),
+    Probe("ca-certificates", "test -d /usr/share/ca-certificates/mozilla"),
+];
+
+/// For the black-box tests of the packages.
+pub const PACKAGES: &[Prerequisite] = &[
+    Program("curl"),
+    Program("dpkg-deb"),
+    Program("strip"),
+    Program("systemd-analyze"),
+    Program("umoci"),
+    Probe("Helm (kubernetes-helm on conda-forge)", "helm version"),
+    Probe(
+        "Compose 2 or later (docker-compose on conda-forge)",
+        "docker-compose config --help | grep -e --format",
+    ),
+];
+
 /// For building and running the tests of librdkafka.
 pub const LIBRDKAFKA: &[Prerequisite] = &[
     Program("g++"),

@@ -1,0 +1,91 @@
+//! `cargo xtask dist`: builds the static binary, and packages it as a tarball, a Debian package and an OCI image.
+//!
+//! The packages are for the architecture of this machine, and need no root and no container engine.
+
+mod binary;
+mod contents;
+mod debian;
+mod image;
+mod licences;
+mod tree;
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+
+use self::binary::Binary;
+use self::contents::Contents;
+use self::tree::{Tree, gzip, sha256};
+use crate::ci::prerequisite::{IMAGE, Prerequisite};
+use crate::command;
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The packages to build [default: all]
+    #[arg(value_enum)]
+    kinds: Vec<Kind>,
+    /// Package this `ottla` instead of building the static one
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// The directory for the packages and SHA256SUMS [default: target/packages]
+    #[arg(long, value_name = "DIRECTORY")]
+    output: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Kind {
+    Tarball,
+    Deb,
+    Image,
+}
+
+impl Kind {
+    fn needs(self) -> &'static [Prerequisite] {
+        match self {
+            Kind::Tarball => &[],
+            Kind::Deb => &[Prerequisite::Program("dpkg-deb")],
+            Kind::Image => IMAGE,
+        }
+    }
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    let kinds =
+        if args.kinds.is_empty() { &[Kind::Tarball, Kind::Deb, Kind::Image] } else { &args.kinds[..] };
+    let needs = kinds.iter().flat_map(|kind| kind.needs()).chain(binary::NEEDS);
+    let missing: Vec<_> = needs.filter(|need| !need.is_met()).map(|need| need.name()).collect();
+    ensure!(missing.is_empty(), "this machine lacks {}", missing.join(", "));
+
+    let scratch = tempfile::tempdir().context("create a temporary directory")?;
+    let path = args.binary.clone().map_or_else(binary::build_static, Ok)?;
+    let contents = Contents::of(Binary::strip(&path, scratch.path())?, scratch.path())?;
+    let output = args.output.clone().unwrap_or_else(|| command::built("packages"));
+    fs::create_dir_all(&output).with_context(|| format!("create {}", output.display()))?;
+    let write = |name: &str, bytes: &[u8]| {
+        let path = output.join(name);
+        println!("{} ({} KiB)", path.display(), bytes.len().div_ceil(1024));
+        fs::write(&path, bytes).with_context(|| format!("write {}", path.display()))
+    };
+    let mut checksums = String::new();
+    for kind in kinds {
+        let (name, bytes) = match kind {
+            Kind::Tarball => tarball(&contents)?,
+            Kind::Deb => debian::build(&contents, scratch.path())?,
+            Kind::Image => image::build(&contents)?,
+        };
+        write(&name, &bytes)?;
+        checksums += &format!("{}  {name}\n", sha256(&bytes));
+    }
+    write("SHA256SUMS", checksums.as_bytes())
+}
+
+/// Returns the file name and the bytes of the tarball.
+fn tarball(contents: &Contents) -> Result<(String, Vec<u8>)> {
+    let name = format!("ottla-{}-{}-linux", contents.version, std::env::consts::ARCH);
+    let mut tree = Tree::default();
+    contents.add_binary(&mut tree, &name);
+    contents.add_scripts(&mut tree, &format!("{name}/bin"), "ottla");
+    contents.add_shell_support(&mut tree, &name, "site-functions")?;
+    Ok((format!("{name}.tar.gz"), gzip(&tree.to_tar()?)?))
+}
