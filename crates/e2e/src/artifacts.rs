@@ -8,6 +8,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -65,6 +66,20 @@ pub fn gssapi_binary() -> Result<PathBuf> {
     let arguments = "build --locked -q --package ottla-cli --features gssapi --target-dir".split(' ');
     run(Command::new("cargo").current_dir(crate_dir()).args(arguments).arg(&build))?;
     Ok(build.join("debug/ottla"))
+}
+
+/// Returns `OTTLA_PACKAGES`, or else a directory that `cargo xtask dist` has filled during this run.
+pub fn packages() -> Result<PathBuf> {
+    static BUILT: OnceLock<Result<(), String>> = OnceLock::new();
+    tier::require(Need::Packages)?;
+    if let Some(path) = std::env::var_os("OTTLA_PACKAGES") {
+        return Ok(std::path::absolute(path)?);
+    }
+    let directory = std::path::absolute(target_dir().join("e2e/packages"))?;
+    let mut dist = Command::new("cargo");
+    dist.current_dir(crate_dir()).args(["xtask", "dist", "--output"]).arg(&directory);
+    let built = BUILT.get_or_init(|| run(&mut dist).map_err(|error| format!("{error:#}")));
+    built.clone().map(|()| directory).map_err(anyhow::Error::msg)
 }
 
 /// Returns a class path with the jars of the reference broker (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1).
@@ -125,14 +140,25 @@ fn compile_java(name: &str, class_path: &str, options: &[&str]) -> Result<PathBu
 
 /// The interpreter of a Python environment with the pinned clients.
 pub fn python() -> Result<PathBuf> {
-    let requirements = crate_dir().join("clients/python/requirements.txt");
-    let dir = made("python", &[&requirements], |dir| {
+    Ok(python_programs("python", "clients/python/requirements.txt")?.join("python"))
+}
+
+/// Returns a directory with `kubernetes-validate`, and with a `python` that has PyYAML.
+pub fn kubernetes_validate() -> Result<PathBuf> {
+    tier::require(Need::Packages)?;
+    python_programs("kubernetes-validate", "testdata/packages/requirements.txt")
+}
+
+/// Returns the directory with the programs of a Python environment.
+fn python_programs(name: &str, requirements: &str) -> Result<PathBuf> {
+    let requirements = crate_dir().join(requirements);
+    let dir = made(name, &[&requirements], |dir| {
         run(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
         run(Command::new(dir.join("bin/python"))
             .args(["-m", "pip", "install", "-q", "-r"])
             .arg(&requirements))
     })?;
-    Ok(dir.join("bin/python"))
+    Ok(dir.join("bin"))
 }
 
 /// The Go client, compiled.

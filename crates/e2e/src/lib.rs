@@ -13,6 +13,7 @@
 pub mod artifacts;
 pub mod batch;
 pub mod cluster;
+pub mod container;
 pub mod disk;
 pub mod load;
 pub mod mask;

@@ -24,6 +24,8 @@ pub enum Need {
     Kerberos,
     /// A Prometheus server, and promtool.
     Prometheus,
+    /// The packages of `cargo xtask dist`, and the tools that read them.
+    Packages,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -38,6 +40,7 @@ impl fmt::Display for Need {
             Need::Frameworks => "Kafka Streams and Kafka Connect",
             Need::Kerberos => "Kerberos",
             Need::Prometheus => "Prometheus",
+            Need::Packages => "the packages",
             Need::Time => "more time",
         })
     }

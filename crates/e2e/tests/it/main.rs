@@ -23,6 +23,7 @@ mod monitoring;
 mod needs;
 mod old_brokers;
 mod operations;
+mod packages;
 mod readme;
 mod rollback;
 mod scripts;
@@ -58,6 +59,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("security", security::TESTS),
     ("old_brokers", old_brokers::TESTS),
     ("readme", readme::TESTS),
+    ("packages", packages::TESTS),
     ("wrappers", wrappers::TESTS),
     ("takeover", takeover::TESTS),
     ("rollback", rollback::TESTS),
