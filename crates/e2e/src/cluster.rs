@@ -554,6 +554,17 @@ pub fn pause() {
     std::thread::sleep(Duration::from_millis(50));
 }
 
+/// Polls until `check` succeeds, and returns its last error after `limit`.
+pub fn eventually_within<T>(limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match check() {
+            Err(_) if Instant::now() < deadline => pause(),
+            outcome => return outcome,
+        }
+    }
+}
+
 /// The batches of a log by base offset, without what is allocated ahead.
 fn batches(dir: &Path) -> Result<BTreeMap<i64, Vec<u8>>> {
     let mut all = BTreeMap::new();

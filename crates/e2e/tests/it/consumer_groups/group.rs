@@ -9,12 +9,12 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 use ottla_client::admin::GroupDescription;
 use ottla_client::model::{Offset, TopicPartition};
-use ottla_e2e::cluster::TIMEOUT;
+use ottla_e2e::cluster::{TIMEOUT, eventually_within};
 use ottla_e2e::{artifacts, process};
 
 use super::ledger::{Ledger, Tally};
 use super::{LIMIT, ottla_member};
-use crate::transactions::observer::{Isolation, OFFSETS_TOPIC, Observer, eventually_within};
+use crate::transactions::observer::{Isolation, OFFSETS_TOPIC, Observer};
 use crate::transactions::program::{self, Program};
 
 /// A client library.

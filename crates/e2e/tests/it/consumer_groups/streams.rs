@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use ottla_client::admin::{ConfigResourceType, Resource};
 use ottla_client::blocking::block_on;
 use ottla_client::{Client, CoordinatorKey, Error, Target};
+use ottla_e2e::cluster::eventually_within;
 use ottla_e2e::{artifacts, node};
 use ottla_protocol::api::streams_group_describe::{
     DescribedGroup, Member, StreamsGroupDescribeRequest, TaskIds,
@@ -18,7 +19,7 @@ use tempfile::TempDir;
 use super::LIMIT;
 use crate::transactions::feeder::{self, Feeder};
 use crate::transactions::frameworks::{self, WORDS, word};
-use crate::transactions::observer::{Isolation, Observer, eventually, eventually_within};
+use crate::transactions::observer::{Isolation, Observer, eventually};
 use crate::transactions::program::{self, Program};
 
 const APPLICATION: &str = "count";

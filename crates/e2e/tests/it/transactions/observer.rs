@@ -7,7 +7,7 @@ use ottla_client::admin::{ConfigChange, ConfigResourceType, NewTopic, Resource, 
 use ottla_client::blocking::{Admin, Consumer, block_on};
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_client::{CallOptions, Client, ClientConfig, CoordinatorKey, Error, RecordRef, Target};
-use ottla_e2e::cluster::{TIMEOUT, pause};
+use ottla_e2e::cluster::{TIMEOUT, eventually_within};
 use ottla_e2e::wire::{self, Connection};
 use ottla_protocol::api::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestTopic};
 
@@ -205,15 +205,4 @@ impl Observer {
 /// Polls until `check` succeeds, and returns its last error after [`TIMEOUT`].
 pub fn eventually<T>(check: impl FnMut() -> Result<T>) -> Result<T> {
     eventually_within(TIMEOUT, check)
-}
-
-/// Like [`eventually`], with another time limit.
-pub fn eventually_within<T>(limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + limit;
-    loop {
-        match check() {
-            Err(_) if Instant::now() < deadline => pause(),
-            outcome => return outcome,
-        }
-    }
 }
