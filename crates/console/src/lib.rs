@@ -1,1 +1,31 @@
 //! The web console: pages that are rendered on the server, for Ottla and Apache Kafka alike.
+//!
+//! The console is an ordinary client of the cluster and has no rights of its own. [`router`] returns its routes, and
+//! the caller serves them. It opens no connection and starts no task before the first request.
+//!
+//! | module | job |
+//! |---|---|
+//! | `routes` | one row per path: its access rule and its handler |
+//! | `guard` | the checks before every handler: host, session, CSRF token and read-only mode |
+//! | `pages`, `records` | the handlers |
+//! | `ui` | the parts of a page. Their templates escape all text, and no handler writes HTML |
+//! | `session`, `history` | one client per login, and the samples that it takes for the charts |
+
+#![warn(missing_docs)]
+
+mod assets;
+mod config;
+mod failure;
+mod guard;
+mod history;
+mod live;
+mod login;
+mod pages;
+mod records;
+mod routes;
+mod session;
+mod ui;
+mod visit;
+
+pub use config::{ConsoleConfig, Identity, Limits, MECHANISMS, Mode};
+pub use routes::router;

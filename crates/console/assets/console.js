@@ -1,0 +1,233 @@
+// The console's only script: the theme, searching while typing, live figures and the live tail.
+// Every page works without it. The only HTML that it inserts was rendered and escaped by the server.
+(() => {
+  /** The most records that a live tail keeps on the page. */
+  const TAIL_ROWS_MAX = 500;
+  /** The pause in typing after which a list is searched. */
+  const SEARCH_DELAY_MS = 200;
+  /** The parts of a live page that are reloaded after each sample. */
+  const LIVE_PARTS = "#summary, #figures, #charts, #brokers, #quorum, #list-rows";
+  const root = document.documentElement;
+
+  /** @param {string} id */
+  const byId = (id) => document.getElementById(id);
+
+  /** @param {string} html */
+  function parse(html) {
+    const template = document.createElement("template");
+    template.innerHTML = html;
+    return template.content;
+  }
+
+  function restoreTheme() {
+    try {
+      root.dataset.theme = localStorage.getItem("ottla-theme") ?? "";
+    } catch {
+      // Storage is disabled, so the system's theme applies.
+    }
+  }
+
+  function toggleTheme() {
+    const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+    const theme = (root.dataset.theme || system) === "dark" ? "light" : "dark";
+    root.dataset.theme = theme;
+    localStorage.setItem("ottla-theme", theme === system ? "" : theme);
+  }
+
+  /**
+   * Shows whether the page receives live data.
+   * @param {string} text
+   * @param {"good" | "warn" | "neutral"} tone
+   */
+  function showLive(text, tone) {
+    const badge = byId("live");
+    if (badge) {
+      Object.assign(badge, { textContent: text, className: `badge ${tone}`, hidden: false });
+    }
+  }
+
+  /**
+   * Opens a stream whose events each carry one JSON string.
+   * @param {string} url
+   * @param {Record<string, (text: string) => void>} handlers
+   */
+  function listen(url, handlers) {
+    const source = new EventSource(url);
+    source.addEventListener("open", () => showLive("Live", "good"));
+    source.addEventListener("error", () => showLive("Disconnected", "warn"));
+    for (const [name, handle] of Object.entries(handlers)) {
+      source.addEventListener(name, (event) => handle(JSON.parse(event.data)));
+    }
+    addEventListener("pagehide", () => source.close());
+    return source;
+  }
+
+  /**
+   * Returns whether replacing an element would take away the focus, a selection or a link under the pointer.
+   * @param {Element} element
+   */
+  function isInUse(element) {
+    const selection = getSelection();
+    const isSelected = selection?.isCollapsed === false && selection.containsNode(element, true);
+    return isSelected || element.querySelector(":focus, a:hover") !== null;
+  }
+
+  /** Reloads the live parts of the page. */
+  async function refresh() {
+    const url = location.href;
+    const response = await fetch(url);
+    const page = parse(await response.text());
+    const isCurrent = response.ok && !response.redirected;
+    showLive(isCurrent ? "Live" : "Out of date", isCurrent ? "good" : "warn");
+    // A search may have changed the list in the meantime.
+    for (const fresh of isCurrent && url === location.href ? page.querySelectorAll(LIVE_PARTS) : []) {
+      const shown = byId(fresh.id);
+      if (shown && !shown.isEqualNode(fresh) && !isInUse(shown)) {
+        const left = shown.querySelector(".scroll")?.scrollLeft ?? 0;
+        shown.replaceWith(fresh);
+        fresh.querySelector(".scroll")?.scrollTo({ left });
+      }
+    }
+  }
+
+  /**
+   * Updates the page after each sample. A hidden tab releases its connection, of which browsers have few.
+   * @param {string} url
+   */
+  function followSamples(url) {
+    /** @type {EventSource | undefined} */
+    let source;
+    let isRefreshing = false;
+    /** @param {string} html */
+    const swap = async (html) => {
+      for (const element of [...parse(html).children]) {
+        byId(element.id)?.replaceWith(element);
+      }
+      if (!isRefreshing) {
+        isRefreshing = true;
+        await refresh().catch(() => showLive("Disconnected", "warn"));
+        isRefreshing = false;
+      }
+    };
+    const connect = () => {
+      source?.close();
+      source = document.hidden ? undefined : listen(url, { swap });
+    };
+    document.addEventListener("visibilitychange", connect);
+    connect();
+  }
+
+  /**
+   * Adds new records to the top of the list. It does not reconnect, because that would repeat records.
+   * @param {string} url
+   * @param {HTMLElement} rows
+   */
+  function followRecords(url, rows) {
+    /** @param {string} text */
+    const status = (text) => byId("records-summary")?.replaceChildren(text);
+    /** @param {string} reason */
+    const end = (reason) => {
+      source.close();
+      showLive("Stopped", "neutral");
+      status(reason);
+      const restart = Object.assign(document.createElement("a"), { href: "", className: "button small" });
+      restart.append("Restart");
+      const hadFocus = document.activeElement === byId("stop");
+      byId("stop")?.replaceWith(restart);
+      if (hadFocus) {
+        restart.focus();
+      }
+    };
+    /** @param {string} html */
+    const add = (html) => {
+      if (html) {
+        rows.querySelector(".empty")?.remove();
+        rows.prepend(parse(html));
+      }
+      while (rows.childElementCount > TAIL_ROWS_MAX) {
+        rows.lastElementChild?.remove();
+      }
+    };
+    const source = listen(url, { rows: add, status, end });
+    source.addEventListener("error", () => end("The connection was lost, or the console has too many live tails."));
+    byId("stop")?.addEventListener("click", () => end("The live tail is stopped."));
+  }
+
+  /**
+   * Replaces the rows of a list while its search text is typed.
+   * @param {HTMLFormElement} form
+   */
+  function searchWhileTyping(form) {
+    let timer = 0;
+    let request = new AbortController();
+    const search = async () => {
+      const fields = [...new FormData(form)].map(([name, value]) => [name, String(value)]);
+      const url = `${form.getAttribute("action")}?${new URLSearchParams(fields)}`;
+      const response = await fetch(url, { signal: request.signal });
+      const page = parse(await response.text());
+      if (!page.getElementById("list-rows")) {
+        // An error or the login page.
+        location.assign(url);
+        return;
+      }
+      for (const element of page.querySelectorAll("#list-rows, #list-filters")) {
+        byId(element.id)?.replaceWith(element);
+      }
+      history.replaceState(null, "", url);
+    };
+    form.addEventListener("input", () => {
+      clearTimeout(timer);
+      request.abort();
+      request = new AbortController();
+      timer = setTimeout(
+        () => search().catch((error) => error.name === "AbortError" || form.submit()),
+        SEARCH_DELAY_MS,
+      );
+    });
+  }
+
+  /** @param {KeyboardEvent} event */
+  function focusSearch(event) {
+    const isTyping = event.target instanceof Element && event.target.matches("input, textarea, select");
+    const field = document.querySelector("[role=search] [name=q]");
+    if (event.key === "/" && !isTyping && !event.ctrlKey && !event.metaKey && field instanceof HTMLInputElement) {
+      event.preventDefault();
+      field.focus();
+      field.select();
+    }
+  }
+
+  /**
+   * Keeps a double click from submitting a change twice.
+   * @param {SubmitEvent} event
+   */
+  function submitOnce(event) {
+    const form = event.target;
+    if (form instanceof HTMLFormElement && form.getAttribute("method") === "post") {
+      if (form.ariaBusy) {
+        event.preventDefault();
+      }
+      form.ariaBusy = "true";
+      addEventListener("pageshow", () => form.removeAttribute("aria-busy"), { once: true });
+    }
+  }
+
+  // The script runs before the first paint, so that a dark page never flashes white.
+  restoreTheme();
+  document.addEventListener("keydown", focusSearch);
+  document.addEventListener("submit", submitOnce);
+  document.addEventListener("DOMContentLoaded", () => {
+    byId("theme")?.addEventListener("click", toggleTheme);
+    const search = document.querySelector("form.search");
+    if (search instanceof HTMLFormElement) {
+      searchWhileTyping(search);
+    }
+    const [live, tail, rows] = [byId("content")?.dataset.live, byId("records")?.dataset.tail, byId("record-rows")];
+    if (live) {
+      followSamples(live);
+    }
+    if (tail && rows) {
+      followRecords(tail, rows);
+    }
+  });
+})();

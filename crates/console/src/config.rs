@@ -1,0 +1,133 @@
+//! How a console reaches its cluster, who may use it, and its limits.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ottla_client::ClientConfig;
+
+/// The SASL mechanisms that the login page can offer, the preferred one first.
+pub const MECHANISMS: [&str; 4] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"];
+
+/// The configuration of a console.
+#[derive(Clone, Debug)]
+pub struct ConsoleConfig {
+    /// The bootstrap servers and the security configs. `default.api.timeout.ms` bounds each call, and is 10 seconds
+    /// unless it is set.
+    pub client: ClientConfig,
+    /// The principal as which requests are sent.
+    pub identity: Identity,
+    /// Whether the console may change the cluster.
+    pub mode: Mode,
+    /// The address on which the console is served.
+    pub address: IpAddr,
+    /// Whether the console is served with TLS.
+    pub is_https: bool,
+    /// The names that a `Host` header may have, besides `localhost` and IP addresses.
+    pub hosts: Vec<String>,
+    /// The limits.
+    pub limits: Limits,
+}
+
+/// The principal as which the console sends requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// Each person logs in with one of these [`MECHANISMS`]. The SASL configs of the client are not used.
+    Login(Vec<&'static str>),
+    /// All visitors share one client, which is configured by [`ConsoleConfig::client`] alone.
+    Shared,
+}
+
+/// Whether the console may change the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// Changes are allowed if people log in, or if the console is [local](ConsoleConfig::is_local).
+    Auto,
+    /// Changes are allowed.
+    ReadWrite,
+    /// Changes are rejected.
+    ReadOnly,
+}
+
+impl ConsoleConfig {
+    /// Returns the configuration of a console without TLS and login, in [`Mode::Auto`].
+    pub fn new(client: ClientConfig, address: IpAddr) -> Self {
+        let (identity, mode, limits) = (Identity::Shared, Mode::Auto, Limits::default());
+        Self { client, identity, mode, address, is_https: false, hosts: Vec::new(), limits }
+    }
+
+    /// Returns whether only this machine reaches the console. Further host names indicate a proxy in front of it.
+    pub fn is_local(&self) -> bool {
+        self.address.to_canonical().is_loopback() && self.hosts.is_empty()
+    }
+
+    /// Returns whether changes are rejected.
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only_for(self.is_local())
+    }
+
+    /// Returns whether changes are rejected for a visitor who is known to be on this machine, or is not.
+    pub(crate) fn is_read_only_for(&self, is_local: bool) -> bool {
+        match self.mode {
+            Mode::Auto => self.identity == Identity::Shared && !is_local,
+            Mode::ReadWrite => false,
+            Mode::ReadOnly => true,
+        }
+    }
+}
+
+/// The limits of a console.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// The most sessions. Each has a client with a thread.
+    pub sessions_max: usize,
+    /// The most sessions of one user. A further login ends the least recently used one.
+    pub user_sessions_max: usize,
+    /// The time without a request after which a session ends.
+    pub session_idle: Duration,
+    /// The time after which a session ends even if it is in use.
+    pub session_lifetime: Duration,
+    /// The most logins in progress. Others wait.
+    pub logins_max: usize,
+    /// The most pages in progress. Others wait.
+    pub pages_max: usize,
+    /// The most searches and record pages in progress. Others wait.
+    pub scans_max: usize,
+    /// The most bytes that one page of records reads.
+    pub scan_bytes_max: usize,
+    /// The most exports and copies in progress. Others wait.
+    pub transfers_max: usize,
+    /// The most bytes of records that an export or a copy holds in memory.
+    pub transfer_bytes_max: usize,
+    /// The most bytes that an export, a copy or a live tail reads.
+    pub read_bytes_max: usize,
+    /// The most open streams of chart updates. Others are rejected.
+    pub streams_max: usize,
+    /// The most live tails. Others are rejected.
+    pub tails_max: usize,
+    /// The time after which a stream of chart updates or a live tail ends.
+    pub stream_lifetime: Duration,
+    /// The least time between two samples of a session's charts.
+    pub sample_interval: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            sessions_max: 64,
+            user_sessions_max: 8,
+            session_idle: Duration::from_secs(30 * 60),
+            session_lifetime: Duration::from_secs(12 * 3600),
+            logins_max: 4,
+            pages_max: 16,
+            scans_max: 4,
+            scan_bytes_max: 256 << 20,
+            transfers_max: 1,
+            transfer_bytes_max: 32 << 20,
+            read_bytes_max: 1 << 30,
+            streams_max: 64,
+            tails_max: 8,
+            stream_lifetime: Duration::from_secs(10 * 60),
+            sample_interval: Duration::from_secs(5),
+        }
+    }
+}

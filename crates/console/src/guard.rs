@@ -1,0 +1,241 @@
+//! The checks that every request passes before its handler, and the security headers of every response.
+//!
+//! In order: the `Host` header, against DNS rebinding; the method; for a POST its origin and its CSRF token; the
+//! session; and the read-only mode. Handlers change the cluster only for a POST, so this is the one place that enforces
+//! that mode.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::header::{self, HeaderMap, HeaderValue};
+use axum::http::uri::Authority;
+use axum::http::{Method, StatusCode};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use futures_util::future::BoxFuture;
+use ottla_auth::Secret;
+use tokio::time::timeout;
+
+use crate::config::Identity;
+use crate::failure::Failure;
+use crate::history;
+use crate::ui::url::Url;
+use crate::visit::{Console, Cookies, Outcome, Params, Reply, Visit};
+
+/// The most bytes of a form.
+const FORM_BYTES_MAX: usize = 4 << 20;
+/// The most fields of a form.
+const FIELDS_MAX: usize = 100;
+/// The longest string of the Kafka protocol. A broker closes the connection of a request that has a longer one.
+const FIELD_BYTES_MAX: usize = i16::MAX as usize;
+/// A request ends after this many times `default.api.timeout.ms`.
+const API_TIMEOUTS_MAX: u32 = 9;
+
+/// Headers that show that a request on loopback may come from another machine.
+const FORWARDING_HEADERS: [&str; 5] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+
+const HEADERS: [(&str, &str); 6] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("referrer-policy", "strict-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// The access rule of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Needs no session, and does not change the cluster.
+    Public,
+    /// Needs a session, and accepts no POST.
+    View,
+    /// Needs a session. GET shows a form, and POST changes the cluster.
+    Change,
+}
+
+/// The function that serves a path.
+pub type Handler = for<'a> fn(&'a Visit) -> BoxFuture<'a, Outcome>;
+
+/// Serves one request. `captures` are the parameters in its path.
+pub async fn serve(
+    console: Arc<Console>,
+    access: Access,
+    handler: Handler,
+    captures: Vec<(String, String)>,
+    request: Request,
+) -> Response {
+    let mut response = match read(console, captures, request).await {
+        Ok((mut visit, headers)) => {
+            let outcome = admit(&mut visit, access, handler, &headers).await;
+            respond(&visit, outcome)
+        }
+        Err(rejection) => rejection.into_response(),
+    };
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Checks the host and parses the request. A rejection is plain text, so that a foreign site learns nothing from it.
+async fn read(
+    console: Arc<Console>,
+    captures: Vec<(String, String)>,
+    request: Request,
+) -> Result<(Visit, HeaderMap), (StatusCode, &'static str)> {
+    let (head, body) = request.into_parts();
+    let host = text(&head.headers, "host").parse().ok().filter(|host| is_own(host, &console.config.hosts));
+    let Some(host) = host else {
+        let reason = "The console does not know this host name. Add it to http.console.hosts, or to --host of \
+                      `ottla console`.\n";
+        return Err((StatusCode::MISDIRECTED_REQUEST, reason));
+    };
+    if ![Method::GET, Method::HEAD, Method::POST].contains(&head.method) {
+        return Err((StatusCode::METHOD_NOT_ALLOWED, "The console accepts only GET, HEAD and POST.\n"));
+    }
+    let is_post = head.method == Method::POST;
+    let body = axum::body::to_bytes(body, FORM_BYTES_MAX).await;
+    let body = body.map_err(|_| (StatusCode::PAYLOAD_TOO_LARGE, "The form is larger than 4 MiB.\n"))?;
+    // A POST takes nothing from the query, which the author of a link chooses.
+    let query = head.uri.query().unwrap_or_default();
+    let encoded = if is_post { &body[..] } else { query.as_bytes() };
+    let fields: Vec<_> = form_urlencoded::parse(encoded).into_owned().take(FIELDS_MAX + 1).collect();
+    if fields.len() > FIELDS_MAX {
+        return Err((StatusCode::BAD_REQUEST, "The request has more than 100 fields.\n"));
+    }
+    let is_https = console.config.is_https || text(&head.headers, "x-forwarded-proto") == "https";
+    let cookies = Cookies::read(&head.headers, &host, is_https);
+    let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
+    let visit = Visit {
+        is_local: console.config.is_local() && !is_forwarded,
+        token: console.sessions.token(&cookies.id),
+        console,
+        session: None,
+        is_post,
+        path: head.uri.path().to_owned(),
+        params: Params { captures, fields },
+        cookies,
+    };
+    Ok((visit, head.headers))
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Returns whether the console is served under this name. An IP address cannot be rebound, and always passes.
+fn is_own(authority: &Authority, hosts: &[String]) -> bool {
+    let host = authority.host();
+    !authority.as_str().contains('@')
+        && (host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || host.eq_ignore_ascii_case("localhost")
+            || hosts.iter().any(|known| known.eq_ignore_ascii_case(host)))
+}
+
+/// Returns whether a browser reports that a page of another origin has sent the request.
+fn is_cross_origin(headers: &HeaderMap) -> bool {
+    match (text(headers, "sec-fetch-site"), headers.contains_key(header::ORIGIN)) {
+        ("same-origin", _) | ("", false) => false,
+        ("", true) => text(headers, "origin").split_once("://").map(|it| it.1) != Some(text(headers, "host")),
+        _ => true,
+    }
+}
+
+async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &HeaderMap) -> Outcome {
+    let console = visit.console.clone();
+    let is_shared = console.config.identity == Identity::Shared;
+    if !is_shared {
+        visit.session = console.sessions.find(&visit.token);
+    }
+    if visit.is_post {
+        if access == Access::View {
+            return Err(Failure::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "Not allowed",
+                "This page accepts no form.",
+            ));
+        }
+        if is_cross_origin(headers) || Secret::from(visit.params.get("csrf")) != Secret::from(&*visit.token) {
+            let reason =
+                "The form has expired or came from another site. Nothing was changed. Open it again.";
+            return Err(Failure::new(StatusCode::FORBIDDEN, "Form rejected", reason));
+        }
+    }
+    if access == Access::Public {
+        return handler(visit).await;
+    }
+    if is_shared {
+        visit.session = Some(console.sessions.shared(&console.config.client)?);
+    }
+    let Some(session) = visit.session.clone() else { return Ok(to_login(visit)) };
+    if visit.is_post && visit.is_read_only() {
+        return Err(Failure::new(
+            StatusCode::FORBIDDEN,
+            "Read-only",
+            "This console is read-only. Nothing was changed.",
+        ));
+    }
+    check_lengths(visit)?;
+    let limit: Duration = session.admin.client().api_timeout() * API_TIMEOUTS_MAX;
+    let work = async {
+        let _permit = console.pages.acquire().await;
+        handler(visit).await
+    };
+    let outcome =
+        timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::timed_out(limit, visit.is_post)));
+    match outcome {
+        // The password has changed, or the token has expired.
+        Err(failure) if failure.is_authentication && !is_shared => {
+            console.sessions.end(&visit.token);
+            Ok(to_login(visit))
+        }
+        outcome => {
+            // Starting after the page keeps the first sample from delaying it.
+            history::start_sampling(&console, &session);
+            outcome
+        }
+    }
+}
+
+/// Rejects a field that is too long for a request. A record and the plan of a reset are not sent as strings.
+fn check_lengths(visit: &Visit) -> Result<(), Failure> {
+    let is_long = |(name, value): &&(String, String)| value.len() > FIELD_BYTES_MAX && name != "plan";
+    match visit.params.fields.iter().find(is_long) {
+        Some((name, _)) if !visit.path.ends_with("/produce") => {
+            let name = ottla_auth::quote(name);
+            Err(Failure::invalid(format!("The field {name} is longer than {FIELD_BYTES_MAX} bytes.")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn to_login(visit: &Visit) -> Reply {
+    let next = if visit.is_post { "/".to_owned() } else { visit.url().into() };
+    Reply::Redirect { to: Url::new("/login").with("next", next).into(), notice: String::new() }
+}
+
+fn respond(visit: &Visit, outcome: Outcome) -> Response {
+    let mut cookies = Vec::new();
+    let mut response = match outcome.unwrap_or_else(|failure| failure.page(visit).into()) {
+        Reply::Page(page) => {
+            cookies.extend(visit.cookies.after_page());
+            (page.status, Html(page.render(visit))).into_response()
+        }
+        Reply::Redirect { to, notice } => {
+            cookies.extend((!notice.is_empty()).then(|| visit.cookies.with_notice(&notice)));
+            Redirect::to(&to).into_response()
+        }
+        Reply::Other(response) => response,
+    };
+    for cookie in cookies {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+    response
+}

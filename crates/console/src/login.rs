@@ -1,0 +1,150 @@
+//! Logging in with Kafka credentials, and logging out. The brokers verify the credentials; the console stores none but
+//! those inside a session's client.
+
+use std::time::SystemTime;
+
+use askama::Template;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Redirect};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_auth::{ScramMechanism, Secret};
+use ottla_client::ClientConfig;
+use ottla_client::config::{COMMON, OAuthToken};
+use serde_json::Value;
+use tracing::info;
+
+use crate::assets;
+use crate::config::{ConsoleConfig, Identity};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::ui::page::Page;
+use crate::visit::{Cookies, Outcome, Reply, Visit};
+
+/// The most bytes of a user name, password or token.
+const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+const OAUTHBEARER: &str = "OAUTHBEARER";
+
+#[derive(Template)]
+#[template(path = "login.html")]
+struct LoginForm<'a> {
+    token: &'a str,
+    next: &'a str,
+    user: &'a str,
+    /// Each mechanism, and whether it is selected.
+    mechanisms: Vec<(&'static str, bool)>,
+    error: &'a str,
+    is_unencrypted: bool,
+    version: u64,
+}
+
+pub async fn log_in(visit: &Visit) -> Outcome {
+    let (config, params) = (&visit.console.config, &visit.params);
+    // A browser takes `//host` and `/\host` for another site, and drops tabs and newlines first.
+    let is_own = |next: &&str| {
+        next.starts_with('/')
+            && !next.starts_with("//")
+            && next.bytes().all(|it| it.is_ascii_graphic() && it != b'\\')
+    };
+    let next = params.find("next").filter(is_own).unwrap_or("/");
+    let Identity::Login(mechanisms) = &config.identity else { return Reply::done(next, "") };
+    let chosen = mechanisms.iter().copied().find(|name| *name == params.get("mechanism"));
+    let (status, error) = match visit.is_post {
+        false if visit.session.is_some() => return Reply::done(next, ""),
+        false => (StatusCode::OK, String::new()),
+        true => match open_session(visit, chosen).await {
+            Ok(id) => {
+                let cookie = [(header::SET_COOKIE, visit.cookies.with_id(&id))];
+                return Ok(Reply::Other((cookie, Redirect::to(next)).into_response()));
+            }
+            Err(failure) => (failure.status, failure.message),
+        },
+    };
+    let form = LoginForm {
+        token: &visit.token,
+        next,
+        user: params.get("user"),
+        mechanisms: mechanisms.iter().map(|name| (*name, Some(*name) == chosen)).collect(),
+        error: &error,
+        is_unencrypted: !visit.cookies.is_https && !visit.is_local,
+        version: *assets::VERSION,
+    };
+    Ok(Page::bare("Log in").with(form).status(status).into())
+}
+
+/// Verifies the credentials and returns the browser's new id. An id from before the login is never given a session.
+async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, Failure> {
+    let console = &visit.console;
+    let mechanism = mechanism.ok_or_else(|| Failure::invalid("Choose one of the offered mechanisms."))?;
+    let (user, secret) = (visit.params.get("user").trim(), visit.params.get("password"));
+    if user.len().max(secret.len()) > CREDENTIAL_BYTES_MAX {
+        return Err(Failure::invalid("The credentials are longer than 16 KiB."));
+    }
+    // With a blank name and password, the client would fall back to the JAAS file of this process.
+    let has_name = mechanism == OAUTHBEARER || !(user.is_empty() || user.contains(char::is_control));
+    if !has_name || secret.is_empty() {
+        return Err(Failure::invalid("Enter a user name and a password, or a token."));
+    }
+    let _permit = console.logins.acquire().await;
+    let user = if mechanism == OAUTHBEARER { subject(secret) } else { user.to_owned() };
+    let session =
+        Session::new(Some(user.clone()), &client_config(&console.config, mechanism, &user, secret)?)?;
+    match session.admin.metadata().await {
+        Err(error) if error.is_authentication() => {
+            // The cause names a broker's address, which a visitor without a session must not learn.
+            info!("the console login of {} failed: {error}", ottla_auth::quote(&user));
+            let message = "The login failed. Check the credentials and the mechanism.";
+            return Err(Failure::new(StatusCode::FORBIDDEN, "Login failed", message));
+        }
+        verified => verified?,
+    };
+    let id = Cookies::new_id();
+    console.sessions.end(&visit.token);
+    console.sessions.add(&console.sessions.token(&id), session)?;
+    info!("{} logged in to the console", ottla_auth::quote(&user));
+    Ok(id)
+}
+
+/// Returns the console's client config with these credentials in the place of all its SASL configs.
+fn client_config(
+    config: &ConsoleConfig,
+    mechanism: &str,
+    user: &str,
+    secret: &str,
+) -> Result<ClientConfig, ottla_client::Error> {
+    if !config.client.security_protocol().is_sasl() {
+        return Err(ottla_client::Error::invalid(
+            "a login needs security.protocol SASL_SSL or SASL_PLAINTEXT",
+        ));
+    }
+    let kept = COMMON
+        .iter()
+        .map(|row| row.name)
+        .filter(|name| config.client.is_set(name) && !name.contains("sasl."));
+    let builder =
+        kept.fold(ClientConfig::builder(""), |builder, name| builder.set(name, config.client.text(name)));
+    let builder = match ScramMechanism::from_name(mechanism) {
+        Some(scram) => builder.sasl_scram(scram, user, secret),
+        None if mechanism == OAUTHBEARER => {
+            // The brokers check the token's real expiry.
+            let token = OAuthToken::new(secret.trim(), SystemTime::now() + config.limits.session_lifetime);
+            builder.token_provider(move || Ok(token.clone()))
+        }
+        None => builder.sasl_plain(user, secret),
+    };
+    Ok(builder.build()?)
+}
+
+/// Returns the subject of a JWT, for display. It is used only if the brokers then accept the token.
+fn subject(token: &str) -> String {
+    let claims = token.trim().split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    let claims = claims.and_then(|claims| serde_json::from_slice::<Value>(&claims).ok()).unwrap_or_default();
+    claims["sub"].as_str().unwrap_or("token holder").to_owned()
+}
+
+pub async fn log_out(visit: &Visit) -> Outcome {
+    if visit.is_post {
+        visit.console.sessions.end(&visit.token);
+    }
+    Reply::done("/login", "")
+}

@@ -1,0 +1,15 @@
+//! The handlers of all pages except those about records: one file per section.
+
+pub mod acls;
+pub mod brokers;
+pub mod group;
+pub mod group_changes;
+pub mod groups;
+pub mod overview;
+pub mod quotas;
+pub mod reassignments;
+pub mod topic;
+pub mod topic_changes;
+pub mod topics;
+pub mod transactions;
+pub mod users;

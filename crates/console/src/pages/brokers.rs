@@ -1,0 +1,132 @@
+//! The list of brokers, and the log directories and configs of one.
+
+use std::collections::BTreeMap;
+
+use ottla_admin::health::{Health, NodeState, Quorum};
+use ottla_admin::selection;
+use ottla_admin::survey::{self, Storage};
+use ottla_client::admin::{ConfigResourceType, LogDir, Resource};
+use ottla_model::NodeId;
+
+use super::topic::config_list;
+use crate::failure::Failure;
+use crate::ui::blocks::Empty;
+use crate::ui::cell::{Cell, Key, Tone};
+use crate::ui::page::{BROKERS, Page};
+use crate::ui::table::Column::{self, Id, Number, Text};
+use crate::ui::table::{List, Table};
+use crate::ui::url::Url;
+use crate::visit::{Outcome, Visit};
+
+pub const COLUMNS: &[Column] = &[
+    Id("Broker"),
+    Text("Address"),
+    Text("Rack"),
+    Text("State"),
+    Number("Leaders"),
+    Number("Replicas"),
+    Number("Data"),
+    Number("Disk used"),
+];
+
+/// Checks the brokers, and describes the log directories of those that respond.
+pub async fn survey(visit: &Visit) -> Result<(Health, Storage), Failure> {
+    let (admin, timeout) = (visit.admin(), visit.detail_timeout());
+    // A new session's first connection may take longer than the health check allows.
+    if admin.client().metadata().brokers.is_empty() {
+        admin.metadata().await?;
+    }
+    let health = Health::check(admin, timeout).await?;
+    let mut reachable = (*health.metadata).clone();
+    reachable.brokers.retain(|id, _| health.nodes.get(id).is_some_and(|node| node.state == NodeState::Up));
+    let storage = Storage::fetch(admin, &reachable, None, timeout).await;
+    Ok((health, storage))
+}
+
+/// Returns a row with [`COLUMNS`] for each broker.
+pub fn rows(health: &Health, storage: &Storage) -> Vec<Vec<Cell>> {
+    let (mut leaders, mut replicas) = (BTreeMap::<NodeId, i64>::new(), BTreeMap::<NodeId, i64>::new());
+    for partition in health.metadata.topics.values().flat_map(|topic| &topic.partitions) {
+        partition.leader.iter().for_each(|id| *leaders.entry(*id).or_default() += 1);
+        partition.replicas.iter().for_each(|id| *replicas.entry(*id).or_default() += 1);
+    }
+    let rows = health.nodes.iter().map(|(id, node)| {
+        let state = match node.state {
+            NodeState::Up => Cell::badge("Online", Tone::Good),
+            NodeState::Unreachable(_) => Cell::badge("Unreachable", Tone::Bad),
+            NodeState::Fenced => Cell::badge("Fenced", Tone::Warn),
+        };
+        let is_controller = matches!(&health.quorum, Quorum::Active(view) if view.leader.replica_id == id.0);
+        let disks = storage.brokers.get(id).into_iter().flatten().map(disk);
+        vec![
+            Cell::link(format!("Broker {id}"), Url::broker(id)).sorted_as(Key::Number(id.0.into())),
+            Cell::code(&node.address),
+            node.rack.as_ref().map_or_else(Cell::unknown, Cell::text),
+            if is_controller { state.and_badge("Controller", Tone::Info) } else { state },
+            Cell::count(leaders.get(id).copied().unwrap_or(0)),
+            Cell::count(replicas.get(id).copied().unwrap_or(0)),
+            Cell::bytes(storage.bytes_of(*id)),
+            disks.max_by_key(Cell::key).unwrap_or_else(Cell::unknown),
+        ]
+    });
+    rows.collect()
+}
+
+/// Returns how full the volume of a log directory is.
+fn disk(directory: &LogDir) -> Cell {
+    Cell::meter(directory.total_bytes.saturating_sub(directory.usable_bytes), directory.total_bytes)
+}
+
+pub async fn list(visit: &Visit) -> Outcome {
+    let (health, storage) = survey(visit).await?;
+    let empty = Empty::new("brokers", "No brokers", "No broker is registered.");
+    Ok(Page::of(BROKERS)
+        .with(List::new(visit, "broker", COLUMNS).table(rows(&health, &storage), empty))
+        .live()
+        .into())
+}
+
+pub async fn page(visit: &Visit) -> Outcome {
+    let (admin, id) = (visit.admin(), NodeId(visit.params.required_number("broker", "Broker")?));
+    let metadata = admin.metadata().await?;
+    selection::require_brokers(&metadata, [id.0])?;
+    let broker = &metadata.brokers[&id];
+    let page = Page::under(BROKERS, &format!("Broker {id}"))
+        .summary(Cell::code(format!("{}:{}", broker.host, broker.port)));
+    let page = broker.rack.iter().fold(page, |page, rack| page.summary(Cell::text(format!("Rack {rack}"))));
+    let directories = admin.describe_log_dirs(id).await?;
+    let page = page.with(log_dirs(&directories));
+    let resource = Resource { kind: ConfigResourceType::Broker, name: id.to_string() };
+    Ok(match admin.describe_configs(&resource).await {
+        Ok(configs) => page.with(config_list(visit, &resource, &configs).title("Configs")),
+        Err(error) => Failure::from(error).on(page),
+    }
+    .into())
+}
+
+fn log_dirs(directories: &[LogDir]) -> Table {
+    let rows = directories.iter().map(|directory| {
+        let state = match (directory.error_code, directory.is_cordoned) {
+            (0, false) => Cell::badge("Online", Tone::Good),
+            (0, true) => Cell::badge("Cordoned", Tone::Warn),
+            _ => Cell::badge("Offline", Tone::Bad),
+        };
+        vec![
+            Cell::code(directory.log_dir.as_str()),
+            state,
+            Cell::count(directory.topics.iter().map(|topic| topic.partitions.len() as i64).sum::<i64>()),
+            Cell::bytes(survey::bytes_in(directory)),
+            Cell::bytes(Some(directory.usable_bytes).filter(|bytes| *bytes >= 0)),
+            disk(directory),
+        ]
+    });
+    let columns = [
+        Text("Path"),
+        Text("State"),
+        Number("Replicas"),
+        Number("Data"),
+        Number("Free"),
+        Number("Disk used"),
+    ];
+    Table::new("log-dirs", "Log directories", &columns, rows.collect())
+}

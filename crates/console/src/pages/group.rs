@@ -1,0 +1,150 @@
+//! One group of any type: its offsets and lag, and its members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_admin::groups::{self as views, GroupView, type_of};
+use ottla_admin::units;
+use ottla_client::admin::{GroupListing, GroupType, ResourceType, TaskId};
+use ottla_model::{ErrorCode, TopicPartition};
+
+use super::groups;
+use crate::failure::Failure;
+use crate::history::{self, Subject};
+use crate::session::Session;
+use crate::ui::blocks::{Empty, Figures};
+use crate::ui::cell::Cell;
+use crate::ui::chart::{Chart, Charts, Unit};
+use crate::ui::page::{Button, GROUPS, Page};
+use crate::ui::table::Column::{Id, Number, Text};
+use crate::ui::table::List;
+use crate::ui::url::Url;
+use crate::visit::{Outcome, Visit};
+
+/// Returns the group that a request names.
+pub async fn find(visit: &Visit) -> Result<GroupListing, Failure> {
+    let id = visit.params.get("id");
+    if let Some(listed) = views::find(visit.admin(), id).await? {
+        return Ok(listed);
+    }
+    // The listing omits a group that this client may not describe.
+    match visit.admin().authorized_operations(ResourceType::Group, id).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => Err(error.into()),
+        _ => Err(ottla_admin::Error::UnknownGroup(id.to_owned()).into()),
+    }
+}
+
+/// Describes the group, and returns it with the heading and tabs. `current` is the end of the current tab's path.
+async fn describe(visit: &Visit, current: &str) -> Result<(GroupView, Page), Failure> {
+    let listed = find(visit).await?;
+    let (view, url) = (GroupView::fetch(visit.admin(), &listed.id, type_of(&listed)).await?, |page| {
+        Url::group(&listed.id, page)
+    });
+    let mut page = Page::under(GROUPS, &listed.id)
+        .summary(groups::state(&view.group.state))
+        .summary(groups::kind(&listed))
+        .summary(Cell::text(format!("Coordinator {}", view.group.coordinator)))
+        .button(Button::Danger, "Delete group", url("/delete"))
+        .button(Button::Change, "Delete offsets", url("/delete-offsets"))
+        .button(Button::Primary, "Reset offsets", url("/reset"))
+        .tab("Offsets", url(""), current.is_empty())
+        .tab("Members", url("/members"), current == "/members");
+    if !view.group.assignor.is_empty() {
+        page = page.summary(Cell::text(format!("Assignor {}", view.group.assignor)));
+    }
+    Ok((view, page))
+}
+
+fn chart(session: &Session, id: &str) -> Charts {
+    Charts {
+        charts: vec![Chart::new(
+            "Lag",
+            Unit::Records,
+            &history::points(session, Subject::Group(id.to_owned())),
+        )],
+    }
+}
+
+pub async fn offsets(visit: &Visit) -> Outcome {
+    let (view, page) = describe(visit, "").await?;
+    let partitions = view.lag(visit.admin()).await?;
+    let topics: BTreeSet<_> = partitions.iter().map(|row| &row.partition.topic).collect();
+    let lags = partitions.iter().filter_map(|row| Some(row.lag()?.max(0)));
+    let figures = Figures::default()
+        .with("Lag", Cell::count(lags.reduce(i64::saturating_add)))
+        .with("Members", Cell::count(view.group.members.len() as i64))
+        .with("Topics", Cell::count(topics.len() as i64))
+        .with("Partitions", Cell::count(partitions.len() as i64));
+    let rows = partitions.iter().map(|row| {
+        let (TopicPartition { topic, partition }, at) =
+            (&row.partition, row.committed.as_ref().map(|it| it.offset.0));
+        let next = Url::topic(topic, "")
+            .with("partition", partition)
+            .with("from", "offset")
+            .with("at", at.unwrap_or(0));
+        vec![
+            Cell::link(topic, Url::topic(topic, "")),
+            Cell::id(i64::from(*partition)),
+            row.owner.map_or_else(Cell::unknown, |owner| {
+                Cell::text(&owner.client_id).note(owner.host.trim_start_matches('/'))
+            }),
+            at.map_or_else(Cell::unknown, |at| {
+                Cell::link(units::count(at), next).sorted_as(Cell::count(at).key())
+            }),
+            Cell::count(row.end),
+            Cell::count(row.lag()),
+        ]
+    });
+    let position = if view.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
+    let columns = [
+        Text("Topic"),
+        Id("Partition"),
+        Text("Member"),
+        Number(position),
+        Number("End offset"),
+        Number("Lag"),
+    ];
+    let empty = Empty::new("groups", "No offsets", "The group has neither offsets nor assigned partitions.");
+    let (table, id) = (List::new(visit, "partition", &columns).table(rows.collect(), empty), &view.group.id);
+    Ok(page.with(figures).with(chart(visit.session(), id)).with(table).live().into())
+}
+
+pub async fn members(visit: &Visit) -> Outcome {
+    let (view, page) = describe(visit, "/members").await?;
+    let tasks = |ids: &[TaskId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let rows = view.group.members.iter().enumerate().map(|(at, member)| {
+        let mut by_topic = BTreeMap::<&str, BTreeSet<i32>>::new();
+        for partition in &member.partitions {
+            by_topic.entry(&partition.topic).or_default().insert(partition.partition);
+        }
+        let assignment = by_topic.iter().map(|(topic, numbers)| {
+            format!("{topic}: {}", numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+        });
+        let mut row = vec![
+            Cell::text(&member.client_id),
+            Cell::code(&member.id).note(member.instance_id.clone().unwrap_or_default()),
+            Cell::code(member.host.trim_start_matches('/')),
+            Cell::text(assignment.collect::<Vec<_>>().join("; ")),
+            Cell::count(member.partitions.len() as i64),
+        ];
+        if let Some(member) = view.streams.as_ref().and_then(|streams| streams.members.get(at)) {
+            row.extend([Cell::code(tasks(&member.tasks.active)), Cell::code(tasks(&member.tasks.standby))]);
+        }
+        row
+    });
+    let columns = [
+        Text("Client id"),
+        Text("Member id"),
+        Text("Host"),
+        Text("Assignment"),
+        Number("Partitions"),
+        Text("Active tasks"),
+        Text("Standby tasks"),
+    ];
+    let list = List::new(visit, "member", &columns[..if view.streams.is_some() { 7 } else { 5 }]);
+    Ok(page
+        .with(list.table(
+            rows.collect(),
+            Empty::new("user", "No members", "No client is a member of this group now."),
+        ))
+        .into())
+}

@@ -1,0 +1,123 @@
+//! The overview: health, key figures, throughput, brokers and the metadata quorum.
+
+use ottla_admin::health::{Health, Quorum, Status};
+use ottla_admin::quorum::{QuorumView, Role};
+use ottla_admin::selection;
+use ottla_admin::survey::Storage;
+use ottla_admin::units;
+
+use super::brokers;
+use crate::history::{self, Subject};
+use crate::live;
+use crate::session::Session;
+use crate::ui::blocks::{Figures, Notice};
+use crate::ui::cell::{Cell, Tone};
+use crate::ui::chart::{Chart, Charts, Unit};
+use crate::ui::page::{OVERVIEW, Page};
+use crate::ui::table::Column::{Id, Number, Text};
+use crate::ui::table::{ROWS_PER_PAGE, Table};
+use crate::visit::{Outcome, Visit};
+
+/// The most problems that the overview lists.
+const PROBLEMS_MAX: usize = 10;
+
+pub async fn page(visit: &Visit) -> Outcome {
+    let (health, storage) = brokers::survey(visit).await?;
+    let page = Page::of(OVERVIEW).with(status(&health)).with(figures(&health)).with(charts(visit.session()));
+    let page = page.with(broker_table(&health, &storage)).live();
+    Ok(match &health.quorum {
+        Quorum::Active(view) => page.with(quorum(view)),
+        Quorum::Unknown(reason) => {
+            page.with(Notice::new(Tone::Neutral, format!("The quorum is not shown: {reason}.")))
+        }
+        Quorum::Missing => page,
+    }
+    .into())
+}
+
+/// Sends the health after each sample, which is also the signal for any live page to reload its figures.
+pub async fn updates(visit: &Visit) -> Outcome {
+    live::updates(visit, |session| {
+        let health = session.history.borrow().health.clone();
+        match health {
+            Some(Ok(health)) => status(&health).to_string(),
+            Some(Err(failure)) => {
+                Notice::new(Tone::Bad, failure.title).lines([failure.message]).id("health").to_string()
+            }
+            None => String::new(),
+        }
+    })
+}
+
+fn status(health: &Health) -> Notice {
+    let (tone, title) = match health.status() {
+        Status::Healthy => (Tone::Good, "The cluster is healthy"),
+        Status::Degraded => (Tone::Warn, "The cluster is degraded"),
+        Status::Unavailable => (Tone::Bad, "The cluster is not fully available"),
+    };
+    let problems = health.problems().into_iter().take(PROBLEMS_MAX).map(|(_, text)| text);
+    Notice::new(tone, title).lines(problems).id("health")
+}
+
+fn figures(health: &Health) -> Figures {
+    let (up, all) = (health.nodes_up(), health.nodes.len());
+    let internal = health.metadata.topics.values().filter(|topic| selection::is_internal(topic));
+    let (topics, partitions) =
+        internal.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
+    let count = |all: usize, internal: usize| {
+        let note = if internal > 0 { format!("+ {internal} internal") } else { String::new() };
+        Cell::count((all - internal) as i64).note(note)
+    };
+    Figures::default()
+        .toned(
+            "Brokers online",
+            Cell::text(up).note(format!("of {all}")),
+            if up < all { Tone::Bad } else { Tone::Neutral },
+        )
+        .with("Topics", count(health.metadata.topics.len(), topics))
+        .with("Partitions", count(health.partitions(), partitions))
+        .alarm("Under-replicated", health.under_replicated.len(), Tone::Warn)
+        .alarm("Offline partitions", health.offline.len(), Tone::Bad)
+}
+
+fn charts(session: &Session) -> Charts {
+    let charts = [
+        ("Records in", Unit::RecordsPerSecond, Subject::Records),
+        ("Bytes in", Unit::BytesPerSecond, Subject::Bytes),
+        ("Lag of all groups", Unit::Records, Subject::Lag),
+    ];
+    Charts {
+        charts: charts.map(|(title, unit, of)| Chart::new(title, unit, &history::points(session, of))).into(),
+    }
+}
+
+fn broker_table(health: &Health, storage: &Storage) -> Table {
+    let mut rows = brokers::rows(health, storage);
+    let title = if rows.len() > ROWS_PER_PAGE {
+        format!("The first {ROWS_PER_PAGE} brokers")
+    } else {
+        "Brokers".into()
+    };
+    rows.truncate(ROWS_PER_PAGE);
+    Table::new("brokers", title, brokers::COLUMNS, rows)
+}
+
+fn quorum(view: &QuorumView) -> Table {
+    let rows = view.replicas().take(ROWS_PER_PAGE).map(|(role, replica)| {
+        let ago = |ms: i64| if ms < 1000 { "now".to_owned() } else { format!("{} ago", units::period(ms)) };
+        vec![
+            Cell::text(replica.replica_id),
+            Cell::badge(role.name(), if role == Role::Leader { Tone::Info } else { Tone::Neutral }),
+            Cell::count(Some(replica.log_end_offset).filter(|offset| *offset >= 0)),
+            Cell::count(Some(view.lag(replica)).filter(|_| replica.log_end_offset >= 0)),
+            Cell::number(view.lag_ms(replica), ago),
+        ]
+    });
+    let columns = [Id("Node"), Text("Role"), Number("Log end offset"), Number("Lag"), Number("Caught up")];
+    Table::new(
+        "quorum",
+        format!("Metadata quorum, epoch {}", view.quorum.leader_epoch),
+        &columns,
+        rows.collect(),
+    )
+}

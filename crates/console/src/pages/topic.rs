@@ -1,0 +1,200 @@
+//! One topic: the heading that its pages share, and its partitions, groups and configs.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ottla_admin::selection;
+use ottla_admin::survey::{self, Progress};
+use ottla_admin::units;
+use ottla_client::admin::{ConfigEntry, ConfigResourceType, OffsetSpec, Resource};
+use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
+
+use super::groups;
+use super::topics::{self, Usage};
+use crate::failure::Failure;
+use crate::history::{self, Subject};
+use crate::session::Session;
+use crate::ui::blocks::{Empty, Figures};
+use crate::ui::cell::{Cell, Key, Tone};
+use crate::ui::chart::{Chart, Charts, Unit};
+use crate::ui::page::{Button, Page, TOPICS};
+use crate::ui::table::Column::{Actions, Id, Number, Text};
+use crate::ui::table::{List, Table};
+use crate::ui::url::Url;
+use crate::visit::{Outcome, Visit};
+
+/// The topic that a request names.
+pub struct Topic {
+    pub metadata: Arc<Metadata>,
+    pub name: Arc<str>,
+}
+
+impl Topic {
+    pub async fn find(visit: &Visit) -> Result<Self, Failure> {
+        Self::named(visit, visit.params.required("topic", "Topic")?).await
+    }
+
+    pub async fn named(visit: &Visit, name: &str) -> Result<Self, Failure> {
+        let metadata = selection::metadata_for(visit.admin(), &[name]).await?;
+        Ok(Self { name: selection::topic(&metadata, name)?.name.clone(), metadata })
+    }
+
+    pub fn known(&self) -> &TopicMetadata {
+        &self.metadata.topics[&self.name]
+    }
+
+    pub fn url(&self, page: &str) -> Url {
+        Url::topic(&self.name, page)
+    }
+
+    pub fn resource(&self) -> Resource {
+        Resource { kind: ConfigResourceType::Topic, name: self.name.to_string() }
+    }
+
+    /// Returns the heading and the tabs. `current` is the end of the current tab's path.
+    pub fn page(&self, current: &str) -> Page {
+        let topic = self.known();
+        let page = Page::under(TOPICS, &self.name)
+            .summary(topics::state(topic))
+            .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
+            .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
+            .button(Button::Danger, "Delete", self.url("/delete"))
+            .button(Button::Change, "Add partitions", self.url("/grow"))
+            .button(Button::Primary, "Produce", self.url("/produce"));
+        let tabs =
+            [("Records", ""), ("Partitions", "/partitions"), ("Groups", "/groups"), ("Configs", "/configs")];
+        tabs.into_iter().fold(page, |page, (label, path)| page.tab(label, self.url(path), path == current))
+    }
+
+    /// Returns a page below the topic, such as a form.
+    pub fn subpage(&self, title: &str) -> Page {
+        Page::under(TOPICS, title).crumb(&self.name, self.url(""))
+    }
+}
+
+pub async fn partitions(visit: &Visit) -> Outcome {
+    let topic = Topic::find(visit).await?;
+    let (usage, ()) = Usage::fetch(visit, &topic.metadata, std::slice::from_ref(&topic.name), async {}).await;
+    let known = topic.known();
+    let rows = selection::partitions_of(known).zip(&known.partitions).map(|(of, partition)| {
+        let (start, end) = (usage.starts.get(&of).copied(), usage.ends.get(&of).copied());
+        let ids: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
+        let reassign =
+            Url::new("/reassignments/start").with("topic", &topic.name).with("partition", of.partition);
+        vec![
+            Cell::link(of.partition, topic.url("").with("partition", of.partition))
+                .sorted_as(Key::Number(of.partition.into())),
+            partition.leader.map_or(Cell::badge("No leader", Tone::Bad), |id| Cell::id(i64::from(id.0))),
+            replicas(partition),
+            Cell::count(start),
+            Cell::count(end),
+            Cell::count(end.zip(start).map(|(end, start)| end - start)),
+            Cell::bytes(usage.sizes.get(&of).copied()),
+            Cell::default().and_action("Reassign", &of.to_string(), reassign.with("replicas", ids.join(","))),
+        ]
+    });
+    let columns = [
+        Id("Partition"),
+        Id("Leader"),
+        Text("Replicas"),
+        Number("Start offset"),
+        Number("End offset"),
+        Number("Records"),
+        Number("Size"),
+        Actions,
+    ];
+    let empty = Empty::new("topics", "No partitions", "The broker reports no partitions for this topic yet.");
+    let count = |is: fn(&&PartitionMetadata) -> bool| known.partitions.iter().filter(is).count();
+    let figures = Figures::default()
+        .with("Records", Cell::count(usage.records(known)))
+        .with("Size without replication", Cell::bytes(usage.size(known)))
+        .alarm(
+            "Under-replicated",
+            count(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()),
+            Tone::Warn,
+        )
+        .alarm("Offline partitions", count(|it| it.leader.is_none()), Tone::Bad);
+    let page = topic.page("/partitions").with(figures).with(chart(visit.session(), &topic.name));
+    Ok(page.with(List::new(visit, "partition", &columns).table(rows.collect(), empty)).live().into())
+}
+
+fn replicas(partition: &PartitionMetadata) -> Cell {
+    partition.replicas.iter().fold(Cell::default(), |cell, id| match () {
+        () if partition.leader == Some(*id) => cell.and_replica(id, Tone::Info, "leader"),
+        () if partition.offline.contains(id) => cell.and_replica(id, Tone::Bad, "offline"),
+        () if partition.isr.contains(id) => cell.and_replica(id, Tone::Neutral, "in sync"),
+        () => cell.and_replica(id, Tone::Warn, "out of sync"),
+    })
+}
+
+fn chart(session: &Session, topic: &Arc<str>) -> Charts {
+    let points = history::points(session, Subject::Topic(topic.clone()));
+    Charts { charts: vec![Chart::new("Records in", Unit::RecordsPerSecond, &points)] }
+}
+
+pub async fn groups(visit: &Visit) -> Outcome {
+    let (topic, admin) = (Topic::find(visit).await?, visit.admin());
+    let (listed, progress) = Progress::of_all(admin, admin.client().api_timeout()).await?;
+    let names = [topic.name.clone()];
+    let ends =
+        survey::offsets(admin, &topic.metadata, &names, OffsetSpec::Latest, visit.detail_timeout()).await;
+    let lags: HashMap<_, _> = progress.by_group(&ends);
+    let readers = listed.iter().filter(|group| progress.topics_of(&group.id).contains(&topic.name));
+    let rows = readers.map(|group| {
+        let lag = Cell::count(lags.get(group.id.as_str()).copied());
+        vec![groups::link(group), groups::kind(group), groups::state(&group.state), lag]
+    });
+    let list =
+        List::new(visit, "group", &[Text("Group"), Text("Type"), Text("State"), Number("Lag in this topic")]);
+    let empty = Empty::new("groups", "No groups", "No group that you may see has an offset in this topic.");
+    Ok(topic.page("/groups").with(list.table(rows.collect(), empty)).live().into())
+}
+
+pub async fn configs(visit: &Visit) -> Outcome {
+    let topic = Topic::find(visit).await?;
+    let (page, resource) = (topic.page("/configs"), topic.resource());
+    Ok(match visit.admin().describe_configs(&resource).await {
+        Ok(configs) => page.with(config_list(visit, &resource, &configs)),
+        Err(error) => Failure::from(error).on(page),
+    }
+    .into())
+}
+
+/// Returns a config's value with its readable form.
+pub fn config_value(name: &str, value: Option<&str>) -> Cell {
+    match value {
+        None => Cell::unknown(),
+        Some("") => Cell::muted("empty"),
+        Some(value) => Cell::code(value).note(units::config(name, value)),
+    }
+}
+
+/// Returns the list of a topic's or a broker's configs. Those of a topic can be edited.
+pub fn config_list(visit: &Visit, resource: &Resource, configs: &[ConfigEntry]) -> Table {
+    let is_topic = resource.kind == ConfigResourceType::Topic;
+    let wants_all = visit.params.get("show") != "set";
+    let rows = configs.iter().filter(|config| wants_all || config.source != "DEFAULT_CONFIG").map(|config| {
+        let source = match config.source {
+            "DYNAMIC_TOPIC_CONFIG" => Cell::badge("Topic", Tone::Info),
+            "DYNAMIC_BROKER_CONFIG" => Cell::badge("Broker", Tone::Info),
+            "DYNAMIC_DEFAULT_BROKER_CONFIG" => Cell::badge("Cluster", Tone::Info),
+            "STATIC_BROKER_CONFIG" => Cell::badge("Properties file", Tone::Neutral),
+            _ => Cell::muted("Default"),
+        };
+        let form = Url::topic(&resource.name, "/configure").with("name", &config.name);
+        let mut actions = Cell::default();
+        if config.is_own(resource.kind) {
+            actions = actions.and_action("Reset", &config.name, form.clone().with("reset", "yes"));
+        }
+        let value = if config.sensitive {
+            Cell::muted("hidden")
+        } else {
+            config_value(&config.name, config.value.as_deref())
+        };
+        vec![Cell::text(&config.name), value, source, actions.and_action("Edit", &config.name, form)]
+    });
+    let columns = [Text("Name"), Text("Value"), Text("Source"), Actions];
+    let list = List::new(visit, "config", &columns[..if is_topic { 4 } else { 3 }]);
+    let empty = Empty::new("info", "No configs", "The broker reports no configs.");
+    list.filters(visit, &[("", "All"), ("set", "Not default")]).table(rows.collect(), empty)
+}

@@ -1,0 +1,11 @@
+//! The pages about records: browsing and searching, the live tail, producing, exporting and copying.
+
+pub mod browse;
+pub mod produce;
+pub mod tail;
+pub mod transfer;
+
+mod content;
+mod query;
+mod reader;
+mod scan;

@@ -1,0 +1,100 @@
+//! The form that produces one record.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ottla_client::{ClientConfig, Header, Producer, Record};
+
+use crate::failure::Failure;
+use crate::pages::topic::Topic;
+use crate::ui::form::{Field, Form};
+use crate::visit::{Outcome, Reply, Visit};
+
+/// The most bytes of one record. The topic's `max.message.bytes` applies too.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
+/// Returns a producer on the session's client. It creates a missing topic, so the caller checks that first.
+pub fn producer(visit: &Visit) -> Result<Producer, Failure> {
+    let client = visit.admin().client();
+    let ms = |timeout: Duration| timeout.as_millis().min(i32::MAX as u128);
+    let config = ClientConfig::default()
+        .with("max.request.size", RECORD_BYTES_MAX)?
+        .with("buffer.memory", RECORD_BYTES_MAX)?
+        .with("max.block.ms", ms(client.api_timeout()))?
+        .with("request.timeout.ms", ms(client.api_timeout()))?
+        .with("delivery.timeout.ms", ms(client.api_timeout() * 2))?;
+    Ok(Producer::with_client(client.clone(), &config)?)
+}
+
+/// Converts the text of a field to bytes.
+fn decode(text: &str, encoding: &str, label: &str) -> Result<Vec<u8>, Failure> {
+    let digits = || text.split_whitespace().collect::<String>().into_bytes();
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let bytes = match encoding {
+        "hex" => digits()
+            .chunks(2)
+            .map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8))
+            .collect(),
+        "base64" => STANDARD.decode(digits()).ok(),
+        // Browsers send every line break of a form as CR LF.
+        _ => Some(text.replace("\r\n", "\n").into_bytes()),
+    };
+    bytes.ok_or_else(|| Failure::invalid(format!("{label} is not valid {encoding}.")))
+}
+
+pub async fn form(visit: &Visit) -> Outcome {
+    let (topic, params) = (Topic::find(visit).await?, &visit.params);
+    let form = Form::new(visit, "Produce", topic.url(""))
+        .field(Field::text("key", "Key").placeholder("No key"))
+        .field(Field::lines("value", "Value", 10))
+        .field(
+            Field::lines("headers", "Headers", 2)
+                .placeholder("trace-id=4711")
+                .help("One name=value per line."),
+        )
+        .field(
+            Field::select(
+                "encoding",
+                "Key and value are",
+                [("", "Text"), ("hex", "Hex"), ("base64", "Base64")],
+            )
+            .half(),
+        )
+        .field(Field::number("partition", "Partition").placeholder("Chosen by the key").half())
+        .field(Field::checkbox("tombstone", "Send a null value (a tombstone)"));
+    let change = async {
+        let key = params
+            .has("key")
+            .then(|| decode(params.get("key"), params.get("encoding"), "The key"))
+            .transpose()?;
+        let value = match (params.has("tombstone"), params.has("value")) {
+            (true, true) => {
+                return Err(Failure::invalid("A tombstone has no value. Clear the value or the checkbox."));
+            }
+            (true, false) => None,
+            (false, _) => Some(decode(params.get("value"), params.get("encoding"), "The value")?),
+        };
+        let partition = params.number("partition", "Partition")?;
+        if let Some(index) = partition.filter(|index| topic.metadata.partition(&topic.name, *index).is_none())
+        {
+            return Err(Failure::invalid(format!("Topic {} has no partition {index}.", topic.name)));
+        }
+        let pairs = params.pairs("headers", "Headers")?;
+        let headers: Vec<_> = pairs.iter().map(|(name, value)| Header::new(name, value.as_bytes())).collect();
+        let record = Record {
+            partition,
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers: &headers,
+            ..Record::to(&topic.name)
+        };
+        let producer = producer(visit)?;
+        let sent = producer.send(record).await?.await?;
+        Reply::done(
+            topic.url(""),
+            format!("Produced a record to partition {} at offset {}.", sent.partition, sent.offset),
+        )
+    };
+    form.submit(topic.subpage("Produce a record"), change).await
+}

@@ -1,0 +1,151 @@
+//! The parameters that select records: where to start, in which partitions, and what to search for.
+
+use std::collections::BTreeMap;
+
+use memchr::memmem::Finder;
+use ottla_client::RecordRef;
+use ottla_model::{Millis, TopicPartition};
+
+use crate::failure::Failure;
+use crate::pages::topic::Topic;
+use crate::ui::form::Field;
+use crate::visit::Params;
+
+/// The most partitions that are read together. Their offsets must fit into a URL.
+pub const PARTITIONS_MAX: usize = 1000;
+
+/// Where reading starts. It goes backwards from `Newest`, and forwards otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Newest,
+    Oldest,
+    Offset(i64),
+    Time(Millis),
+}
+
+/// For each partition, the offset at which reading continues: the next one, or the one after it if reading backwards.
+pub type Cursor = BTreeMap<i32, i64>;
+
+/// Formats a cursor for the parameter `cursor`.
+pub fn format_cursor(cursor: &Cursor) -> String {
+    cursor.iter().map(|(partition, offset)| format!("{partition}_{offset}")).collect::<Vec<_>>().join(".")
+}
+
+pub struct Query {
+    pub partitions: Vec<TopicPartition>,
+    /// The number of selected partitions that are not read: those without a leader, and those beyond the limit.
+    pub skipped: usize,
+    pub origin: Origin,
+    /// Replaces the starting point of `origin`.
+    pub cursor: Option<Cursor>,
+    pub filter: Filter,
+    /// Whether records of open and aborted transactions are included.
+    pub is_uncommitted: bool,
+}
+
+impl Query {
+    /// Returns the form fields that [`Self::parse`] reads, in this order: `q`, `in`, `from`, `at`, `partition` and
+    /// `uncommitted`.
+    pub fn fields() -> [Field; 6] {
+        let parts = [("", "Everything"), ("key", "Key"), ("value", "Value"), ("header", "Headers")];
+        let origins = [("", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];
+        [
+            Field::text("q", "Search").placeholder("Text in the key, value or headers"),
+            Field::select("in", "Search in", parts),
+            Field::select("from", "Start at", origins),
+            Field::text("at", "Offset or time").placeholder("120, -15m, 2026-11-22 18:00"),
+            Field::number("partition", "Partition").placeholder("All"),
+            Field::checkbox("uncommitted", "Include uncommitted"),
+        ]
+    }
+
+    pub fn parse(params: &Params, topic: &Topic) -> Result<Self, Failure> {
+        let origin = match params.get("from") {
+            "oldest" => Origin::Oldest,
+            "offset" => Origin::Offset(params.required_number::<i64>("at", "Offset")?.max(0)),
+            "time" => Origin::Time(params.time("at")?),
+            _ => Origin::Newest,
+        };
+        let entry = |entry: &str| {
+            entry.split_once('_').and_then(|(at, offset)| at.parse().ok().zip(offset.parse().ok()))
+        };
+        let cursor = match params.get("cursor") {
+            "" => None,
+            text => Some(
+                text.split('.')
+                    .map(entry)
+                    .collect::<Option<Cursor>>()
+                    .ok_or_else(|| Failure::invalid("The link is incomplete."))?,
+            ),
+        };
+        let (known, only) = (&topic.known().partitions, params.number::<i32>("partition", "Partition")?);
+        if let Some(index) = only.filter(|index| topic.metadata.partition(&topic.name, *index).is_none()) {
+            let missing = TopicPartition::new(topic.name.clone(), index);
+            return Err(ottla_admin::Error::PartitionOutOfRange(missing, known.len()).into());
+        }
+        let selected = (0..).zip(known).filter(|(index, _)| {
+            only.is_none_or(|only| only == *index)
+                && cursor.as_ref().is_none_or(|cursor| cursor.contains_key(index))
+        });
+        let readable =
+            selected.clone().filter(|(_, partition)| partition.leader.is_some()).take(PARTITIONS_MAX);
+        let partitions: Vec<_> =
+            readable.map(|(index, _)| TopicPartition::new(topic.name.clone(), index)).collect();
+        let (skipped, filter) =
+            (selected.count() - partitions.len(), Filter::new(params.get("q"), params.get("in")));
+        Ok(Self { partitions, skipped, origin, cursor, filter, is_uncommitted: params.has("uncommitted") })
+    }
+
+    /// Returns a sentence about the skipped partitions, if there are any.
+    pub fn omission(&self) -> Option<String> {
+        (self.skipped > 0).then(|| {
+            format!(
+                "{} of the partitions cannot be read: they have no leader, or are beyond the limit of {PARTITIONS_MAX}. \
+                 Choose a single partition.",
+                self.skipped
+            )
+        })
+    }
+}
+
+/// A search for a text, ignoring the case of ASCII letters. A header is searched as `name=value`.
+pub struct Filter {
+    finder: Finder<'static>,
+    /// `key`, `value` or `header`; anything else selects all three.
+    part: String,
+    buffer: Vec<u8>,
+}
+
+impl Filter {
+    fn new(text: &str, part: &str) -> Self {
+        let part = if ["key", "value", "header"].contains(&part) { part } else { "" };
+        Self {
+            finder: Finder::new(&text.to_ascii_lowercase()).into_owned(),
+            part: part.to_owned(),
+            buffer: Vec::new(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.finder.needle().is_empty()
+    }
+
+    pub fn matches(&mut self, record: &RecordRef<'_>) -> bool {
+        self.is_empty()
+            || self.finds("key", &[record.key().unwrap_or_default()])
+            || self.finds("value", &[record.value().unwrap_or_default()])
+            || record
+                .headers()
+                .any(|(name, value)| self.finds("header", &[name, b"=", value.unwrap_or_default()]))
+    }
+
+    fn finds(&mut self, part: &str, pieces: &[&[u8]]) -> bool {
+        if !self.part.is_empty() && self.part != part {
+            return false;
+        }
+        self.buffer.clear();
+        pieces.iter().for_each(|piece| self.buffer.extend_from_slice(piece));
+        self.buffer.make_ascii_lowercase();
+        self.finder.find(&self.buffer).is_some()
+    }
+}

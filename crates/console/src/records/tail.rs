@@ -1,0 +1,107 @@
+//! The live tail: a stream of the records that arrive, at a rate that a browser can show.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures_util::stream;
+use ottla_admin::units;
+use tokio::time::{Instant, timeout_at};
+
+use super::browse::LISTED_BYTES_MAX;
+use super::content::{Format, RecordView};
+use super::query::{Filter, Query};
+use super::reader::{Excerpt, Reader};
+use crate::failure::Failure;
+use crate::live::{self, Message};
+use crate::pages::topic::Topic;
+use crate::visit::{Outcome, Visit};
+
+/// The time for which records are collected into one event.
+const TICK: Duration = Duration::from_millis(250);
+/// The most records that are sent per second, and in one burst. The older ones of a tick are counted, but not sent.
+const RECORDS_PER_SECOND_MAX: f64 = 100.0;
+/// The time after which an event is sent even without records, so that a closed connection is noticed.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+const FETCH_WAIT_MS: u32 = 500;
+
+struct Tail {
+    reader: Reader,
+    filter: Filter,
+    format: Format,
+    end: Instant,
+    read_bytes_max: usize,
+    /// The number of matching records that were not sent.
+    skipped: usize,
+    /// The time at which the records sent so far no longer count against the rate.
+    idle_at: Instant,
+}
+
+/// Sends the events `rows` with HTML, `status` with a text, and finally `end` with the reason.
+pub async fn stream(visit: &Visit) -> Outcome {
+    let (topic, limits) = (Topic::find(visit).await?, &visit.console.config.limits);
+    let query = Query::parse(&visit.params, &topic)?;
+    let mut reader = Reader::new(visit.session(), &topic.name, &query, FETCH_WAIT_MS)?;
+    let ranges = reader.locate(&query).await?;
+    reader.follow(&ranges.into_iter().map(|(index, range)| (index, range.end)).collect())?;
+    let tail = Tail {
+        reader,
+        filter: query.filter,
+        format: Format::from_name(visit.params.get("format")),
+        end: Instant::now() + limits.stream_lifetime,
+        read_bytes_max: limits.read_bytes_max,
+        skipped: 0,
+        idle_at: Instant::now(),
+    };
+    let events = stream::unfold(Some(tail), |tail| async {
+        let mut tail = tail?;
+        Some(match tail.next().await {
+            Ok(messages) => (stream::iter(messages), Some(tail)),
+            Err(reason) => (stream::iter(vec![("end", reason)]), None),
+        })
+    });
+    live::send(&visit.console.tails, limits.tails_max, stream::StreamExt::flatten(events))
+}
+
+impl Tail {
+    /// Returns the next events, or the reason why the tail ends.
+    async fn next(&mut self) -> Result<Vec<Message>, String> {
+        let (began, mut newest) = (Instant::now(), VecDeque::new());
+        let mut until = began + HEARTBEAT;
+        while Instant::now() < until {
+            let is_exhausted = self.reader.bytes_read > self.read_bytes_max;
+            if is_exhausted || Instant::now() >= self.end {
+                if !newest.is_empty() {
+                    break;
+                }
+                let limit =
+                    if is_exhausted { units::bytes(self.read_bytes_max as f64) } else { "time".to_owned() };
+                return Err(format!("The live tail has reached its {limit} limit."));
+            }
+            let busy = self.idle_at.saturating_duration_since(Instant::now());
+            let allowed = ((1.0 - busy.as_secs_f64()) * RECORDS_PER_SECOND_MAX).max(1.0) as usize;
+            let (filter, skipped) = (&mut self.filter, &mut self.skipped);
+            let poll = self.reader.poll(|record| {
+                if filter.matches(record) {
+                    newest.push_back(Excerpt::new(record, LISTED_BYTES_MAX));
+                }
+                if newest.len() > allowed {
+                    newest.pop_front();
+                    *skipped += 1;
+                }
+            });
+            timeout_at(until, poll).await.unwrap_or(Ok(())).map_err(|error| Failure::from(error).message)?;
+            if !newest.is_empty() {
+                until = until.min(began + TICK);
+            }
+        }
+        let cost = Duration::from_secs_f64(newest.len() as f64 / RECORDS_PER_SECOND_MAX);
+        self.idle_at = self.idle_at.max(Instant::now()) + cost;
+        let rows = newest.iter().rev().map(|excerpt| RecordView::new(excerpt, self.format).to_string());
+        let mut status = format!("{} read", units::plural(self.reader.records_read, "new record"));
+        if self.skipped > 0 {
+            status +=
+                &format!(", {} not shown because they arrived too fast", units::count(self.skipped as i64));
+        }
+        Ok(vec![("rows", rows.collect()), ("status", status)])
+    }
+}

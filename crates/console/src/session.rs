@@ -1,0 +1,168 @@
+//! The session table. A session is one Kafka client: that of a person who has logged in, or the shared one.
+//!
+//! A browser has a random id in a cookie. Its HMAC is the CSRF token and the key in this table, so a visitor who has
+//! not logged in occupies no memory. Ending a session closes its client, which also ends its streams and its sampling.
+
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_auth::Secret;
+use ottla_client::{Admin, ClientConfig};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::config::Limits;
+use crate::failure::Failure;
+use crate::history::History;
+
+/// The key of the shared session. No token is empty.
+const SHARED: &str = "";
+
+/// The client configs that differ from the defaults, unless the operator has set them.
+const DEFAULTS: [(&str, &str); 5] = [
+    ("client.id", "ottla-console"),
+    ("default.api.timeout.ms", "10000"),
+    ("socket.connection.setup.timeout.ms", "5000"),
+    // The client spaces metadata updates by this backoff, and a page may need several.
+    ("retry.backoff.ms", "20"),
+    ("metadata.recovery.rebootstrap.trigger.ms", "30000"),
+];
+
+type Table = Mutex<HashMap<String, Arc<Session>>>;
+
+pub struct Session {
+    /// The name of the person who has logged in.
+    pub user: Option<String>,
+    pub admin: Admin,
+    pub history: watch::Sender<History>,
+    pub is_sampling: AtomicBool,
+    started: Instant,
+    used: Mutex<Instant>,
+}
+
+impl Session {
+    /// Creates the client of a session, without connecting.
+    pub fn new(user: Option<String>, config: &ClientConfig) -> Result<Self, ottla_client::Error> {
+        let mut config = config.clone();
+        for (name, value) in DEFAULTS {
+            if !config.is_set(name) {
+                config.set(name, value)?;
+            }
+        }
+        if !config.is_set("request.timeout.ms") {
+            config.set("request.timeout.ms", config.int("default.api.timeout.ms"))?;
+        }
+        let (admin, now) = (Admin::new(&config)?, Instant::now());
+        let history = watch::Sender::new(History::default());
+        Ok(Self {
+            user,
+            admin,
+            history,
+            is_sampling: AtomicBool::new(false),
+            started: now,
+            used: Mutex::new(now),
+        })
+    }
+
+    /// Returns how long to wait for figures that a page can do without.
+    pub fn detail_timeout(&self) -> Duration {
+        self.admin.client().api_timeout() * 3 / 10
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.admin.client().is_closed()
+    }
+
+    fn expiry(&self, limits: &Limits) -> Instant {
+        let idle = *self.used.lock() + limits.session_idle;
+        if self.user.is_some() { idle.min(self.started + limits.session_lifetime) } else { idle }
+    }
+}
+
+pub struct Sessions {
+    key: hmac::Key,
+    table: Arc<Table>,
+    limits: Limits,
+}
+
+impl Sessions {
+    pub fn new(limits: Limits) -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &ottla_login::random_bytes::<32>());
+        Self { key, table: Arc::default(), limits }
+    }
+
+    /// Returns the token of the browser with this id.
+    pub fn token(&self, id: &Secret) -> String {
+        URL_SAFE_NO_PAD.encode(hmac::sign(&self.key, id.expose().as_bytes()))
+    }
+
+    /// Returns a session that has not expired, and marks it as used.
+    pub fn find(&self, token: &str) -> Option<Arc<Session>> {
+        let (table, now) = (self.table.lock(), Instant::now());
+        let session = table.get(token).filter(|session| now < session.expiry(&self.limits))?;
+        *session.used.lock() = now;
+        Some(session.clone())
+    }
+
+    /// Returns the shared session, which is created on demand and ends when it is idle.
+    pub fn shared(&self, config: &ClientConfig) -> Result<Arc<Session>, Failure> {
+        match self.find(SHARED) {
+            Some(session) => Ok(session),
+            None => self.add(SHARED, Session::new(None, config)?),
+        }
+    }
+
+    /// Adds a session, unless the table is full. If two requests race to create the shared one, the first stays.
+    pub fn add(&self, token: &str, session: Session) -> Result<Arc<Session>, Failure> {
+        let (session, mut table) = (Arc::new(session), self.table.lock());
+        if let Some(first) = table.get(token).filter(|first| Instant::now() < first.expiry(&self.limits)) {
+            return Ok(first.clone());
+        }
+        let own = || table.iter().filter(|(_, other)| other.user == session.user);
+        let oldest = own().min_by_key(|(_, other)| *other.used.lock()).map(|(token, _)| token.clone());
+        let oldest = oldest.filter(|_| own().count() >= self.limits.user_sessions_max);
+        let replaced = table.remove(oldest.as_deref().unwrap_or(token));
+        if table.len() >= self.limits.sessions_max {
+            return Err(Failure::busy(self.limits.sessions_max, "sessions"));
+        }
+        table.insert(token.to_owned(), session.clone());
+        drop(table);
+        close(replaced);
+        let (table, watched) = (Arc::downgrade(&self.table), Arc::downgrade(&session));
+        tokio::spawn(expire(table, token.to_owned(), watched, self.limits.clone()));
+        Ok(session)
+    }
+
+    pub fn end(&self, token: &str) {
+        let session = self.table.lock().remove(token);
+        close(session);
+    }
+}
+
+fn close(session: Option<Arc<Session>>) {
+    if let Some(session) = session {
+        session.admin.client().close();
+        // Wakes the session's streams.
+        session.history.send_modify(|_| {});
+    }
+}
+
+/// Ends a session when it expires.
+async fn expire(table: Weak<Table>, token: String, watched: Weak<Session>, limits: Limits) {
+    while let Some((table, session)) = table.upgrade().zip(watched.upgrade()) {
+        let expiry = session.expiry(&limits);
+        if expiry <= Instant::now() {
+            table.lock().retain(|key, other| *key != token || !Arc::ptr_eq(other, &session));
+            return close(Some(session));
+        }
+        drop((table, session));
+        // Waking every minute ends this task soon after a logout.
+        sleep_until(expiry.min(Instant::now() + Duration::from_secs(60))).await;
+    }
+}

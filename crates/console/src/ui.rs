@@ -1,0 +1,9 @@
+//! The parts from which handlers assemble pages. Each has a template in `templates/` that escapes all its text.
+
+pub mod blocks;
+pub mod cell;
+pub mod chart;
+pub mod form;
+pub mod page;
+pub mod table;
+pub mod url;

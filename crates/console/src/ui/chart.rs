@@ -1,0 +1,132 @@
+//! Line charts in SVG. The plot is stretched to its box, and the labels are HTML so that they keep their size.
+
+use std::fmt::Write;
+
+use askama::Template;
+use ottla_admin::units;
+use ottla_admin::utc::Timestamp;
+
+use crate::history::Point;
+
+/// The size of the plot in its own coordinates.
+const WIDTH: f64 = 600.0;
+const HEIGHT: f64 = 100.0;
+/// A chart spans all its points, and at least this time.
+const SPAN_MS_MIN: i64 = 60_000;
+/// The most points that have a tooltip.
+const TOOLTIPS_MAX: usize = 60;
+
+/// The unit of a chart's values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Unit {
+    Records,
+    RecordsPerSecond,
+    BytesPerSecond,
+}
+
+impl Unit {
+    fn label(self, value: f64) -> String {
+        if self == Self::BytesPerSecond { units::bytes(value) } else { units::short(value) }
+    }
+
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::Records => "records",
+            Self::RecordsPerSecond => "records/s",
+            Self::BytesPerSecond => "per second",
+        }
+    }
+
+    /// Returns a round number that is at least `value`, and whose half is round too.
+    fn ceiling(self, value: f64) -> f64 {
+        let base =
+            if self == Self::BytesPerSecond { 1024f64.powf(value.max(1.0).log(1024.0).floor()) } else { 1.0 };
+        let value = (value / base).max(2.0);
+        let power = 10f64.powf(value.log10().floor());
+        let step = [1.0, 2.0, 3.0, 4.0, 6.0, 8.0].into_iter().find(|step| step * power >= value);
+        step.unwrap_or(10.0) * power * base
+    }
+}
+
+/// The area around a point in which its tooltip appears.
+struct Tooltip {
+    x: String,
+    width: String,
+    text: String,
+}
+
+pub struct Chart {
+    title: &'static str,
+    unit: Unit,
+    /// The latest value; empty if there is none.
+    latest: String,
+    /// The labels of the axes, from the top and from the left.
+    levels: [String; 3],
+    times: [String; 3],
+    line: String,
+    area: String,
+    tooltips: Vec<Tooltip>,
+}
+
+impl Chart {
+    pub fn new(title: &'static str, unit: Unit, points: &[Point]) -> Self {
+        let now = points.last().map_or_else(|| Timestamp::now().0, |(time, _)| *time);
+        let span = points.first().map_or(0, |(time, _)| now - time).max(SPAN_MS_MIN);
+        let clock = |time| units::time(time).get(11..19).unwrap_or_default().to_owned();
+        let top = unit.ceiling(points.iter().map(|(_, value)| *value).fold(0.0, f64::max));
+        let x = |time: i64| WIDTH * (1.0 - (now - time) as f64 / span as f64);
+        let mut line = String::new();
+        for (time, value) in points {
+            let (x, y) = (x(*time), HEIGHT * (1.0 - value / top));
+            // Starting with a segment makes a single point visible.
+            let _ = if line.is_empty() {
+                write!(line, "M{x:.1} {y:.1}h0")
+            } else {
+                write!(line, "L{x:.1} {y:.1}")
+            };
+        }
+        let area = points.first().map(|(time, _)| format!("{line}V{HEIGHT}H{:.1}Z", x(*time)));
+        let tooltips = points.chunks(points.len().div_ceil(TOOLTIPS_MAX).max(1)).scan(None, |left, chunk| {
+            let (time, value) = *chunk.last()?;
+            let from = left.replace(x(time)).unwrap_or(x(chunk[0].0) - 4.0);
+            let text = format!("{} {} at {} UTC", unit.label(value), unit.suffix(), clock(time));
+            Some(Tooltip {
+                x: format!("{from:.1}"),
+                width: format!("{:.1}", (x(time) - from).max(0.0)),
+                text,
+            })
+        });
+        Self {
+            title,
+            unit,
+            latest: points.last().map(|(_, value)| unit.label(*value)).unwrap_or_default(),
+            levels: [top, top / 2.0, 0.0].map(|level| unit.label(level)),
+            times: [now - span, now - span / 2, now].map(clock),
+            area: area.unwrap_or_default(),
+            tooltips: tooltips.collect(),
+            line,
+        }
+    }
+}
+
+/// A row of charts, which live updates replace as a whole.
+#[derive(Template)]
+#[template(path = "charts.html")]
+pub struct Charts {
+    pub charts: Vec<Chart>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn axis_ends_at_a_round_number_above_the_highest_value() {
+        assert_eq!([0.0, 2.5, 100.0, 810.0].map(|it| Unit::Records.ceiling(it)), [2.0, 3.0, 100.0, 1000.0]);
+        assert_eq!(Unit::BytesPerSecond.ceiling(35_000.0), 40.0 * 1024.0);
+        let now = 1_700_000_000_000;
+        let chart = Chart::new("", Unit::Records, &[(now - 30_000, 0.0), (now, 100.0)]);
+        assert_eq!((&*chart.line, &*chart.latest), ("M300.0 100.0h0L600.0 0.0", "100"));
+        assert_eq!(chart.times, ["22:12:20", "22:12:50", "22:13:20"]);
+    }
+}

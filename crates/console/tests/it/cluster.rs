@@ -1,0 +1,79 @@
+//! The overview, brokers, reassignments and quotas.
+
+use ottla_client::admin::NewTopic;
+use ottla_client::{Admin, ClientConfig};
+use ottla_testing::TestCluster;
+
+use crate::browser::{Browser, World};
+
+#[tokio::test]
+async fn overview_and_reassignments_follow_a_stopped_broker() {
+    let mut cluster = TestCluster::start().await;
+    let client = ClientConfig::new(&cluster.bootstrap_servers());
+    let topic = |name: &str, replicas| NewTopic {
+        name: name.into(),
+        assignments: vec![replicas],
+        ..Default::default()
+    };
+    let admin = Admin::new(&client).unwrap();
+    admin.create_topic(&topic("wide", vec![1, 2, 3])).await.unwrap();
+    let mut browser = Browser::of(&client, |_| {});
+    let overview = browser.get("/").await;
+    assert_eq!(
+        overview.shows(200, "The cluster is healthy").shows(200, "Brokers online 3 of 3").rows().len(),
+        3
+    );
+    browser
+        .get("/brokers/2?q=node.id")
+        .await
+        .shows(200, "Log directories")
+        .shows(200, "node.id 2 Properties file");
+    browser.get("/brokers/9").await.shows(404, "broker 9 is not a live broker");
+
+    let form = |replicas| [("topic", "wide"), ("partition", "0"), ("replicas", replicas)];
+    browser.fill("/reassignments/start", &form("1,9")).await.shows(404, "broker 9");
+    browser.confirm("/reassignments/start", &form("1,1")).await.shows(400, "INVALID_REPLICA_ASSIGNMENT");
+    // A throttle cannot hold back an empty partition, but a stopped broker can.
+    admin.create_topic(&topic("narrow", vec![1])).await.unwrap();
+    cluster.broker(3).kill().await;
+    let moved = [(ottla_model::TopicPartition::new("narrow", 0), vec![3])].into();
+    ottla_admin::reassign::start(&admin, &moved, ottla_client::admin::ReplicationFactorChange::Allowed)
+        .await
+        .unwrap();
+    browser.get("/").await.shows(200, "Brokers online 2 of 3").shows(200, "broker 3 at 127.0.0.1:");
+    let list = browser.get("/reassignments").await;
+    list.shows(200, "+3 (being added)").shows(200, "−1 (to be removed)");
+    browser.fill(&list.link("Cancel").unwrap(), &[]).await.shows(200, "No reassignments");
+    browser.confirm("/reassignments/start", &form("2, 1")).await.shows(200, "Started to reassign wide-0.");
+}
+
+#[tokio::test]
+async fn page_names_the_cause_if_the_cluster_is_down() {
+    let mut world = World::start().await;
+    world.broker.stop().await;
+    let mut browser = world.console(|config| {
+        config.client.set("default.api.timeout.ms", 500).unwrap();
+    });
+    for path in ["/", "/topics", "/groups"] {
+        browser.get(path).await.shows(504, "The cluster does not respond");
+    }
+}
+
+#[tokio::test]
+async fn quotas_are_added_edited_and_deleted() {
+    let world = World::start().await;
+    let mut browser = world.console(|_| {});
+    browser.get("/acls").await.shows(200, "The cluster has no authorizer");
+    let entity = [("user", "<default>"), ("default-client-id", "yes")];
+    let with = |name, value| [entity[0], entity[1], (name, value)];
+    browser.fill("/quotas/set", &entity).await.shows(400, "No quota was entered");
+    browser.fill("/quotas/set", &with("request_percentage", "NaN")).await.shows(400, "finite");
+    browser.fill("/quotas/set", &with("producer_byte_rate", "1048576")).await;
+    let list = browser.fill("/quotas/set", &with("request_percentage", "50")).await;
+    assert_eq!(list.rows(), ["<default> Default – 1 MiB/s – 50 % – – Edit Delete"]);
+    let edited = browser
+        .fill(&list.link("Edit").unwrap(), &[("request_percentage", "50"), ("consumer_byte_rate", "2048")])
+        .await;
+    assert_eq!(edited.rows(), ["<default> Default – – 2 KiB/s 50 % – – Edit Delete"]);
+    browser.fill(&list.link("Delete").unwrap(), &[]).await.shows(200, "No quotas");
+}

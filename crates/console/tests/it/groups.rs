@@ -1,0 +1,172 @@
+//! Groups of every type: members, lag, its history, offset resets and deletion.
+
+use std::time::Duration;
+
+use ottla_client::protocol::api::streams_group_heartbeat::{
+    StreamsGroupHeartbeatRequest, Subtopology, Topology,
+};
+use ottla_client::{Consumer, CoordinatorKey, Record, ShareConsumer, Target};
+use ottla_model::{Offset, TopicPartition};
+use ottla_testing::TestBroker;
+
+use crate::browser::{World, text};
+
+/// Starts a broker with ten records in the only partition of `t`.
+async fn world() -> World {
+    let builder = TestBroker::builder()
+        .property("group.initial.rebalance.delay.ms", 0)
+        .property("group.streams.initial.rebalance.delay.ms", 0)
+        .property("group.share.min.heartbeat.interval.ms", 50)
+        .property("group.share.heartbeat.interval.ms", 50);
+    let world = World::of(builder).await;
+    world.topic("t", 1).await;
+    for _ in 0..10 {
+        world.send(Record::to("t").value("v")).await;
+    }
+    world
+}
+
+async fn commit(world: &World, group: &str, offset: i64) {
+    world
+        .admin
+        .commit_offsets(group, &[(TopicPartition::new("t", 0), Offset(offset).into())].into())
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn groups_of_every_type_are_listed_with_members_and_lag() {
+    let world = world().await;
+    let config = |group: &str| {
+        world.client.clone().with("group.id", group).unwrap().with("client.id", "<app>").unwrap()
+    };
+    let mut consumers = Vec::new();
+    for protocol in ["classic", "consumer"] {
+        commit(&world, protocol, 4).await;
+        let config = config(protocol)
+            .with("group.protocol", protocol)
+            .unwrap()
+            .with("enable.auto.commit", false)
+            .unwrap();
+        let mut consumer = Consumer::new(&config).unwrap();
+        consumer.subscribe(["t"]).unwrap();
+        consumer.next().await.unwrap();
+        consumers.push(consumer);
+    }
+    world
+        .admin
+        .alter_share_offsets("share", &[(TopicPartition::new("t", 0), Offset(7))].into())
+        .await
+        .unwrap();
+    let mut worker = ShareConsumer::new(&config("share")).unwrap();
+    worker.subscribe(["t"]).unwrap();
+    assert!(!worker.poll(Duration::from_secs(200)).await.unwrap().is_empty());
+    let subtopology =
+        Subtopology { subtopology_id: "0".into(), source_topics: vec!["t".into()], ..Default::default() };
+    let join = StreamsGroupHeartbeatRequest {
+        group_id: "streams".into(),
+        member_id: "thread".into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        ..Default::default()
+    };
+    let coordinator = Target::Coordinator(CoordinatorKey::Group("streams".into()));
+    assert_eq!(world.admin.client().call(coordinator, join).await.unwrap().error_code, 0);
+
+    let mut browser = world.console(|_| {});
+    let rows = browser.get("/groups").await.rows();
+    assert_eq!(
+        rows[..3],
+        ["classic Classic Stable t 1 6", "consumer Consumer Stable t 1 6", "share Share Stable t 1 3"]
+    );
+    assert!(rows[3].starts_with("streams Streams "), "{rows:?}");
+    for (group, row) in [("classic", "4 10 6"), ("consumer", "4 10 6"), ("share", "7 10 3")] {
+        assert_eq!(
+            browser.get(&format!("/group?id={group}")).await.rows(),
+            [format!("t 0 <app> 127.0.0.1 {row}")]
+        );
+        browser.get(&format!("/group/members?id={group}")).await.shows(200, "127.0.0.1 t: 0 1");
+    }
+    browser.get("/group/members?id=streams").await.shows(200, "Active tasks").shows(200, "thread");
+    browser.fill("/group/reset?id=classic", &[("to", "earliest")]).await.shows(400, "stop its members first");
+    browser.fill("/group/delete?id=consumer", &[]).await.shows(400, "NON_EMPTY_GROUP");
+}
+
+#[tokio::test]
+async fn reset_commits_the_reviewed_offsets_for_a_group_with_any_name() {
+    let (world, name) = (world().await, "../a b&c=<i>?");
+    commit(&world, name, 4).await;
+    world
+        .admin
+        .alter_share_offsets("share", &[(TopicPartition::new("t", 0), Offset(7))].into())
+        .await
+        .unwrap();
+    let mut browser = world.console(|_| {});
+    let list = browser.get("/groups").await;
+    let page = browser.get(&list.link("../a b&#38;c=&#60;i&#62;?").unwrap()).await;
+    let reset = page.shows(200, name).link("Reset offsets").unwrap();
+    for (to, at, row) in [
+        ("earliest", "", "t 0 4 0 -4"),
+        ("shift", "2", "t 0 4 6 +2"),
+        ("offset", "99", "t 0 4 10 Limited to the log +6"),
+    ] {
+        assert_eq!(browser.fill(&reset, &[("to", to), ("at", at)]).await.rows(), [row]);
+    }
+    browser.fill(&reset, &[("to", "time")]).await.shows(400, "Time is required.");
+    let review = browser.fill(&reset, &[("to", "latest"), ("topic", "t")]).await;
+    world.send(Record::to("t").value("after the review")).await;
+    assert_eq!(browser.submit(&review, &[]).await.rows(), ["t 0 – 10 11 1"]);
+    assert_eq!(
+        browser.confirm("/group/reset?id=share", &[("to", "time"), ("at", "-1h")]).await.rows(),
+        ["t 0 – 0 11 11"]
+    );
+    assert!(browser.get("/groups?sort=-lag").await.rows()[0].starts_with("share "));
+
+    for url in [page.link("Delete offsets").unwrap(), "/group/delete-offsets?id=share".to_owned()] {
+        browser.confirm(&url, &[("topic", "t")]).await.shows(200, "No offsets");
+        browser.fill(&url, &[("topic", "t")]).await.shows(400, "has no offset in topic t");
+    }
+    assert_eq!(browser.fill(&page.link("Delete group").unwrap(), &[]).await.rows().len(), 1);
+    browser.get(&reset).await.shows(404, "does not exist");
+}
+
+#[tokio::test]
+async fn charts_follow_the_lag_and_the_throughput() {
+    let world = world().await;
+    commit(&world, "g", 4).await;
+    let mut browser = world.console(|config| {
+        (config.limits.sample_interval, config.limits.streams_max) = (Duration::from_millis(10), 2)
+    });
+    let url = browser.get("/group?id=g").await.attribute("data-live");
+    let (mut samples, mut other) = (browser.events(&url).await.unwrap(), browser.events(&url).await.unwrap());
+    assert_eq!(browser.events(&url).await.err(), Some(429));
+    other.until(|html| text(html) == "The cluster is healthy").await;
+    let mut reload_until = async |url: &str, is_expected: &dyn Fn(&str) -> bool| {
+        while !is_expected(&browser.get(url).await.html) {
+            samples.next().await.expect("the chart did not change before the stream ended");
+        }
+    };
+    reload_until("/group?id=g", &|html| text(html).contains("Lag 6 records")).await;
+    world.send(Record::to("t").value("v")).await;
+    let has_both = |html: &str| text(html).contains("Lag 7 records") && html.contains("<title>6 records at ");
+    reload_until("/group?id=g", &has_both).await;
+    let produce = async {
+        loop {
+            world.send(Record::to("t").value("v")).await;
+        }
+    };
+    let has_rate = |html: &str, unit| {
+        html.split("<title>")
+            .skip(1)
+            .any(|it| !it.starts_with("0 ") && it.split('<').next().unwrap().contains(unit))
+    };
+    let has_rates = |html: &str| has_rate(html, " records/s") && has_rate(html, " per second");
+    tokio::select! {
+        () = produce => {}
+        () = reload_until("/", &has_rates) => {}
+    }
+}

@@ -1,0 +1,89 @@
+//! The list of topics, and changes to a topic.
+
+use ottla_client::Record;
+use ottla_model::{Offset, TopicPartition};
+
+use crate::browser::World;
+
+#[tokio::test]
+async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
+    let world = World::start().await;
+    let mut browser = world.console(|_| {});
+    let fields = [
+        ("name", "orders"),
+        ("partitions", "2"),
+        ("retention", "12h"),
+        ("configs", "segment.ms = 60000\r\n"),
+    ];
+    let review = browser.fill("/new-topic", &fields).await;
+    assert_eq!(review.rows(), ["retention.ms 43200000 12 h", "segment.ms 60000 1 min"]);
+    browser.get("/topics").await.shows(200, "No topics");
+    browser.submit(&review, &[]).await.shows(200, "Created topic orders.").shows(200, "2 partitions");
+    browser.submit(&review, &[]).await.shows(400, "TOPIC_ALREADY_EXISTS");
+
+    let configs = "/topics/orders/configs?q=segment.ms";
+    let edit = browser.get(configs).await.link("Edit").unwrap();
+    browser.confirm(&edit, &[("value", "soon")]).await.shows(400, "INVALID_CONFIG");
+    browser.confirm(&edit, &[("value", "3600000")]).await.shows(200, "Set segment.ms to 3600000.");
+    let page = browser.get(configs).await;
+    assert_eq!(page.rows(), ["segment.ms 3600000 1 h Topic Reset Edit"]);
+    browser.fill(&page.link("Reset").unwrap(), &[]).await.shows(200, "segment.ms 604800000 7 d Default");
+
+    browser.fill("/topics/orders/grow", &[("count", "2")]).await.shows(400, "has 2 partitions already");
+    assert_eq!(browser.confirm("/topics/orders/grow", &[("count", "3")]).await.rows().len(), 3);
+    browser
+        .fill("/topics/orders/delete", &[("confirmation", "order")])
+        .await
+        .shows(400, "Nothing was deleted.");
+    browser.fill("/topics/orders/delete", &[("confirmation", "orders")]).await.shows(200, "No topics");
+    browser.get("/topics/orders").await.shows(404, "topic orders does not exist");
+}
+
+#[tokio::test]
+async fn invalid_form_is_shown_again_with_its_values_and_the_cause() {
+    let world = World::start().await;
+    let mut browser = world.console(|_| {});
+    for (name, value, cause) in [
+        ("partitions", "many", "is not a valid number"),
+        ("retention", "1 week", "Retention: expected a period"),
+        ("configs", "a=1\nb", "line 2: expected name=value"),
+        ("configs", "a=1\na=2", "a is set twice"),
+    ] {
+        let page = browser.fill("/new-topic", &[("name", "\"><i>"), (name, value)]).await;
+        assert!(page.shows(400, cause).html.contains(r#"value="&#34;&#62;&#60;i&#62;""#));
+    }
+}
+
+#[tokio::test]
+async fn list_is_searched_paged_and_sorted_also_by_fetched_details() {
+    let world = World::start().await;
+    for number in 0..53 {
+        world.topic(&format!("t{number:02}"), 1).await;
+    }
+    for _ in 0..3 {
+        world.send(Record::to("t52").value("v")).await;
+    }
+    world
+        .admin
+        .commit_offsets("g", &[(TopicPartition::new("t52", 0), Offset(1).into())].into())
+        .await
+        .unwrap();
+    let mut browser = world.console(|_| {});
+    let first = browser.get("/topics").await;
+    assert_eq!(first.shows(200, "1–50 of 53 topics").rows().len(), 50);
+    let last = browser.get(&first.link("Next").unwrap()).await;
+    assert!(
+        last.rows()[2].starts_with("t52 Healthy 1 1 3 ") && last.rows()[2].ends_with(" 2"),
+        "{:?}",
+        last.rows()
+    );
+    assert_eq!((last.link("Next"), browser.get("/topics?page=99999").await.rows().len()), (None, 3));
+    for column in ["Name", "Records", "Size", "Max lag"] {
+        let sorted = browser.get(&first.link(column).unwrap()).await;
+        assert!(sorted.shows(200, "1–50 of 53").rows()[0].starts_with("t52 "), "{column}");
+    }
+    assert_eq!(browser.get("/topics?q=T5&sort=-size").await.rows().len(), 3);
+    browser.get("/topics?q=none").await.shows(200, "Nothing matches");
+    browser.get("/topics?show=internal").await.shows(200, "__consumer_offsets");
+    assert_eq!(browser.get("/topics/t52/groups").await.rows(), ["g Classic Empty 2"]);
+}
