@@ -10,6 +10,7 @@ mod acls;
 mod cluster;
 mod completion;
 mod configs;
+mod console;
 mod consume;
 mod dev;
 mod dump;
@@ -81,6 +82,8 @@ enum Command {
     Server(server::Args),
     /// Start a node for development and tests, with its own port and data
     Dev(dev::Args),
+    /// Serve the web console for a cluster of Ottla or Apache Kafka
+    Console(console::Args),
     /// Format the log directories of a node
     Format(format::FormatArgs),
     /// Print the cluster id, node id and state of a node's log directories
@@ -149,6 +152,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command.unwrap_or_else(|| Command::Server(arguments.server.into())) {
         Command::Server(args) => server::run(args),
         Command::Dev(args) => dev::run(&args),
+        Command::Console(args) => console::run(&args),
         Command::Format(args) => format::format(args),
         Command::Info(args) => format::info(&args),
         Command::RandomUuid => {

@@ -191,6 +191,7 @@ async fn serve<Stop: Future<Output = &'static str>>(
         node = RunningNode::start_in(environment, config) => node?,
         name = signals.next() => bail!("received {name} during startup"),
     };
+    crate::console::node::mount(&node);
     let stop = ready(&node)?;
     tokio::select! {
         reason = node.failed() => bail!("{reason}"),

@@ -72,6 +72,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "server",
             "client",
             "admin",
+            "console",
             "auth",
             "tls",
             "login",

@@ -1,0 +1,151 @@
+//! `ottla console`: serves the web console for any Kafka cluster, until a signal stops it.
+
+pub mod node;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use ottla_client::ClientConfig;
+use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
+use ottla_http::{Handler, HttpAddress, HttpListener};
+use ottla_tls::{ListenerUse, ServerTls, TlsSettings};
+use tracing::warn;
+
+use crate::connect::{self, Options};
+use crate::exit::{Usage, usage};
+use crate::interrupt::Interrupt;
+
+/// The client configs that name a private key.
+const KEY_CONFIGS: [&str; 4] =
+    ["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"];
+
+#[derive(clap::Args)]
+pub struct Args {
+    /// The address to serve on; port 0 picks a free port
+    #[arg(long, default_value = "127.0.0.1:9405", value_name = "HOST:PORT")]
+    listen: HttpAddress,
+    /// A host name under which browsers reach the console, besides localhost and IP addresses; may be repeated
+    #[arg(long = "host", value_name = "NAME")]
+    hosts: Vec<String>,
+    /// Reject all changes [default: only if there is no login and other machines can reach the console]
+    #[arg(long, conflicts_with = "read_write")]
+    read_only: bool,
+    /// Allow changes even if there is no login and other machines can reach the console
+    #[arg(long)]
+    read_write: bool,
+    /// Let every visitor act with the credentials of the client config, instead of logging in
+    #[arg(long)]
+    no_login: bool,
+    /// Serve HTTPS with the certificate chain in this PEM file
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_certificate: Option<PathBuf>,
+    /// The PEM file with the private key for --tls-certificate
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    connection: Options,
+}
+
+pub fn run(args: &Args) -> Result<()> {
+    args.connection.start_log(Some("info"));
+    let client = args.connection.config(&[], &[])?;
+    let (identity, tls) = (args.identity(&client)?, args.tls()?);
+    let mut interrupt = Interrupt::listen().context("install signal handlers")?;
+    connect::run(async {
+        let is_https = tls.is_some();
+        let listener = HttpListener::bind(&args.listen.host, args.listen.port, tls).await?;
+        let mode = match (args.read_only, args.read_write) {
+            (true, _) => Mode::ReadOnly,
+            (_, true) => Mode::ReadWrite,
+            _ => Mode::Auto,
+        };
+        let hosts = args.hosts.iter().cloned().chain(host_name(&args.listen.host)).collect();
+        let config = ConsoleConfig {
+            identity,
+            mode,
+            is_https,
+            hosts,
+            ..ConsoleConfig::new(client, listener.address().ip())
+        };
+        if config.identity == Identity::Shared {
+            if !args.no_login
+                && !config.is_local()
+                && KEY_CONFIGS.iter().any(|name| config.client.is_set(name))
+            {
+                return usage(
+                    "visitors from other machines would act with the certificate of the client config; \
+                     add --no-login to allow that",
+                );
+            }
+            args.connection.unwatched_admin(&config.client).await?;
+        }
+        warn_of_exposure(&config);
+        println!("{}", listener.url());
+        tokio::select! {
+            () = listener.serve(Handler::of_service(ottla_console::router(config))) => {}
+            () = interrupt.received() => {}
+        }
+        Ok(())
+    })
+}
+
+impl Args {
+    fn identity(&self, client: &ClientConfig) -> Result<Identity> {
+        if self.no_login || !client.security_protocol().is_sasl() {
+            return Ok(Identity::Shared);
+        }
+        let named = ["sasl.mechanism", "sasl.mechanisms"].into_iter().find(|name| client.is_set(name));
+        let Some(wanted) = named.map(|name| client.text(name)) else {
+            return Ok(Identity::Login(MECHANISMS.into()));
+        };
+        match MECHANISMS.into_iter().find(|name| *name == wanted) {
+            Some(mechanism) => Ok(Identity::Login(vec![mechanism])),
+            None => usage(format!(
+                "the login page does not support sasl.mechanism={wanted}; choose one of {}, or add --no-login",
+                MECHANISMS.join(", ")
+            )),
+        }
+    }
+
+    fn tls(&self) -> Result<Option<Arc<ServerTls>>> {
+        let (Some(chain), Some(key)) = (&self.tls_certificate, &self.tls_key) else {
+            return if self.listen.is_https {
+                usage("HTTPS needs --tls-certificate and --tls-key")
+            } else {
+                Ok(None)
+            };
+        };
+        let lookup = |name: &str| match name {
+            "ssl.certificate.location" => Some(chain.display().to_string()),
+            "ssl.key.location" => Some(key.display().to_string()),
+            _ => None,
+        };
+        let loaded =
+            TlsSettings::parse(&lookup).and_then(|settings| ServerTls::load(settings, ListenerUse::Clients));
+        Ok(Some(Arc::new(
+            loaded.map_err(|error| Usage(format!("--tls-certificate or --tls-key: {}", error.message)))?,
+        )))
+    }
+}
+
+/// Returns a host that the console must be told to accept: any name but `localhost`.
+fn host_name(host: &str) -> Option<String> {
+    (!host.is_empty() && host != "localhost" && host.parse::<std::net::IpAddr>().is_err())
+        .then(|| host.to_owned())
+}
+
+/// Logs what other machines can do with a console.
+fn warn_of_exposure(config: &ConsoleConfig) {
+    match config.identity {
+        _ if config.is_local() => {}
+        Identity::Login(_) if config.is_https => {}
+        Identity::Login(_) => {
+            warn!("the console receives passwords without HTTPS, unless a proxy provides it")
+        }
+        Identity::Shared if config.is_read_only() => {
+            warn!("the console has no login and is read-only: anyone who can reach it can read records");
+        }
+        Identity::Shared => warn!("the console has no login: anyone who can reach it can change the cluster"),
+    }
+}

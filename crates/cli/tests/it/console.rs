@@ -1,0 +1,65 @@
+//! `ottla console`, and the console of a node.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use ottla_client::blocking::block_on;
+use ottla_testing::TestBroker;
+
+use crate::commands::{command, prints, run, terminate};
+use crate::node::Home;
+use crate::stderr;
+
+/// Returns the whole response to a GET request.
+fn get(url: &str, path: &str) -> String {
+    let host = url.trim().trim_start_matches("http://");
+    let mut socket = TcpStream::connect(host).unwrap();
+    write!(socket, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn node_serves_the_console_beside_its_metrics() {
+    let home = Home::new();
+    let mut node = home.dev(&["--ephemeral", "--port", "0"]);
+    node.wait_for("the console is at ");
+    let url = node.log.rsplit_once("the console is at ").unwrap().1.to_owned();
+    prints(node.address(), "topics create orders");
+    assert!(get(&url, "/topics").contains(r#"<a href="/topics/orders">orders</a>"#));
+    assert!(get(&url, "/metrics").contains("kafka_server_"));
+    assert!(node.stop(rustix::process::Signal::TERM).success());
+}
+
+#[test]
+fn command_asks_for_a_login_even_if_its_config_has_credentials() {
+    let broker = block_on(TestBroker::builder().user("alice", "secret").start());
+    let (bootstrap, file) = (broker.bootstrap_servers(), broker.client_file("alice"));
+    for (option, expected) in [("", "303 See Other"), (" --no-login", "200 OK")] {
+        let words = format!("console --listen 127.0.0.1:0 -c {}{option}", file.display());
+        let (mut child, mut url) = (command(&bootstrap, &words).spawn().unwrap(), String::new());
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut url).unwrap();
+        let response = get(&url, "/topics");
+        assert!(terminate(child).status.success());
+        assert!(response.starts_with(&format!("HTTP/1.1 {expected}")), "{response}");
+    }
+}
+
+#[test]
+fn command_rejects_options_that_would_expose_a_credential_or_cannot_work() {
+    let unused = TcpListener::bind("127.0.0.1:0").unwrap();
+    let bootstrap = unused.local_addr().unwrap().to_string();
+    for (options, expected) in [
+        ("--listen https://127.0.0.1:0", "HTTPS needs --tls-certificate"),
+        ("--listen 127.0.0.1:0 --tls-certificate /no/such.pem --tls-key /no/such.pem", "/no/such.pem"),
+        ("--listen 127.0.0.1:0 -X security.protocol=SASL_SSL -X sasl.mechanism=GSSAPI", "or add --no-login"),
+        (
+            "--listen 127.0.0.1:0 --host proxy.test -X security.protocol=SSL -X ssl.key.location=key.pem",
+            "--no-login",
+        ),
+    ] {
+        let output = run(&bootstrap, &format!("console {options}"));
+        assert!(output.status.code() == Some(2) && stderr(&output).contains(expected), "{}", stderr(&output));
+    }
+}
