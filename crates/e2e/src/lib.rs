@@ -12,6 +12,7 @@
 
 pub mod artifacts;
 pub mod batch;
+pub mod browser;
 pub mod cluster;
 pub mod container;
 pub mod disk;

@@ -26,6 +26,8 @@ pub enum Need {
     Prometheus,
     /// The packages of `cargo xtask dist`, and the tools that read them.
     Packages,
+    /// Chromium and its WebDriver server.
+    Chromium,
     /// More time than the standard tier can spare. No code requires it.
     Time,
 }
@@ -41,6 +43,7 @@ impl fmt::Display for Need {
             Need::Kerberos => "Kerberos",
             Need::Prometheus => "Prometheus",
             Need::Packages => "the packages",
+            Need::Chromium => "Chromium",
             Need::Time => "more time",
         })
     }

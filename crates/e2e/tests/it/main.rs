@@ -5,6 +5,7 @@
 mod clients;
 mod clients_suite;
 mod commands;
+mod console;
 mod consumer_groups;
 mod crashes;
 mod differential;
@@ -52,6 +53,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("harness", harness::TESTS),
     ("scripts", scripts::TESTS),
     ("commands", commands::TESTS),
+    ("console", console::TESTS),
     ("groups", groups::TESTS),
     ("differential", differential::TESTS),
     ("clients", clients::TESTS),

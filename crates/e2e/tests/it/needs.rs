@@ -1,7 +1,8 @@
 //! The tests that only the full tier runs, and why. Every other test runs in both tiers.
 
 use ottla_e2e::tier::Need::{
-    self, ApacheKafka, Frameworks, Kerberos, LibrdkafkaBuild, Packages, Prometheus, ReleaseBuild, Root, Time,
+    self, ApacheKafka, Chromium, Frameworks, Kerberos, LibrdkafkaBuild, Packages, Prometheus, ReleaseBuild,
+    Root, Time,
 };
 
 /// Test names, in which one `*` matches any text, with a need. A test has the needs of all rows that match it.
@@ -29,6 +30,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("security::*_apache", ApacheKafka),
     ("security::migration", ApacheKafka),
     ("security::migration", Root),
+    ("console::*", Chromium),
+    ("console::*_apache", ApacheKafka),
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),

@@ -1,0 +1,287 @@
+//! The console in Chromium. The crate's own tests cover the edge cases that need no real browser and binary.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use ottla_client::blocking::{Consumer, Producer};
+use ottla_client::{ClientConfig, Record};
+use ottla_e2e::browser::{Browser, ENTER, TAB, eventually};
+use ottla_e2e::node::{Implementation, Node, free_ports};
+use ottla_e2e::security::{ADMIN, Protocol, Security, password_of};
+use ottla_e2e::{artifacts, process};
+
+use crate::Named;
+
+pub const TESTS: &[Named] = &[("flows", flows), ("flows_apache", flows_apache), ("login", login)];
+
+const MARKUP: &str = "<script>document.title='run'</script><img src=x onerror=alert(1)>";
+
+/// Waits until a node has logged that its console is mounted.
+fn mounted(node: &Node) -> Result<()> {
+    eventually(|| {
+        node.logged().contains("the console is at").then_some(()).context("the console is not mounted")
+    })
+}
+
+fn flows() -> Result<()> {
+    let [http] = free_ports()?;
+    let node = Node::start(Implementation::Ottla, &format!("http.listener={http}"))?;
+    node.explained(mounted(&node).and_then(|()| walk(&node, &format!("http://{http}"))))
+}
+
+/// `ottla console`, which is killed when this is dropped.
+struct Standalone(Child);
+
+impl Drop for Standalone {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn flows_apache() -> Result<()> {
+    let node = Node::start(Implementation::Apache, "")?;
+    let mut command = process::bound(&artifacts::ottla_binary()?.to_string_lossy());
+    command.args(["console", "--listen", "127.0.0.1:0", "-b", &node.bootstrap()]).stdout(Stdio::piped());
+    let (mut console, mut url) = (Standalone(process::spawn(command)?), String::new());
+    BufReader::new(console.0.stdout.take().context("read the console's URL")?).read_line(&mut url)?;
+    node.explained(walk(&node, url.trim()))
+}
+
+/// Goes through every flow that needs no security.
+fn walk(node: &Node, url: &str) -> Result<()> {
+    let (browser, config) = (Browser::start()?, ClientConfig::new(&node.bootstrap()));
+    browser.open(url)?;
+    browser.shows("The cluster is healthy")?;
+    browser.shows("Metadata quorum")?;
+    create_topics(&browser)?;
+    records(&browser, &config)?;
+    browser.click("Overview")?;
+    browser.until("document.querySelector('#live').innerText === 'Live'")?;
+    let producer = Producer::new(&config)?;
+    eventually(|| {
+        producer.send(Record::to("copies").value("load"))?.wait()?;
+        let rate = browser.evaluate("parseFloat(document.querySelector('.chart strong').innerText) > 0")?;
+        (rate == true).then_some(()).context("the throughput chart shows nothing")
+    })?;
+    browser.screenshot("overview")?;
+    groups(&browser, &config)?;
+    transactions(&browser, &config)?;
+    cluster(&browser, node)?;
+    change_topics(&browser, url)?;
+    let errors = browser.errors()?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
+
+fn create_topics(browser: &Browser) -> Result<()> {
+    for name in ["copies", "orders"] {
+        browser.click("Topics")?;
+        browser.click("Create topic")?;
+        browser.fill("name", name)?;
+        browser.fill("partitions", &format!("1{ENTER}"))?;
+        browser.click("Create topic")?;
+        browser.shows(&format!("Created topic {name}."))?;
+    }
+    Ok(())
+}
+
+fn records(browser: &Browser, config: &ClientConfig) -> Result<()> {
+    let rows =
+        |count: usize| browser.until(&format!("document.querySelectorAll('details').length === {count}"));
+    for (key, value) in [("markup", MARKUP), ("=1+1", r#"{"total":12.50}"#)] {
+        browser.click("Produce")?;
+        browser.fill("key", key)?;
+        browser.fill("value", value)?;
+        browser.fill("headers", &format!("origin={key}"))?;
+        browser.click("Produce")?;
+        browser.shows("Produced a record")?;
+    }
+    browser.shows(MARKUP)?;
+    browser.evaluate("document.querySelector('summary').focus()")?;
+    browser.press(ENTER)?;
+    browser.shows(r#"{ "total": 12.50 }"#)?;
+    browser.screenshot("records")?;
+
+    browser.click("Live tail")?;
+    browser.until("document.querySelector('#live')?.innerText === 'Live'")?;
+    Producer::new(config)?.send(Record::to("orders").key("late").value(MARKUP))?.wait()?;
+    rows(3)?;
+    browser.until("document.title !== 'run' && !document.querySelector('main script, main img')")?;
+    browser.click("Stop")?;
+    browser.shows("The live tail is stopped.")?;
+
+    browser.click("Headers")?;
+    browser.click("Hex")?;
+    browser.fill("q", &format!("origin=markup{ENTER}"))?;
+    browser.shows("3c 73 63 72 69 70 74")?;
+    rows(1)?;
+    for (origin, at, count) in [("Offset", "1", 2), ("Time", "-1h", 3)] {
+        browser.click("Records")?;
+        browser.click(origin)?;
+        browser.fill("at", &format!("{at}{ENTER}"))?;
+        browser.until(&format!("location.search.includes('at={at}')"))?;
+        rows(count)?;
+    }
+
+    browser.click("Export")?;
+    browser.click("CSV, for spreadsheets")?;
+    browser.click("Download")?;
+    let csv = browser.downloaded("orders.csv")?;
+    ensure!(csv.contains(r#""'=1+1""#) && csv.lines().count() == 4, "{csv}");
+    browser.click("Back")?;
+    browser.click("Copy to topic")?;
+    browser.fill("target", &format!("copies{ENTER}"))?;
+    browser.click("Copy records")?;
+    browser.shows("Copied 3 records from orders.")?;
+    rows(3)
+}
+
+fn groups(browser: &Browser, config: &ClientConfig) -> Result<()> {
+    let member = [("group.id", "<i>billing</i>"), ("client.id", "biller"), ("auto.offset.reset", "earliest")];
+    let mut consumer = Consumer::new(
+        &member.into_iter().try_fold(config.clone(), |it, (name, value)| it.with(name, value))?,
+    )?;
+    consumer.subscribe(["orders"])?;
+    eventually(|| {
+        (!consumer.poll(std::time::Duration::from_secs(1))?.is_empty()).then_some(()).context("no records")
+    })?;
+    browser.click("Groups")?;
+    browser.click("<i>billing</i>")?;
+    browser.click("Members")?;
+    browser.shows("orders: 0")?;
+    consumer.close()?;
+    browser.click("Reset offsets")?;
+    browser.click("Review")?;
+    browser.shows("orders 0 3 0 -3")?;
+    browser.click("Reset offsets")?;
+    browser.shows("Reset the offsets of 1 partition.")?;
+    browser.shows("Lag 3 records")?;
+    browser.screenshot("group")?;
+    Producer::new(config)?.send(Record::to("orders").value("unread"))?.wait()?;
+    browser.shows("orders 0 – 0 4 4")?;
+    browser.click("Delete group")?;
+    browser.shows("The group must have no members.")?;
+    browser.click("Delete group")?;
+    browser.shows("No groups")
+}
+
+fn transactions(browser: &Browser, config: &ClientConfig) -> Result<()> {
+    let producer = Producer::new(
+        &config.clone().with("transactional.id", "checkout")?.with("transaction.timeout.ms", 600_000)?,
+    )?;
+    producer.init_transactions()?;
+    producer.begin_transaction()?;
+    producer.send(Record::to("orders").value("undecided"))?.wait()?;
+    for label in ["Transactions", "checkout", "Abort", "Abort and fence"] {
+        browser.click(label)?;
+    }
+    browser.shows("Fenced the producer of checkout")?;
+    ensure!(producer.commit_transaction().is_err(), "the aborted transaction was committed");
+    Ok(())
+}
+
+fn cluster(browser: &Browser, node: &Node) -> Result<()> {
+    browser.click("Brokers")?;
+    browser.click(&format!("Broker {}", node.id()))?;
+    browser.shows("Log directories")?;
+    browser.click("Quotas")?;
+    browser.click("Add quota")?;
+    browser.fill("user", "alice")?;
+    browser.fill("producer_byte_rate", &format!("1048576{ENTER}"))?;
+    browser.shows("1 MiB/s")?;
+    browser.click("Reassignments")?;
+    browser.click("Reassign a partition")?;
+    browser.fill("topic", "orders")?;
+    browser.fill("partition", "0")?;
+    browser.fill("replicas", &format!("{}{ENTER}", node.id()))?;
+    browser.click("Start reassignment")?;
+    browser.shows("Started to reassign orders-0.")
+}
+
+fn change_topics(browser: &Browser, url: &str) -> Result<()> {
+    // By keyboard alone: the first stop skips the navigation, and `/` searches while typing.
+    browser.open(&format!("{url}/topics?sort=-name"))?;
+    browser.press(&format!("{TAB}{ENTER}{TAB}"))?;
+    browser.until("document.activeElement.innerText === 'Create topic'")?;
+    browser.press("/cop")?;
+    browser
+        .until("document.querySelectorAll('tbody tr').length === 1 && location.search.includes('q=cop')")?;
+    browser.click("copies")?;
+    browser.click("Add partitions")?;
+    browser.click("Review")?;
+    browser.click("Add partitions")?;
+    browser.shows("Topic copies now has 2 partitions.")?;
+    browser.click("Configs")?;
+    browser.fill("q", "retention.bytes")?;
+    browser.until("location.search.includes('q=retention.bytes')")?;
+    browser.click("Edit")?;
+    browser.fill("value", &format!("1073741824{ENTER}"))?;
+    browser.click("Change config")?;
+    browser.shows("1073741824 1 GiB Topic")?;
+
+    let background = "getComputedStyle(document.body).backgroundColor";
+    let light = browser.evaluate(background)?;
+    browser.click("Light or dark")?;
+    browser.click("Delete")?;
+    browser.until(&format!("{background} !== {light}"))?;
+    browser.screenshot("delete-dark")?;
+    browser.fill("confirmation", &format!("copies{ENTER}"))?;
+    browser.shows("Deleted topic copies.")
+}
+
+/// A secured node, whose console uses HTTPS with the node's certificate.
+fn login() -> Result<()> {
+    let ([http], security) = (free_ports()?, Security::new(Protocol::SaslSsl)?);
+    let node =
+        Node::start_secured(Implementation::Ottla, &security, &format!("http.listener=https://{http}"))?;
+    node.explained(mounted(&node).and_then(|()| rights(&format!("https://{http}"))))
+}
+
+fn rights(url: &str) -> Result<()> {
+    let browser = Browser::start()?;
+    let log_in = |user: &str, password: &str| {
+        browser.shows("Log in to Ottla")?;
+        browser.fill("user", user)?;
+        browser.fill("password", &format!("{password}{ENTER}"))
+    };
+    browser.open(&format!("{url}/users"))?;
+    log_in(ADMIN, "wrong")?;
+    browser.shows("The login failed.")?;
+    browser.screenshot("login")?;
+    log_in(ADMIN, &password_of(ADMIN))?;
+    browser.click("Add user")?;
+    browser.fill("user", "eve")?;
+    browser.fill("password", "secret")?;
+    browser.fill("repeated", &format!("secret{ENTER}"))?;
+    browser.shows("eve SCRAM-SHA-512")?;
+    browser.until("document.cookie === ''")?;
+    create_topics(&browser)?;
+    browser.click("ACLs")?;
+    browser.click("Add ACLs")?;
+    browser.fill("principal", "User:eve")?;
+    browser.fill("resource", "copies")?;
+    browser.click("Read")?;
+    browser.click("Add ACLs")?;
+    browser.shows("User:eve Allow Read Topic copies")?;
+    browser.click("Log out")?;
+
+    log_in("eve", "secret")?;
+    browser.click("Topics")?;
+    browser.until(
+        "[...document.querySelectorAll('tbody a')].map((link) => link.innerText).join() === 'copies'",
+    )?;
+    browser.click("copies")?;
+    browser.click("Delete")?;
+    browser.fill("confirmation", &format!("copies{ENTER}"))?;
+    browser.shows("Not permitted")?;
+    for path in ["/topics/orders", "/acls", "/users"] {
+        browser.open(&format!("{url}{path}"))?;
+        browser.shows("Not permitted")?;
+    }
+    browser.screenshot("not-permitted")?;
+    let errors = browser.errors()?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
