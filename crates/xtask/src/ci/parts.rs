@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS};
+use super::prerequisite::{CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -49,6 +49,7 @@ pub const PARTS: &[Part] = &[
     part("shellcheck", Tiers::Both, &[&[Program("shellcheck")]], shellcheck),
     part("ruff", Tiers::Both, &[&[Program("ruff")]], ruff),
     part("go-vet", Tiers::Both, &[&[Program("go"), Program("gofmt")]], go_vet),
+    part("web-assets", Tiers::Both, &[&[Program("biome"), Program("tsc")]], web_assets),
     part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
     part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
     // The README's test command.
@@ -57,9 +58,12 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Tiers::Both, &[], rustdoc),
     Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
     part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box", Tiers::Full, &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS], || {
-        e2e::run(&e2e::Args { full: true, arguments: vec![] })
-    }),
+    part(
+        "black-box",
+        Tiers::Full,
+        &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
+        || e2e::run(&e2e::Args { full: true, arguments: vec![] }),
+    ),
     part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),
     part("schemas", Tiers::Full, &[&[Program("mvn"), Program("unzip")]], || {
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
@@ -119,6 +123,13 @@ fn go_vet() -> Result<()> {
     // gofmt succeeds even if it prints a difference.
     let script = "go vet ./login ./member && ! gofmt -d login member | grep .";
     run(Command::new("sh").args(["-c", script]).current_dir(command::root().join("crates/e2e/clients/go")))
+}
+
+/// Lints the console's script and style sheet, and checks their formatting and the script's types.
+fn web_assets() -> Result<()> {
+    let console = command::root().join("crates/console");
+    run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(&console))?;
+    run(Command::new("tsc").current_dir(console))
 }
 
 fn deny() -> Result<()> {

@@ -78,6 +78,9 @@ pub const PACKAGES: &[Prerequisite] = &[
     ),
 ];
 
+/// For the black-box tests of the console.
+pub const CHROMIUM: &[Prerequisite] = &[Program("chromium"), Program("chromedriver")];
+
 /// For building and running the tests of librdkafka.
 pub const LIBRDKAFKA: &[Prerequisite] = &[
     Program("g++"),
