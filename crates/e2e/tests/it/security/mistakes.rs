@@ -18,7 +18,9 @@ const WRONG_PASSWORD: &str = "wrong-secret";
 
 /// Checks that a command failed with one line that contains all of `causes`, and that it printed no password.
 fn ensure_names(outcome: &Outcome, causes: &[&str]) -> Result<()> {
-    let lines = outcome.stderr.lines().filter(|line| names(line, causes)).count();
+    // A command that takes more than two seconds to fail also reports the cause while it waits.
+    let messages = outcome.stderr.lines().filter(|line| !line.starts_with("waiting: "));
+    let lines = messages.filter(|line| names(line, causes)).count();
     ensure!(outcome.status != 0 && lines == 1, "expected one line with {causes:?}:\n{}", outcome.stderr);
     ensure!(!outcome.says("-secret"), "a password was printed: {outcome:?}");
     Ok(())
