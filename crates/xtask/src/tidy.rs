@@ -26,6 +26,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("coordinator", &["model", "protocol", "metadata", "assignor"]),
     ("replication", &["model"]),
     ("delivery", &["model"]),
+    ("zk-protocol", &[]),
     ("commit-log", &["model", "record"]),
     ("transport", &[]),
     ("tls", &["model", "auth"]),

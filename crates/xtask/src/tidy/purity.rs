@@ -15,6 +15,7 @@ pub const PURE_CRATES: &[&str] = &[
     "coordinator",
     "replication",
     "delivery",
+    "zk-protocol",
 ];
 
 /// Paths that a pure crate must not mention, with everything below them.
