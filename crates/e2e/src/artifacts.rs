@@ -98,6 +98,11 @@ pub fn framework_jars(profile: &str) -> Result<String> {
     maven_jars("clients/transactions/pom.xml", profile)
 }
 
+/// Returns a class path with Apache ZooKeeper 3.9.5, server and client.
+pub fn zookeeper_jars() -> Result<String> {
+    maven_jars("apache/zookeeper/pom.xml", "zookeeper")
+}
+
 fn maven_jars(pom: &str, profile: &str) -> Result<String> {
     let pom = crate_dir().join(pom);
     let dir = made(profile, &[&pom], |dir| {

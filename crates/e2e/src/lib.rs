@@ -4,8 +4,9 @@
 //! Owns: downloads of Apache Kafka and foreign clients ([`artifacts`]), node processes ([`node`]), clusters
 //! ([`cluster`]) on networks and disks with injected faults ([`network`], [`disk`]), audited load ([`load`]), Apache's
 //! tools in one long-lived JVM ([`tools`]), raw frames ([`wire`]), recorded output ([`recording`]), the tiers
-//! ([`tier`]), certificates and users ([`security`]) and the nodes that tests share ([`world`]). It uses none of
-//! Ottla's crates, so it sees what a client sees.
+//! ([`tier`]), certificates and users ([`security`]), the nodes that tests share ([`world`]), and ZooKeeper
+//! ensembles with brokers on them ([`zookeeper`], [`zookeeper_mode`]). It uses none of Ottla's crates, so it sees what
+//! a client sees.
 //!
 //! Invariants: no process outlives the test binary; every file except the recordings is stored in the target directory
 //! or a temporary one; a test that cannot run fails and names what is missing.
@@ -31,3 +32,5 @@ pub mod tier;
 pub mod tools;
 pub mod wire;
 pub mod world;
+pub mod zookeeper;
+pub mod zookeeper_mode;

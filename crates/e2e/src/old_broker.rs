@@ -2,9 +2,9 @@
 //!
 //! Owns the broker's process and directory, and the ZooKeeper server of the releases that need one.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -25,8 +25,19 @@ pub enum Release {
     Kafka21,
     /// 2.8.2 with ZooKeeper.
     Kafka28,
-    /// 3.9.1 in KRaft mode.
+    /// 3.9.1, which an [`OldBroker`] runs in KRaft mode.
     Kafka39,
+}
+
+impl Release {
+    /// Returns the class path of the release's broker and client.
+    pub fn jars(self) -> Result<String> {
+        artifacts::jars(match self {
+            Self::Kafka21 => "kafka-2.1",
+            Self::Kafka28 => "kafka-2.8",
+            Self::Kafka39 => "kafka-3.9",
+        })
+    }
 }
 
 /// A running broker. Dropping it kills the processes and removes the directory.
@@ -41,11 +52,7 @@ impl OldBroker {
     /// Starts a broker with an empty directory, and waits until it lists itself in its metadata.
     pub fn start(release: Release) -> Result<Self> {
         tier::require(Need::ApacheKafka)?;
-        let jars = artifacts::jars(match release {
-            Release::Kafka21 => "kafka-2.1",
-            Release::Kafka28 => "kafka-2.8",
-            Release::Kafka39 => "kafka-3.9",
-        })?;
+        let jars = release.jars()?;
         let [address, quorum] = free_ports()?;
         let home = tempfile::tempdir().context("create a directory for a broker")?;
         let mut broker = Self { address, jars, home, children: Vec::new() };
@@ -106,19 +113,13 @@ impl OldBroker {
     }
 
     fn java(&self, arguments: &[&str]) -> Command {
-        let mut java = process::bound("java");
-        java.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
-        java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", &self.jars]);
+        let mut java = process::java(&self.jars);
         java.args(arguments).current_dir(self.home.path());
         java
     }
 
     fn spawn(&mut self, arguments: &[&str]) -> Result<()> {
-        let log = File::options().create(true).append(true).open(self.home.path().join("node.log"));
-        let log = log.context("open the broker's log")?;
-        let mut java = self.java(arguments);
-        java.stdin(Stdio::null()).stdout(log.try_clone().context("share the broker's log")?).stderr(log);
-        self.children.push(process::spawn(java)?);
+        self.children.push(process::spawn_logged(self.java(arguments), &self.home.path().join("node.log"))?);
         Ok(())
     }
 

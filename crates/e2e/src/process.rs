@@ -3,7 +3,9 @@
 //! Every child is started through `setpriv --pdeathsig KILL` by one thread that lives as long as the
 //! process: the signal is tied to the thread which forked, and test threads end.
 
-use std::process::{Child, Command, ExitStatus, Output};
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,6 +20,22 @@ pub fn bound(program: &str) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--", program]);
     command
+}
+
+/// Prepares a small JVM that starts quickly, like [`bound`]. Libraries that use `slf4j-simple` log only warnings.
+pub fn java(class_path: &str) -> Command {
+    let mut java = bound("java");
+    java.args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+    java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", class_path]);
+    java
+}
+
+/// Starts a command made by [`bound`], and appends its output to a file.
+pub fn spawn_logged(mut command: Command, log: &Path) -> Result<Child> {
+    let file = File::options().create(true).append(true).open(log);
+    let file = file.with_context(|| format!("open {}", log.display()))?;
+    command.stdin(Stdio::null()).stdout(file.try_clone().context("share a log file")?).stderr(file);
+    spawn(command)
 }
 
 /// Starts a command made by [`bound`].
@@ -41,8 +59,8 @@ pub fn spawn(command: Command) -> Result<Child> {
 /// Runs a command made by [`bound`] to its end and returns what it printed; kills it after `limit`.
 pub fn output(mut command: Command, limit: Duration) -> Result<Output> {
     let what = format!("{command:?}");
-    command.stdin(std::process::Stdio::null());
-    command.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
+    command.stdin(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = spawn(command)?;
     let pid = child.id();
     let (done, finished) = channel();
