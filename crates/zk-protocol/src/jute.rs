@@ -52,7 +52,7 @@ pub fn split_frame(mut input: &[u8], bytes_max: usize) -> Result<Option<Split<'_
 
 /// Calls `write`, and puts the length or count that it returns before its output.
 #[inline]
-fn with_prefix(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> usize) {
+pub(crate) fn with_prefix(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> usize) {
     let start = out.len();
     0_i32.encode(out);
     let length = to_length(write(out));

@@ -18,7 +18,7 @@ pub use handshake::{ConnectRequest, ConnectResponse, PASSWORD_BYTES};
 pub use jute::{Decode, DecodeError, Encode, Items, split_frame, write_frame};
 pub use path::{PathError, validate_path};
 pub use request::{Acl, Batch, Credentials, MultiHeader, Request, RequestHeader};
-pub use response::{Response, ResponseHeader, Stat, WatchEvent};
+pub use response::{Response, ResponseHeader, Stat, WatchEvent, write_event, write_response};
 
 /// The default limit on the body of a request (`jute.maxbuffer`).
 pub const FRAME_BYTES_MAX: usize = 1_048_575;

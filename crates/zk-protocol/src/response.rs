@@ -1,7 +1,34 @@
 //! Responses and watch events. A client decodes a [`Response`]; a server encodes the same fields as a tuple, directly
 //! from its state.
 
-use crate::{Acl, Decode, DecodeError, ErrorCode, EventKind, MultiHeader, OpCode, record};
+use crate::jute::with_prefix;
+use crate::{
+    Acl, Decode, DecodeError, Encode, ErrorCode, EventKind, MultiHeader, OpCode, record, write_frame, xid,
+};
+
+/// Appends a response frame with the body that `write_body` appends, or with its error and no body.
+pub fn write_response(
+    out: &mut Vec<u8>,
+    xid: i32,
+    zxid: i64,
+    write_body: impl FnOnce(&mut Vec<u8>) -> Result<(), ErrorCode>,
+) {
+    with_prefix(out, |out| {
+        let start = out.len();
+        ResponseHeader { xid, zxid, error: ErrorCode::OK }.encode(out);
+        if let Err(error) = write_body(out) {
+            out.truncate(start);
+            ResponseHeader { xid, zxid, error }.encode(out);
+        }
+        out.len() - start
+    });
+}
+
+/// Appends the frame of a watch event.
+pub fn write_event(out: &mut Vec<u8>, zxid: i64, kind: EventKind, path: &str) {
+    let header = ResponseHeader { xid: xid::EVENT, zxid, error: ErrorCode::OK };
+    write_frame(out, &(header, WatchEvent { kind, state: WatchEvent::CONNECTED, path }));
+}
 
 record! {
     /// The start of every response and watch event. A body follows only if `error` is `OK`.
@@ -40,7 +67,7 @@ record! {
 }
 
 record! {
-    /// The body that follows a header with [`xid::EVENT`](crate::xid::EVENT).
+    /// The body that follows a header with [`xid::EVENT`].
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub struct WatchEvent<'a> {
         pub kind: EventKind,
