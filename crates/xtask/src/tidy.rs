@@ -27,6 +27,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("replication", &["model"]),
     ("delivery", &["model"]),
     ("zk-protocol", &[]),
+    ("znodes", &["record", "zk-protocol"]),
     ("commit-log", &["model", "record"]),
     ("transport", &[]),
     ("tls", &["model", "auth"]),

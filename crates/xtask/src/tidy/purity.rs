@@ -16,6 +16,7 @@ pub const PURE_CRATES: &[&str] = &[
     "replication",
     "delivery",
     "zk-protocol",
+    "znodes",
 ];
 
 /// Paths that a pure crate must not mention, with everything below them.
