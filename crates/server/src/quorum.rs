@@ -1,29 +1,19 @@
-//! The metadata quorum on this node: the `ottla-raft` state machine with its log, files and clock.
+//! The metadata quorum on this node: `ottla-quorum` with Kafka's protocol and this node's endpoints.
 //!
-//! Owns `__cluster_metadata-0`: the log, `quorum-state` and snapshots. Everything runs on the thread that owns the
-//! [`Driver`]. Committed records go to the metadata loader, and requests that wait for a commit to the controller's
-//! event loop. Must not know what the records mean.
+//! Committed records go to the metadata loader, and requests that wait for a commit to the controller's event loop.
+//! Must not know what the records mean.
 
-pub mod batches;
-mod committed;
-mod driver;
-mod log_check;
 pub mod peers;
-pub mod snapshot;
-pub mod snapshots;
-pub mod state_file;
 pub mod wire;
 
-pub use committed::Committed;
-pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
-pub use log_check::open_log;
+pub use ottla_quorum::{
+    Committed, Delivery, Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, batches, open_log, snapshot,
+    snapshots, state_file,
+};
 
-use ottla_raft::{Endpoint, VersionRange};
+use ottla_raft::Endpoint;
 
 use crate::config::ServerConfig;
-
-/// The levels of `kraft.version` that this node supports.
-pub const KRAFT_VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 
 /// Returns this controller's advertised endpoints, the default listener first. If that listener has a wildcard host,
 /// its address comes from `controller.quorum.voters`. `opened` has the bound ports, by listener name, of listeners

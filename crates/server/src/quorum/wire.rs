@@ -9,24 +9,10 @@ pub mod serve;
 
 use ottla_commit_log::METADATA_TOPIC;
 use ottla_model::Uuid;
-use ottla_protocol::Records;
-use ottla_raft::Response;
+pub use ottla_quorum::Reply;
 
 /// The id of the metadata topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::ONE;
-
-/// A response with the payload that bypasses the state machine: the batches of a Fetch or the bytes of a FetchSnapshot.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Reply {
-    pub response: Response,
-    pub records: Records,
-}
-
-impl From<Response> for Reply {
-    fn from(response: Response) -> Self {
-        Self { response, records: Records::EMPTY }
-    }
-}
 
 fn is_metadata_topic(name: &str) -> bool {
     name == METADATA_TOPIC

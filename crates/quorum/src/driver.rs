@@ -27,9 +27,9 @@ use ottla_record::{Batch, Batches};
 use super::batches::{self, BatchDataError, ControlData};
 use super::committed::{Committed, FollowerBatch, read_batches};
 use super::log_check;
+use super::reply::Reply;
 use super::snapshot::{self, SnapshotContent, SnapshotError, SnapshotId};
 use super::state_file::{self, StateFileError};
-use super::wire::Reply;
 
 /// Bytes read from the log at a time at the start.
 const READ_BYTES: usize = 4 << 20;
@@ -682,8 +682,8 @@ mod tests {
     use ottla_raft::{Address, Identity, ReplicaKey};
 
     use super::*;
-    use crate::quorum::KRAFT_VERSIONS;
-    use crate::quorum::snapshot::SnapshotHead;
+    use crate::KRAFT_VERSIONS;
+    use crate::snapshot::SnapshotHead;
 
     fn open(disk: &SimDisk) -> Driver {
         let files = FileCache::new(Arc::new(disk.clone()), 100);

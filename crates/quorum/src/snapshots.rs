@@ -8,8 +8,8 @@ use ottla_commit_log::{Disk, IoContext};
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_raft::VoterSet;
 
+use super::driver::{Driver, QuorumError};
 use super::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
-use super::{Driver, QuorumError};
 
 /// The interval between checks for old snapshots.
 const CLEAN_INTERVAL_MS: i64 = 60_000;

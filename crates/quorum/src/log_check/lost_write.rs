@@ -72,7 +72,7 @@ mod tests {
     use ottla_model::{LeaderEpoch, Millis};
 
     use super::*;
-    use crate::quorum::batches::metadata_batch;
+    use crate::batches::metadata_batch;
 
     const OFFSET: Offset = Offset(0x0123);
 

@@ -1,0 +1,21 @@
+//! A replicated log: the `ottla-raft` state machine with its files.
+//!
+//! Owns `__cluster_metadata-0`: the log, `quorum-state` and snapshots. Everything runs on the thread that holds the
+//! [`Driver`]. Must not know sockets, clocks, or what the records mean.
+
+pub mod batches;
+mod committed;
+mod driver;
+mod log_check;
+mod reply;
+pub mod snapshot;
+pub mod snapshots;
+pub mod state_file;
+
+pub use committed::Committed;
+pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
+pub use log_check::open_log;
+pub use reply::Reply;
+
+/// The levels of `kraft.version` that this node supports.
+pub const KRAFT_VERSIONS: ottla_raft::VersionRange = ottla_raft::VersionRange { min: 0, max: 1 };
