@@ -12,6 +12,8 @@ use ottla_raft::{ControlRecord, Endpoint, ReplicaKey, VersionRange, Voter, Voter
 use ottla_record::control::ControlType;
 use ottla_record::{Batch, BatchBuilder, BatchError, Compression, HEADER_BYTES};
 
+use super::record::LogRecord;
+
 /// The version of all control records.
 const CONTROL_VERSION: i16 = 0;
 
@@ -49,13 +51,18 @@ pub enum ControlData {
 
 /// A decoded batch.
 #[derive(Clone, Debug, PartialEq)]
-pub enum BatchData {
+pub enum BatchData<R = MetadataRecord> {
     Control(Vec<(Offset, ControlData)>),
-    Metadata(Vec<(Offset, MetadataRecord)>),
+    Metadata(Vec<(Offset, R)>),
 }
 
-/// Reads a batch whose checksum has been verified.
+/// Reads a batch of the metadata log whose checksum has been verified.
 pub fn read_batch(batch: &Batch) -> Result<BatchData, BatchDataError> {
+    read_batch_of(batch)
+}
+
+/// Like [`read_batch`], for any type of record.
+pub(crate) fn read_batch_of<R: LogRecord>(batch: &Batch) -> Result<BatchData<R>, BatchDataError> {
     let control = batch.header.is_control();
     let (mut controls, mut records) = (Vec::new(), Vec::new());
     for record in batch.records()? {
@@ -68,7 +75,7 @@ pub fn read_batch(batch: &Batch) -> Result<BatchData, BatchDataError> {
                 record.key.as_deref().and_then(ControlType::from_key).ok_or(BatchDataError::NoKey(offset))?;
             controls.push((offset, read_control(key, value).map_err(failed)?));
         } else {
-            records.push((offset, MetadataRecord::decode(value).map_err(failed)?.1));
+            records.push((offset, R::read(value).map_err(failed)?));
         }
     }
     Ok(if control { BatchData::Control(controls) } else { BatchData::Metadata(records) })

@@ -7,31 +7,32 @@ use ottla_raft::{ControlRecord, FetchedBatch};
 use ottla_record::{Batch, Batches};
 
 use super::batches::{self, BatchData, BatchDataError, ControlData};
+use super::record::LogRecord;
 
 /// A committed batch: its place in the log and its metadata records; a control batch has none.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Committed {
+pub struct Committed<R = MetadataRecord> {
     pub base: Offset,
     /// The offset after its last record.
     pub end: Offset,
     pub epoch: LeaderEpoch,
     pub timestamp: Millis,
-    pub records: Vec<MetadataRecord>,
+    pub records: Vec<R>,
     pub size_bytes: usize,
 }
 
 /// A batch from the leader, decoded as far as needed.
-pub(super) struct FollowerBatch {
+pub(super) struct FollowerBatch<R> {
     pub batch: Batch,
-    pub committed: Committed,
+    pub committed: Committed<R>,
     /// The quorum's records, if it is a control batch.
     pub control: Vec<(Offset, ControlRecord)>,
 }
 
-impl FollowerBatch {
+impl<R: LogRecord> FollowerBatch<R> {
     pub fn read(batch: Batch) -> Result<Self, BatchDataError> {
         let mut control = Vec::new();
-        let records = match batches::read_batch(&batch)? {
+        let records = match batches::read_batch_of(&batch)? {
             BatchData::Metadata(records) => records.into_iter().map(|(_, record)| record).collect(),
             BatchData::Control(records) => {
                 control.extend(records.into_iter().filter_map(|(offset, data)| match data {
@@ -65,7 +66,7 @@ impl FollowerBatch {
 
 /// Reads complete batches and verifies their checksums. A last batch cut short by the byte limit is left for the next
 /// fetch.
-pub(super) fn read_batches(bytes: Bytes) -> Result<Vec<FollowerBatch>, BatchDataError> {
+pub(super) fn read_batches<R: LogRecord>(bytes: Bytes) -> Result<Vec<FollowerBatch<R>>, BatchDataError> {
     let mut read = Vec::new();
     for batch in Batches::new(bytes) {
         let batch = batch?;
@@ -91,6 +92,7 @@ mod tests {
             let batch = Batch::parse(&builder.build()).unwrap();
             StampedBatch::restamp(batch, Offset(offset), LeaderEpoch(1)).to_bytes()
         };
+        let read_batches = read_batches::<MetadataRecord>;
         let two = [&batch(0)[..], &batch(1)].concat();
         assert_eq!(read_batches(two.clone().into()).unwrap().len(), 2);
         assert_eq!(read_batches(two[..two.len() - 1].to_vec().into()).unwrap().len(), 1);

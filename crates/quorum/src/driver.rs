@@ -15,7 +15,6 @@ use ottla_commit_log::{
     SyncKind, SyncOutcome,
 };
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
-use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_protocol::{EncodeError, Records};
 use ottla_raft::{
     Actions, Append, Body, Content, ControlRecord, Event, Failure, Fault, FetchedSnapshot, LogPosition,
@@ -27,6 +26,7 @@ use ottla_record::{Batch, Batches};
 use super::batches::{self, BatchDataError, ControlData};
 use super::committed::{Committed, FollowerBatch, read_batches};
 use super::log_check;
+use super::record::LogRecord;
 use super::reply::Reply;
 use super::snapshot::{self, SnapshotContent, SnapshotError, SnapshotId};
 use super::state_file::{self, StateFileError};
@@ -76,38 +76,39 @@ pub struct NotLeader;
 
 /// The state recovered at start: the newest snapshot. The log after it is delivered once it is committed.
 #[derive(Debug, Default)]
-pub struct Recovered {
+pub struct Recovered<S> {
     pub snapshot: Option<(SnapshotId, Millis)>,
-    pub records: Vec<MetadataRecord>,
+    pub records: S,
     /// Records of the snapshot that formatting wrote, for a controller that finds its log empty.
-    pub bootstrap: Vec<MetadataRecord>,
+    pub bootstrap: S,
 }
 
 /// A snapshot fetched from the leader. It replaces everything delivered before.
 #[derive(Debug)]
-pub struct Installed {
+pub struct Installed<S> {
     pub id: SnapshotId,
     pub timestamp: Millis,
-    pub records: Vec<MetadataRecord>,
+    pub records: S,
 }
 
 /// Newly committed data, in order.
-#[derive(Debug, Default)]
-pub struct Delivery {
-    pub snapshot: Option<Installed>,
-    pub batches: Vec<Committed>,
+#[derive(Debug)]
+pub struct Delivery<R: LogRecord> {
+    pub snapshot: Option<Installed<R::Snapshot>>,
+    pub batches: Vec<Committed<R>>,
 }
 
-pub struct Driver {
+/// One replica of a log of `R` records.
+pub struct Driver<R: LogRecord> {
     raft: Raft,
     log: Log,
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     /// Written and not yet known to be committed.
-    undelivered: VecDeque<Committed>,
-    installed: Option<Installed>,
+    undelivered: VecDeque<Committed<R>>,
+    installed: Option<Installed<R::Snapshot>>,
     /// The snapshot that is being fetched.
-    download: Option<Download>,
+    download: Option<Download<R::Snapshot>>,
     replies: Vec<(Token, Reply)>,
     requests: Vec<Outgoing>,
     /// Whether damage that a fetch ran into has been logged.
@@ -115,9 +116,9 @@ pub struct Driver {
     next_space_check: Millis,
 }
 
-impl Driver {
+impl<R: LogRecord> Driver<R> {
     /// Reads `quorum-state`, the newest snapshot and the log after it. Writes nothing.
-    pub fn open(options: DriverOptions, now: Millis) -> Result<(Self, Recovered), QuorumError> {
+    pub fn open(options: DriverOptions, now: Millis) -> Result<(Self, Recovered<R::Snapshot>), QuorumError> {
         let DriverOptions { config, configured_voters, disk, mut log } = options;
         let directory = log.path().to_path_buf();
         snapshot::remove_leftovers(&*disk, &directory)?;
@@ -125,15 +126,15 @@ impl Driver {
         let newest = snapshots.last().copied().filter(|id| *id != SnapshotId::BOOTSTRAP);
 
         let mut history = VoterHistory::new(configured_voters);
-        let mut recovered = Recovered::default();
+        let mut recovered = Recovered::<R::Snapshot>::default();
         if snapshots.contains(&SnapshotId::BOOTSTRAP) {
             let path = directory.join(SnapshotId::BOOTSTRAP.file_name());
-            let content = snapshot::read(&*disk, &path)?;
+            let content = snapshot::read_of::<R>(&*disk, &path)?;
             observe_snapshot(&mut history, SnapshotId::BOOTSTRAP, &content.quorum);
             recovered.bootstrap = content.records;
         }
         if let Some(id) = newest {
-            let content = snapshot::read(&*disk, &directory.join(id.file_name()))?;
+            let content = snapshot::read_of::<R>(&*disk, &directory.join(id.file_name()))?;
             observe_snapshot(&mut history, id, &content.quorum);
             recovered.snapshot = Some((id, content.last_contained_log_timestamp));
             recovered.records = content.records;
@@ -183,8 +184,8 @@ impl Driver {
         Ok((driver, recovered))
     }
 
-    /// Returns the metadata records in the log that are not known to be committed yet.
-    pub fn undelivered_records(&self) -> impl Iterator<Item = &MetadataRecord> + Clone {
+    /// Returns the records in the log that are not known to be committed yet.
+    pub fn undelivered_records(&self) -> impl Iterator<Item = &R> + Clone {
         self.undelivered.iter().flat_map(|batch| &batch.records)
     }
 
@@ -230,14 +231,25 @@ impl Driver {
     pub fn append(
         &mut self,
         now: Millis,
-        records: Vec<MetadataRecord>,
+        records: Vec<R>,
+        values: &[Bytes],
+    ) -> Result<Result<Offset, NotLeader>, QuorumError> {
+        self.append_with_timestamp(now, now, records, values)
+    }
+
+    /// Like [`Self::append`], for a batch whose timestamp comes from another clock than the quorum's timeouts.
+    pub fn append_with_timestamp(
+        &mut self,
+        now: Millis,
+        timestamp: Millis,
+        records: Vec<R>,
         values: &[Bytes],
     ) -> Result<Result<Offset, NotLeader>, QuorumError> {
         debug_assert_eq!(records.len(), values.len());
         let Actions { append, answers, requests, .. } =
             self.raft.step(now, Event::Propose { records: values.len() as u32 });
         let Some(append) = append.first() else { return Ok(Err(NotLeader)) };
-        let batch = batches::metadata_batch(append.base, append.epoch, now, values);
+        let batch = batches::metadata_batch(append.base, append.epoch, timestamp, values);
         self.write(now, append, batch, records)?;
         for (token, response) in answers {
             let reply = self.fill(response)?;
@@ -272,7 +284,7 @@ impl Driver {
     }
 
     /// Returns the data committed since the last call, or `None` while the high watermark of this epoch is unknown.
-    pub fn deliver(&mut self) -> Option<Delivery> {
+    pub fn deliver(&mut self) -> Option<Delivery<R>> {
         let high_watermark = self.raft.high_watermark()?;
         let ready = self.undelivered.partition_point(|batch| batch.end <= high_watermark);
         Some(Delivery { snapshot: self.installed.take(), batches: self.undelivered.drain(..ready).collect() })
@@ -349,7 +361,7 @@ impl Driver {
         &mut self,
         now: Millis,
         event: Event,
-        mut arrived: Vec<FollowerBatch>,
+        mut arrived: Vec<FollowerBatch<R>>,
     ) -> Result<(), QuorumError> {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -407,27 +419,27 @@ impl Driver {
         now: Millis,
         append: &Append,
         batch: Bytes,
-        records: Vec<MetadataRecord>,
+        records: Vec<R>,
     ) -> Result<(), QuorumError> {
         let size_bytes = batch.len();
         let batch = Batch::parse(&batch).map_err(BatchDataError::from)?;
         let (base, epoch) = (batch.header.base_offset, append.epoch);
-        let end = batch.header.last_offset() + 1;
+        let (end, timestamp) = (batch.header.last_offset() + 1, batch.header.max_timestamp);
         assert_eq!(base, append.base, "the log end offset must match the state machine's");
         self.log.stage_verbatim(batch, now)?;
         self.log.write_staged()?;
-        self.undelivered.push_back(Committed { base, end, epoch, timestamp: now, records, size_bytes });
+        self.undelivered.push_back(Committed { base, end, epoch, timestamp, records, size_bytes });
         Ok(())
     }
 }
 
 /// A snapshot being fetched from the leader. It has a temporary name until it is complete.
-struct Download {
+struct Download<S> {
     id: SnapshotId,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     /// Read, once the last piece has arrived.
-    content: Option<SnapshotContent>,
+    content: Option<SnapshotContent<S>>,
 }
 
 fn id_of(position: LogPosition) -> SnapshotId {
@@ -435,7 +447,7 @@ fn id_of(position: LogPosition) -> SnapshotId {
 }
 
 /// Replication of the log and its snapshots: the leader's reads and the follower's writes.
-impl Driver {
+impl<R: LogRecord> Driver<R> {
     /// Handles the outcome of a request. An unreadable response is logged and treated as no response, so the request is
     /// retried.
     pub fn answered(
@@ -498,7 +510,7 @@ impl Driver {
         let written = download.file.write_all_at(bytes, position);
         written.during("write", || path.into())?;
         if piece.position + bytes.len() as i64 >= piece.size {
-            match snapshot::read(&*self.disk, path) {
+            match snapshot::read_of::<R>(&*self.disk, path) {
                 Ok(content) => download.content = Some(content),
                 Err(error) => {
                     tracing::error!(%error, "the metadata snapshot fetched from the leader is invalid");
@@ -553,7 +565,11 @@ impl Driver {
     }
 
     /// Appends the leader's batches as they are.
-    fn take(&mut self, now: Millis, batches: impl Iterator<Item = FollowerBatch>) -> Result<(), QuorumError> {
+    fn take(
+        &mut self,
+        now: Millis,
+        batches: impl Iterator<Item = FollowerBatch<R>>,
+    ) -> Result<(), QuorumError> {
         for FollowerBatch { batch, committed, .. } in batches {
             self.log.stage_verbatim(batch, now)?;
             self.undelivered.push_back(committed);
@@ -647,12 +663,12 @@ fn observe_snapshot(history: &mut VoterHistory, id: SnapshotId, records: &[Contr
 }
 
 /// Reads the log from `start` and treats all of it as uncommitted.
-fn read_log(
+fn read_log<R: LogRecord>(
     disk: &dyn Disk,
     log: &Log,
     start: Offset,
     history: &mut VoterHistory,
-) -> Result<VecDeque<Committed>, QuorumError> {
+) -> Result<VecDeque<Committed<R>>, QuorumError> {
     let end = log.log_end_offset();
     let (mut at, mut read) = (start, VecDeque::new());
     while at < end {
@@ -679,13 +695,14 @@ fn read_log(
 mod tests {
     use ottla_commit_log::{FileCache, LogConfig, LogContext, LogDir, SimDisk, TailBudget};
     use ottla_model::{NodeId, Uuid};
+    use ottla_protocol::records::metadata::MetadataRecord;
     use ottla_raft::{Address, Identity, ReplicaKey};
 
     use super::*;
     use crate::KRAFT_VERSIONS;
     use crate::snapshot::SnapshotHead;
 
-    fn open(disk: &SimDisk) -> Driver {
+    fn open(disk: &SimDisk) -> Driver<MetadataRecord> {
         let files = FileCache::new(Arc::new(disk.clone()), 100);
         let dir = LogDir::open(LogContext { files, tails: TailBudget::new(1 << 20) }, "/data").unwrap();
         let log = dir.open_metadata_log(LogConfig::metadata_log(), Millis(1)).unwrap();

@@ -1,12 +1,14 @@
 //! A replicated log: the `ottla-raft` state machine with its files.
 //!
 //! Owns `__cluster_metadata-0`: the log, `quorum-state` and snapshots. Everything runs on the thread that holds the
-//! [`Driver`]. Must not know sockets, clocks, or what the records mean.
+//! [`Driver`]. Must not know sockets, clocks, or what the records mean: the controller replicates metadata records with
+//! it, and the ZooKeeper ensemble its own [`LogRecord`].
 
 pub mod batches;
 mod committed;
 mod driver;
 mod log_check;
+mod record;
 mod reply;
 pub mod snapshot;
 pub mod snapshots;
@@ -15,6 +17,7 @@ pub mod state_file;
 pub use committed::Committed;
 pub use driver::{Delivery, Driver, DriverOptions, Installed, NotLeader, QuorumError, Recovered};
 pub use log_check::open_log;
+pub use record::LogRecord;
 pub use reply::Reply;
 
 /// The levels of `kraft.version` that this node supports.

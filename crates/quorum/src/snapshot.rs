@@ -14,6 +14,7 @@ use ottla_raft::{ControlRecord, VoterSet};
 use ottla_record::Batch;
 
 use super::batches::{self, BatchData, BatchDataError, ControlData};
+use super::record::LogRecord;
 
 const SUFFIX: &str = ".checkpoint";
 const PART_SUFFIX: &str = ".checkpoint.part";
@@ -69,20 +70,28 @@ pub enum SnapshotError {
 
 /// The content of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct SnapshotContent {
+pub struct SnapshotContent<S = Vec<MetadataRecord>> {
     pub last_contained_log_timestamp: Millis,
     /// Voters and kraft.version, in the order of the file.
     pub quorum: Vec<ControlRecord>,
-    pub records: Vec<MetadataRecord>,
+    pub records: S,
 }
 
 /// Reads a whole snapshot, checksums verified. Header first and footer last, or it is corrupt.
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<SnapshotContent, SnapshotError> {
+    read_of::<MetadataRecord>(disk, path)
+}
+
+/// Like [`read`], for any type of record.
+pub(crate) fn read_of<R: LogRecord>(
+    disk: &dyn Disk,
+    path: &Path,
+) -> Result<SnapshotContent<R::Snapshot>, SnapshotError> {
     let file = disk.open(path, OpenMode::Read).during("open", || path.into())?;
     let mut reader = Reader { path, file, position: 0 };
-    let mut content = SnapshotContent::default();
+    let mut content = SnapshotContent::<R::Snapshot>::default();
     let (mut started, mut ended) = (false, false);
-    while let Some(data) = reader.next()? {
+    while let Some(data) = reader.next::<R>()? {
         if ended {
             return Err(reader.corrupt("unexpected data after the footer"));
         }
@@ -101,7 +110,9 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<SnapshotContent, SnapshotErr
                 }
             }
             BatchData::Metadata(records) => {
-                content.records.extend(records.into_iter().map(|(_, record)| record));
+                for (_, record) in records {
+                    record.restore(&mut content.records).map_err(|reason| reader.corrupt(&reason))?;
+                }
             }
         }
         if !started {
@@ -118,7 +129,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<SnapshotContent, SnapshotErr
 pub fn read_timestamp(disk: &dyn Disk, path: &Path) -> Result<Millis, SnapshotError> {
     let file = disk.open(path, OpenMode::Read).during("open", || path.into())?;
     let mut reader = Reader { path, file, position: 0 };
-    if let Some(BatchData::Control(records)) = reader.next()?
+    if let Some(BatchData::Control(records)) = reader.next::<MetadataRecord>()?
         && let Some((_, ControlData::SnapshotHeader { last_contained_log_timestamp })) = records.first()
     {
         return Ok(*last_contained_log_timestamp);
@@ -133,7 +144,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn next(&mut self) -> Result<Option<BatchData>, SnapshotError> {
+    fn next<R: LogRecord>(&mut self) -> Result<Option<BatchData<R>>, SnapshotError> {
         let len = self.file.len().during("read", || self.path.into())?;
         let left = len.saturating_sub(self.position);
         if left == 0 {
@@ -147,10 +158,10 @@ impl Reader<'_> {
             .filter(|&size| size > 0 && size as usize <= BATCH_BYTES_MAX && size as u64 <= left)
             .ok_or_else(|| self.corrupt("the file is truncated, or a batch has an invalid size"))?;
         let bytes = self.bytes(size as usize)?;
-        let read = |bytes: &Bytes| -> Result<BatchData, BatchDataError> {
+        let read = |bytes: &Bytes| -> Result<BatchData<R>, BatchDataError> {
             let batch = Batch::parse(bytes)?;
             batch.verify_crc()?;
-            batches::read_batch(&batch)
+            batches::read_batch_of(&batch)
         };
         let data = read(&bytes).map_err(|error| self.corrupt(&error.to_string()))?;
         self.position += size as u64;

@@ -9,6 +9,7 @@ use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_raft::VoterSet;
 
 use super::driver::{Driver, QuorumError};
+use super::record::LogRecord;
 use super::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
 
 /// The interval between checks for old snapshots.
@@ -81,7 +82,7 @@ impl Snapshots {
     pub fn due(
         &mut self,
         now: Millis,
-        driver: &Driver,
+        driver: &Driver<impl LogRecord>,
         end: Offset,
         epoch: LeaderEpoch,
         timestamp: Millis,
@@ -126,7 +127,7 @@ impl Snapshots {
 
     /// Deletes the oldest snapshots, and the log up to the next one, while the size or age limit is exceeded. Returns
     /// whether it deleted anything.
-    pub fn clean(&mut self, now: Millis, driver: &mut Driver) -> Result<bool, QuorumError> {
+    pub fn clean(&mut self, now: Millis, driver: &mut Driver<impl LogRecord>) -> Result<bool, QuorumError> {
         if now < self.next_clean {
             return Ok(false);
         }

@@ -7,13 +7,16 @@ pub mod peers;
 pub mod wire;
 
 pub use ottla_quorum::{
-    Committed, Delivery, Driver, DriverOptions, KRAFT_VERSIONS, QuorumError, batches, open_log, snapshot,
-    snapshots, state_file,
+    Committed, DriverOptions, KRAFT_VERSIONS, QuorumError, batches, open_log, snapshot, snapshots, state_file,
 };
 
+use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::Endpoint;
 
 use crate::config::ServerConfig;
+
+/// This node's replica of the metadata log.
+pub type Driver = ottla_quorum::Driver<MetadataRecord>;
 
 /// Returns this controller's advertised endpoints, the default listener first. If that listener has a wildcard host,
 /// its address comes from `controller.quorum.voters`. `opened` has the bound ports, by listener name, of listeners
