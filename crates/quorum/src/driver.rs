@@ -142,7 +142,11 @@ impl<R: LogRecord> Driver<R> {
 
         let start = newest.map_or(Offset::ZERO, |id| id.end);
         let last_epoch = log.latest_epoch().map_or(LeaderEpoch(0), |entry| entry.epoch);
-        let ahead = newest.is_some_and(|id| (id.epoch, id.end) > (last_epoch, log.log_end_offset()));
+        // A log that does not begin exactly at a seed was written after another seed.
+        let follows_other_seed = |id: SnapshotId| id.is_seed() && id.end != log.log_start_offset();
+        let ahead = newest.is_some_and(|id| {
+            (id.epoch, id.end) > (last_epoch, log.log_end_offset()) || follows_other_seed(id)
+        });
         if ahead {
             log_check::prepare_truncation(&*disk, &directory, start)?;
             log.truncate_fully_and_start_at(start, now)?;
@@ -543,7 +547,12 @@ impl<R: LogRecord> Driver<R> {
         self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
         log_check::prepare_truncation(&*self.disk, &self.directory, id.end)?;
         self.log.truncate_fully_and_start_at(id.end, now)?;
-        prune_snapshots(&*self.disk, &self.log)?;
+        let others = prune_snapshots(&*self.disk, &self.log)?.into_iter().map(id_of);
+        // A longer seed would be the newest snapshot at the next start.
+        for seed in others.filter(|other| other.is_seed() && *other != id) {
+            snapshot::remove(&*self.disk, &self.directory, seed)?;
+            self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
+        }
         self.undelivered.clear();
         tracing::info!(snapshot = id.file_name(), "installed a metadata snapshot from the leader");
         self.installed =

@@ -38,6 +38,16 @@ impl SnapshotId {
     /// nodes.
     pub const BOOTSTRAP: Self = Self { end: Offset::ZERO, epoch: LeaderEpoch(0) };
 
+    /// Returns the id of a seed: the state that a replica has before the first election, such as imported data.
+    /// Replicas may have different seeds. Elections prefer the highest `end`, and the leader's replaces the others.
+    pub fn seed(end: Offset) -> Self {
+        Self { end, epoch: LeaderEpoch(0) }
+    }
+
+    pub(crate) fn is_seed(self) -> bool {
+        self == Self::seed(self.end)
+    }
+
     pub fn file_name(self) -> String {
         format!("{:020}-{:010}{SUFFIX}", self.end.0, self.epoch.0)
     }

@@ -45,6 +45,9 @@ pub struct RaftConfig {
     pub fetch_bytes_max: u32,
     pub fetch_snapshot_bytes_max: u32,
     pub auto_join: bool,
+    /// Whether the leader's snapshot replaces a longer seed. A seed is a snapshot of epoch 0, which no leader wrote,
+    /// such as imported data. Replicas may start from different seeds, and elections prefer the longest.
+    pub adopts_leaders_seed: bool,
     /// Of all random choices: election timeouts, bootstrap servers. Another one for every node and start.
     pub seed: u64,
     #[cfg(test)]
@@ -92,6 +95,7 @@ impl RaftConfig {
             fetch_bytes_max: 1 << 20,
             fetch_snapshot_bytes_max: 1 << 20,
             auto_join: false,
+            adopts_leaders_seed: false,
             seed: 0,
             #[cfg(test)]
             planted_bug: None,

@@ -112,6 +112,8 @@ pub struct Outgoing {
 /// An error that forces the node to stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
+    #[error("this node has imported data, but the other nodes have elected a leader that started empty")]
+    SeedIgnored,
     #[error("epoch {epoch} has two leaders, {known} and {other}")]
     TwoLeaders { epoch: LeaderEpoch, known: ottla_model::NodeId, other: ottla_model::NodeId },
     #[error(

@@ -1,6 +1,6 @@
 //! Following: fetching from the leader, or from any node that may know the leader.
 
-use ottla_model::{ErrorCode, Millis, Offset};
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use super::{Raft, State};
 use crate::config::PlantedBug;
@@ -178,11 +178,22 @@ impl Raft {
         follower.fetch_by = fetch_by;
         follower.has_fetched = true;
         follower.snapshot = None;
+        let first_epoch = self.log.snapshots.first().map(|snapshot| snapshot.epoch);
+        let has_seed = self.config.adopts_leaders_seed && first_epoch == Some(LeaderEpoch(0));
         match fetched.content {
             Content::Diverging(_) if self.config.has_bug(PlantedBug::KeepDiverged) => {}
+            // This replica did not take part in the election, and its seed is longer than the leader's.
+            Content::Diverging(leaders)
+                if has_seed && self.log.truncation_point(leaders) < self.log.start =>
+            {
+                match leaders.offset {
+                    Offset::ZERO => self.fault(Fault::SeedIgnored),
+                    _ => follower.snapshot = Some(Snapshot { id: leaders, position: 0 }),
+                }
+            }
             Content::Diverging(leaders) => self.truncate(self.log.truncation_point(leaders)),
             Content::Snapshot(id) => {
-                if !self.log.snapshots.contains(&id) && id.offset > self.log.start {
+                if !self.log.snapshots.contains(&id) && (id.offset > self.log.start || has_seed) {
                     follower.snapshot = Some(Snapshot { id, position: 0 });
                 }
             }
@@ -259,6 +270,10 @@ impl Raft {
 
     pub(super) fn snapshot_installed(&mut self, snapshot: LogPosition, control: &[ControlRecord]) {
         self.installing = false;
+        if snapshot.offset < self.log.start {
+            // Only a seed is replaced by a shorter snapshot. It may have come from an earlier leader.
+            self.high_watermark = None;
+        }
         self.log.begin_at(snapshot);
         self.history.restart(snapshot.offset, control);
         self.committed(snapshot.offset);
