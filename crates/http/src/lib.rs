@@ -8,6 +8,7 @@ mod connection;
 mod handler;
 mod limits;
 mod listener;
+pub mod metrics;
 mod write_timeout;
 
 pub use address::{HttpAddress, InvalidAddress};

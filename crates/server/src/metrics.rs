@@ -6,9 +6,7 @@
 
 mod groups;
 mod limits;
-mod page;
 mod partitions;
-mod process;
 mod quorum;
 mod recent;
 mod requests;
@@ -17,11 +15,11 @@ mod transactions;
 use std::sync::Arc;
 
 use ottla_commit_log::LogContext;
+pub use ottla_http::metrics::CONTENT_TYPE;
+use ottla_http::metrics::{Page, process};
 use tokio::runtime::Handle;
 
 use self::limits::{Limits, WhenFull};
-pub use self::page::CONTENT_TYPE;
-use self::page::Page;
 use self::recent::Recent;
 use self::requests::NetworkThreads;
 use crate::broker::coordinator_runtime::InterBrokerClient;

@@ -14,10 +14,10 @@ use ottla_protocol::api::list_offsets::ListOffsetsResponse;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::page::{Labels, Page};
 use crate::api::high_watermarks;
 use crate::broker::Broker;
 use crate::broker::coordinator_runtime::InterBrokerClient;
+use ottla_http::metrics::{Labels, Page};
 
 /// The time for a leader to report its high watermarks. Without them the scrape has no lag for its partitions.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

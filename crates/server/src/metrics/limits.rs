@@ -5,11 +5,11 @@ use ottla_controller::TOKENS_MAX;
 use ottla_protocol::Listener;
 use ottla_transport::Budget;
 
-use super::page::{Labels, Page};
 use crate::broker::Broker;
 use crate::counters::{Throttled, Usage};
 use crate::net::{ListenerUsage, Network};
 use crate::roles::Node;
+use ottla_http::metrics::{Labels, Page};
 
 /// The effect on a client when a limit is reached.
 #[derive(Clone, Copy)]

@@ -6,10 +6,10 @@
 use ottla_metadata::{MetadataImage, PartitionRegistration};
 use ottla_rpc::NodeAddress;
 
-use super::page::{Labels, Page};
 use crate::broker::Broker;
 use crate::broker::partition::PartitionHandle;
 use crate::counters::Counters;
+use ottla_http::metrics::{Labels, Page};
 
 /// The state of one partition from which its series are derived.
 struct Row<'a> {

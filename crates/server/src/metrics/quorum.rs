@@ -4,10 +4,10 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{NodeId, Offset};
 use ottla_raft::Role;
 
-use super::page::{Labels, Page};
 use super::recent::Recent;
 use crate::controller::QuorumStatus;
 use crate::quorum::peers::PeerTraffic;
+use ottla_http::metrics::{Labels, Page};
 
 pub fn write_quorum(page: &mut Page, status: &QuorumStatus, recent: &Recent<4>) {
     let state = match status.role {

@@ -2,11 +2,11 @@
 
 use tokio::runtime::RuntimeMetrics;
 
-use super::page::{Labels, Page};
 use super::recent::Recent;
 use crate::api::limits;
 use crate::counters::{BUCKET_BOUNDS_US, Counters, Throttled};
 use crate::net::ListenerUsage;
+use ottla_http::metrics::{Labels, Page};
 
 /// The threads that serve connections and handle their requests.
 pub struct NetworkThreads {

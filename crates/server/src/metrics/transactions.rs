@@ -3,7 +3,7 @@
 use ottla_coordinator::transaction::{TransactionState, TransactionSummary};
 use ottla_runtime::clock;
 
-use super::page::{Labels, Page};
+use ottla_http::metrics::{Labels, Page};
 
 /// `summaries` has an entry for each led partition of `__transaction_state`.
 pub fn write(page: &mut Page, summaries: &[(i32, TransactionSummary)]) {

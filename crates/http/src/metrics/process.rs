@@ -3,17 +3,19 @@
 use std::fs;
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::page::{Labels, Page};
-use crate::net::descriptors_max;
 
+/// Writes the series.
 pub fn write(page: &mut Page) {
     let version = Labels::of("version", env!("CARGO_PKG_VERSION"));
     page.gauge("ottla_build_info", "1, with the version as a label.").sample(&version, 1);
     let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
     page.counter("process_cpu_seconds_total", "User and system CPU time.").value(cpu.as_secs_f64());
-    page.gauge("process_max_fds", "The limit on open file descriptors.").value(descriptors_max());
+    let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    page.gauge("process_max_fds", "The limit on open file descriptors.").value(descriptors_max);
     if let Ok(descriptors) = fs::read_dir("/proc/self/fd") {
         page.gauge("process_open_fds", "Open file descriptors.").value(descriptors.count());
     }
