@@ -22,6 +22,14 @@ pub enum Match<'a> {
     CommonName(&'a str),
 }
 
+/// Returns whether a DER certificate names `host`. It does not verify the certificate.
+pub fn is_valid_for_host(der: &[u8], host: &str) -> bool {
+    let (Ok(certificate), Ok(host)) = (Certificate::parse(der), ServerName::try_from(host)) else {
+        return false;
+    };
+    check(&certificate, &host).is_ok()
+}
+
 pub fn check<'a>(
     certificate: &Certificate<'_>,
     host: &'a ServerName<'_>,

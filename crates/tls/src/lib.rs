@@ -33,6 +33,7 @@ pub use client::{ClientTls, server_name};
 pub use error::TlsError;
 pub use failure::{Failure, Side, explain, explain_io};
 pub use generate::{CertificateAuthority, GenerateError, Identity};
+pub use host::is_valid_for_host;
 pub use reload::Reload;
 pub use rustls;
 pub use server::ServerTls;
