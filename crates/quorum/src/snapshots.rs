@@ -120,6 +120,11 @@ impl Snapshots {
         self.bytes_since = 0;
     }
 
+    /// Brings the next check for old snapshots forward to `at`.
+    pub fn schedule_clean(&mut self, at: Millis) {
+        self.next_clean = self.next_clean.min(at);
+    }
+
     /// Returns when [`Self::clean`] next has work.
     pub fn next_clean(&self) -> Millis {
         self.next_clean
