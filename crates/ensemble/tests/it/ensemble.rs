@@ -1,0 +1,56 @@
+//! Several servers.
+
+use ottla_zk_protocol::{Request, flags};
+
+use crate::client::{Client, Session, create, get, set, tcp};
+use crate::servers::{Servers, wait_for};
+
+#[test]
+fn session_and_writes_survive_the_death_of_the_leader() {
+    let mut servers = Servers::start(4, 1, "");
+    let (leader, follower) = (servers.with_mode("leader"), servers.with_mode("follower"));
+    assert_eq!(servers.with_mode("observer"), 4);
+    let mut client = Client::connect(servers.port(follower));
+    assert_eq!(
+        client.call(&[create("/e", flags::EPHEMERAL), set("/e", "1"), get("/e")]),
+        ["/e", "version 1", "data 1"]
+    );
+    servers.kill(leader);
+    assert_eq!(client.next(), "closed");
+    let mut client = Client::resume(servers.port(4), &client.session);
+    assert_eq!(client.call(&[get("/e"), set("/e", "2")]), ["data 1", "version 2"]);
+    let config = client.call(&[get("/zookeeper/config")]).remove(0);
+    assert!(
+        config.ends_with(&format!(":3888:observer;127.0.0.1:{}\nversion=0", servers.port(4))),
+        "{config}"
+    );
+    servers.launch(&[leader]);
+    assert_eq!(Client::connect(servers.port(leader)).call(&[get("/e")]), ["data 2"]);
+}
+
+#[test]
+fn minority_closes_its_connections_and_accepts_none() {
+    let mut servers = Servers::start(3, 0, "");
+    let survivor = servers.with_mode("follower");
+    let mut client = Client::connect(servers.port(survivor));
+    (1..=3).filter(|id| *id != survivor).for_each(|id| servers.kill(id));
+    assert_eq!(client.next(), "closed");
+    wait_for("the server to stop serving", || servers.mode(survivor).is_none().then_some(()));
+    assert!(Client::handshake(tcp(servers.port(survivor)), &Session::new(10_000)).is_none());
+    assert_eq!(servers.word(survivor, "ruok"), "imok");
+}
+
+#[test]
+fn follower_catches_up_from_a_snapshot_with_large_znodes() {
+    let mut servers = Servers::start(3, 0, "snapCount=5");
+    let (leader, follower) = (servers.with_mode("leader"), servers.with_mode("follower"));
+    servers.stop(follower);
+    let (mut client, large) = (Client::connect(servers.port(leader)), "x".repeat(1_000_000));
+    for path in ["/a", "/b", "/c"] {
+        client.call(&[create(path, 0), set(path, &large)]);
+    }
+    (0..20).for_each(|_| _ = client.call(&[Request::Sync { path: "/" }]));
+    servers.launch(&[follower]);
+    let mut client = Client::connect(servers.port(follower));
+    assert!(client.call(&[get("/c"), set("/a", &large)]) == [format!("data {large}"), "version 2".into()]);
+}
