@@ -33,6 +33,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod users;
+mod zookeeper;
 
 mod clusters;
 mod confirm;
@@ -80,6 +81,8 @@ struct Arguments {
 enum Command {
     /// Start a node (the default command)
     Server(server::Args),
+    /// Start a ZooKeeper server from a zoo.cfg
+    Zookeeper(zookeeper::Args),
     /// Start a node for development and tests, with its own port and data
     Dev(dev::Args),
     /// Serve the web console for a cluster of Ottla or Apache Kafka
@@ -151,6 +154,7 @@ fn main() -> ExitCode {
     let arguments = arguments.unwrap_or_else(|error| error.exit());
     let outcome = match arguments.command.unwrap_or_else(|| Command::Server(arguments.server.into())) {
         Command::Server(args) => server::run(args),
+        Command::Zookeeper(args) => zookeeper::run(args),
         Command::Dev(args) => dev::run(&args),
         Command::Console(args) => console::run(&args),
         Command::Format(args) => format::format(args),

@@ -138,7 +138,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
 }
 
 /// Raises the open file limit to the hard limit, as a JVM does. Connections soon exhaust the usual 1,024.
-fn raise_descriptors_max() {
+pub fn raise_descriptors_max() {
     let limit = getrlimit(Resource::Nofile);
     let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit });
     // macOS rejects an unlimited soft limit; its `OPEN_MAX` is 10,240.
@@ -148,7 +148,7 @@ fn raise_descriptors_max() {
     }
 }
 
-fn start_runtime(name: &str, threads: usize) -> Result<Runtime> {
+pub fn start_runtime(name: &str, threads: usize) -> Result<Runtime> {
     Builder::new_multi_thread()
         .thread_name(name)
         .worker_threads(threads)
@@ -207,14 +207,14 @@ async fn serve<Stop: Future<Output = &'static str>>(
 }
 
 /// The signals that stop the process; `None` for one that was ignored when it started.
-struct Signals {
+pub struct Signals {
     terminate: Option<Signal>,
     interrupt: Option<Signal>,
     hangup: Option<Signal>,
 }
 
 impl Signals {
-    fn new() -> Result<Self> {
+    pub fn new() -> Result<Self> {
         let ignored = ignored_signals();
         let listen = |kind: SignalKind| {
             let is_ignored = ignored >> (kind.as_raw_value() - 1) & 1 == 1;
@@ -227,7 +227,7 @@ impl Signals {
         })
     }
 
-    async fn next(&mut self) -> &'static str {
+    pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             biased;
             _ = received(&mut self.terminate) => "SIGTERM",
