@@ -11,11 +11,14 @@
 //! [`auditor`] (checks of what clients were promised), [`invariants`] (checks of the quorum after every step) and
 //! [`planted_bug`] (defects that the simulator must find).
 //!
+//! [`ensemble`] simulates ZooKeeper servers and their clients.
+//!
 //! The seed determines everything: the same seed gives the same trace. This crate must not use threads, sockets or the
 //! real clock.
 
 pub mod auditor;
 pub mod cluster;
+pub mod ensemble;
 pub mod invariants;
 pub mod nemesis;
 pub mod net;

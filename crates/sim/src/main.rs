@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use ottla_sim::cluster::{groups, transactions};
-use ottla_sim::{Failure, PlantedBug, cluster, run};
+use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 #[derive(Parser)]
 #[command(
@@ -46,9 +46,11 @@ enum Kind {
     Transactions,
     /// Whole nodes with consumer groups and share groups
     Groups,
+    /// A ZooKeeper ensemble with its clients
+    Ensemble,
     /// Each seed as quorum and as cluster
     Both,
-    /// Each seed as quorum, as cluster, with transactions and with groups
+    /// Each seed as quorum, as cluster, with transactions, with groups and as an ensemble
     All,
     /// Whole nodes with pipelining producers, under each scripted sequence of faults
     Scenarios,
@@ -61,6 +63,7 @@ struct Sum {
     cluster: [usize; 7],
     transactions: transactions::Counts,
     groups: groups::Counts,
+    ensemble: [usize; 6],
 }
 
 impl Sum {
@@ -88,6 +91,13 @@ impl Sum {
         }
         if matches!(args.world, Kind::Groups | Kind::All) && shows(&PlantedBug::OF_GROUPS) {
             self.groups.add(&groups::run(seed, args.seconds as u64, args.planted_bug)?.counts);
+        }
+        if matches!(args.world, Kind::Ensemble | Kind::All) && shows(&PlantedBug::OF_ENSEMBLES) {
+            let ensemble::Report {
+                writes, reads, events, resumed_sessions, expired_sessions, crashes, ..
+            } = ensemble::run(seed, args.seconds as u64, args.planted_bug)?;
+            let counts = [writes, reads, events, resumed_sessions, expired_sessions, crashes];
+            self.ensemble.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
         }
         Ok(())
     }
@@ -133,6 +143,11 @@ fn main() -> ExitCode {
     );
     println!("transactions: {}", sum.transactions);
     println!("groups: {}", sum.groups);
+    let [writes, reads, events, resumed, expired, crashes] = sum.ensemble;
+    println!(
+        "ensemble: {writes} writes, {reads} reads, {events} events, {resumed} resumed and {expired} expired sessions, \
+         {crashes} crashes"
+    );
     ExitCode::SUCCESS
 }
 

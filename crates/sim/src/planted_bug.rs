@@ -79,6 +79,14 @@ pub enum PlantedBug {
     ArchiveReleased,
     /// A rejected record is archived without a dead letter.
     SkipDeadLetters,
+    /// A member of an ensemble forwards a write twice.
+    RepeatForward,
+    /// A member of an ensemble forwards two writes in the wrong order.
+    ReorderForwards,
+    /// A watch event arrives after the next frame.
+    DelayEvent,
+    /// A watch event is never sent.
+    DropEvent,
 }
 
 impl PlantedBug {
@@ -134,6 +142,9 @@ impl PlantedBug {
         Self::ArchiveReleased,
         Self::SkipDeadLetters,
     ];
+
+    pub const OF_ENSEMBLES: [Self; 5] =
+        [Self::ForgetSync, Self::RepeatForward, Self::ReorderForwards, Self::DelayEvent, Self::DropEvent];
 
     fn is_of_disk(self) -> bool {
         matches!(self, Self::ForgetSync | Self::ForgetRecords | Self::ForgetVote | Self::ForgetNames)

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ottla_sim::{Failure, PlantedBug, cluster, run};
+use ottla_sim::{Failure, PlantedBug, cluster, ensemble, run};
 
 /// A planted bug that needs more seeds than this counts as not found.
 const SEEDS_MAX: u64 = 5;
@@ -43,6 +43,21 @@ fn simulator_finds_every_planted_bug_of_whole_nodes() {
             scope.spawn(move || find(planted_bug));
         }
     });
+}
+
+#[test]
+fn simulator_finds_every_planted_bug_of_ensembles() {
+    for planted_bug in PlantedBug::OF_ENSEMBLES {
+        let symptoms: &[&str] = match planted_bug {
+            PlantedBug::ForgetSync => &["lost", "cannot start"],
+            PlantedBug::RepeatForward | PlantedBug::ReorderForwards => &["session order", "repeated write"],
+            _ => &["watch order"],
+        };
+        let found = is_found(planted_bug, 0..SHORT_SEEDS_MAX, symptoms, |seed| {
+            ensemble::run(seed, 15, Some(planted_bug))
+        });
+        assert!(found, "the simulator does not find {planted_bug:?}");
+    }
 }
 
 fn find(planted_bug: PlantedBug) {

@@ -1,6 +1,7 @@
 //! A few fixed seeds must pass, do real work, and give the same trace every time.
 
 mod cluster;
+mod ensemble;
 mod groups;
 mod transactions;
 
