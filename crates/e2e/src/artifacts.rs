@@ -154,6 +154,14 @@ pub fn kubernetes_validate() -> Result<PathBuf> {
     python_programs("kubernetes-validate", "testdata/packages/requirements.txt")
 }
 
+/// Returns the class path and the Python interpreter for the programs of `clients/recipes`.
+pub fn zookeeper_clients() -> Result<(String, PathBuf)> {
+    let jars = maven_jars("clients/recipes/pom.xml", "curator")?;
+    let classes = compile_java("recipes", &jars, &["-Xlint:all", "-Werror"])?;
+    let python = python_programs("kazoo", "clients/recipes/requirements.txt")?.join("python");
+    Ok((format!("{}:{jars}", classes.display()), python))
+}
+
 /// Returns the directory with the programs of a Python environment.
 fn python_programs(name: &str, requirements: &str) -> Result<PathBuf> {
     let requirements = crate_dir().join(requirements);

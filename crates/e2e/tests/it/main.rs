@@ -34,6 +34,7 @@ mod takeover;
 mod tools;
 mod transactions;
 mod wrappers;
+mod zookeeper;
 
 use std::process::{ExitCode, Termination};
 use std::sync::mpsc;
@@ -63,6 +64,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("readme", readme::TESTS),
     ("packages", packages::TESTS),
     ("wrappers", wrappers::TESTS),
+    ("zookeeper", zookeeper::TESTS),
     ("takeover", takeover::TESTS),
     ("rollback", rollback::TESTS),
     ("crashes", crashes::TESTS),

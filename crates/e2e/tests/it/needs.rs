@@ -35,6 +35,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("old_brokers::*", ApacheKafka),
     ("packages::*", Packages),
     ("packages::*", Root),
+    ("zookeeper::*_apache", ApacheKafka),
+    ("zookeeper::kafka_*", ApacheKafka),
     ("takeover::*", ApacheKafka),
     ("rollback::*", ApacheKafka),
     ("faults::*", Root),

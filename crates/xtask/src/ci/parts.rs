@@ -113,7 +113,7 @@ fn ruff() -> Result<()> {
         let mut ruff = Command::new("ruff");
         run(ruff
             .args(check)
-            .args(["--no-cache", "transactions", "security", "groups"])
+            .args(["--no-cache", "transactions", "security", "groups", "recipes"])
             .current_dir(command::root().join("crates/e2e/clients")))?;
     }
     Ok(())
