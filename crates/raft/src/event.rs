@@ -125,6 +125,12 @@ pub enum Fault {
         "the leader's log diverges from this one at offset {at}, below the high watermark {high_watermark}"
     )]
     CommittedLost { at: Offset, high_watermark: Offset },
+    #[error(
+        "this node was migrated from ZooKeeper, but the quorum's leader was not, or from an earlier state: its log does \
+         not continue the snapshot at offset {0}. Run `ottla migrate-zookeeper` on every controller, in place of \
+         `ottla format`"
+    )]
+    MigratedStateLost(Offset),
     #[error("a peer rejected a request as invalid: {0}")]
     Refused(&'static str),
 }

@@ -173,6 +173,15 @@ impl Raft {
         if position != self.log.end || self.installing {
             return;
         }
+        // A controller's seed comes from a migration. A leader that lacks it would replace the cluster's state.
+        if let Content::Diverging(leaders) | Content::Snapshot(leaders) = fetched.content
+            && !self.config.adopts_leaders_seed
+            && let Some(migrated) = self.log.snapshots.first()
+            && migrated.epoch == LeaderEpoch(0)
+            && leaders.offset < migrated.offset
+        {
+            return self.fault(Fault::MigratedStateLost(migrated.offset));
+        }
         let fetch_by = now + self.config.fetch_timeout_ms;
         let State::Follower(follower) = &mut self.state else { return };
         follower.fetch_by = fetch_by;

@@ -5,8 +5,8 @@
 //! `propose NODE RECORDS`, `crash NODE`, `wipe NODE`, `start NODE`, `stored-epoch NODE EPOCH` (while it does not run),
 //! `cut A B` (`cut A > B`: one way), `heal`, `isolate NODE`, `snapshot NODE`, `shutdown NODE`, `may-stop NODE`,
 //! `resign NODE`, `add`/`remove NODE` (sent to the leader), `version N`, `ask NODE KIND key=value…` (vote, pre-vote,
-//! begin, end, fetch, snapshot, update), `status`, `log NODE`. `leader` stands for the leader's number. What takes time
-//! prints the role changes.
+//! begin, end, fetch, snapshot, update), `migrate NODE OFFSET`, `status`, `log NODE`. `leader` stands for the leader's
+//! number. What takes time prints the role changes.
 
 use ottla_model::{LeaderEpoch, NodeId, Offset};
 use ottla_scenario::Words;
@@ -39,6 +39,7 @@ fn execute(world: &mut World, command: &str, out: &mut Vec<String>) {
         "propose" => world.propose(number(1), number(2) as u32),
         "crash" => world.crash(number(1)),
         "wipe" => world.wipe(number(1)),
+        "migrate" => world.migrate(number(1), Offset(number(2).into())),
         "stored-epoch" => world.store_epoch(number(1), LeaderEpoch(number(2))),
         "start" => world.start(number(1)),
         "cut" if words.at(2) == ">" => _ = world.cut.insert((number(1), number(3))),

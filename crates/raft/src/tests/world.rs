@@ -294,6 +294,14 @@ impl World {
         (disk.log, disk.snapshots) = (Vec::new(), Vec::new());
     }
 
+    /// Replaces the node's disk with one that was migrated from ZooKeeper: it has only a snapshot of epoch 0.
+    pub fn migrate(&mut self, id: i32, offset: Offset) {
+        self.wipe(id);
+        let disk = self.disk(id);
+        (disk.start, disk.synced) = (offset, offset);
+        disk.snapshots = vec![(LogPosition { epoch: LeaderEpoch(0), offset }, Vec::new())];
+    }
+
     /// Its `quorum-state` names this epoch, as if it had been in it.
     pub fn store_epoch(&mut self, id: i32, epoch: LeaderEpoch) {
         self.disk(id).state = QuorumState { epoch, ..QuorumState::default() };
