@@ -19,6 +19,7 @@ use ottla_server::broker::context::BrokerContext;
 use ottla_server::broker::lifecycle::{BrokerLifecycle, Registration};
 use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{self, ControllerClient, ControllerError, Options, Running};
+use ottla_server::metadata::{MetadataHandle, MetadataLoader};
 use ottla_server::quorum::snapshot;
 use ottla_server::storage::{self, Directories, FormatOptions, Quorum};
 
@@ -61,18 +62,18 @@ pub fn start(config: &ServerConfig, directories: &Directories, incarnation: u128
     controller::start(options).unwrap()
 }
 
-async fn join(
+fn unregistered(
     config: &ServerConfig,
     running: &Running,
+    metadata: &MetadataHandle,
     incarnation: u128,
     previous: BrokerEpoch,
-) -> BrokerLifecycle {
+) -> (BrokerLifecycle, Registration) {
     let controller = ControllerClient::new(config, running.controller.clone(), RpcNetwork::new());
-    let context =
-        BrokerContext::new(config.clone().into(), CLUSTER, controller.clone(), running.metadata.shared());
+    let context = BrokerContext::new(config.clone().into(), CLUSTER, controller.clone(), metadata.shared());
     let broker = Broker::new(context, RpcNetwork::new(), Vec::new(), Vec::new());
     let (log_dirs, session) = (broker.log_dirs.clone(), broker.session.clone());
-    let lifecycle = BrokerLifecycle::new(config, controller, running.metadata.clone(), log_dirs, session);
+    let lifecycle = BrokerLifecycle::new(config, controller, metadata.clone(), log_dirs, session);
     let registration = Registration {
         node_id: NodeId(1),
         cluster_id: CLUSTER.into(),
@@ -82,6 +83,16 @@ async fn join(
         directories: vec![id(501)],
         previous_epoch: previous,
     };
+    (lifecycle, registration)
+}
+
+async fn join(
+    config: &ServerConfig,
+    running: &Running,
+    incarnation: u128,
+    previous: BrokerEpoch,
+) -> BrokerLifecycle {
+    let (lifecycle, registration) = unregistered(config, running, &running.metadata, incarnation, previous);
     lifecycle.register(&registration).await.unwrap();
     assert!(!running.metadata.image().cluster.is_alive(NodeId(1)));
     lifecycle.unfence().await.unwrap();
@@ -257,5 +268,19 @@ async fn static_quorum_becomes_dynamic_and_restarts_without_the_voters_config() 
         (running.controller.kraft_version(), running.controller.describe_quorum().await.unwrap().epoch.0),
         (1, 2)
     );
+    running.controller.stop().await;
+}
+
+/// The broker would otherwise load its logs with an image that lacks their topics.
+#[tokio::test]
+async fn registration_fails_if_the_quorum_thread_exits_before_it_is_in_the_image() {
+    let temp = tempfile::tempdir().unwrap();
+    let config = config(temp.path(), "");
+    format(&config, Quorum::Standalone);
+    let running = start(&config, &open(&config), 1);
+    let (loader, metadata) = MetadataLoader::new();
+    drop(loader);
+    let (lifecycle, registration) = unregistered(&config, &running, &metadata, 1, BrokerEpoch::NONE);
+    assert_eq!(lifecycle.register(&registration).await, Err(ControllerError::Stopping.into()));
     running.controller.stop().await;
 }

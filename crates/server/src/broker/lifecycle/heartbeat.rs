@@ -151,6 +151,10 @@ impl BrokerLifecycle {
         self.epoch.store(response.broker_epoch, Ordering::Release);
         // The broker epoch is the offset of the registration record.
         self.metadata.wait_for(Offset(response.broker_epoch)).await;
+        if self.metadata.offset() < Offset(response.broker_epoch) {
+            // The quorum thread has exited. With an outdated image the caller would take partitions for strays.
+            return Err(ControllerError::Stopping.into());
+        }
         Ok(BrokerEpoch(response.broker_epoch))
     }
 
