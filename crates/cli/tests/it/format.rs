@@ -67,3 +67,15 @@ fn random_uuids_are_distinct_and_22_characters_long() {
     assert_eq!((first.len(), second.len()), (22, 22));
     assert_ne!(first, second);
 }
+
+#[test]
+fn directory_of_zookeeper_mode_does_not_start_a_new_cluster() {
+    let home = crate::node::Home::new();
+    let meta = "version=0\nbroker.id=1\ncluster.id=6XNTQ4fEQAaDabDiSpW6Rw\n";
+    std::fs::create_dir_all(home.data().join("orders-0")).unwrap();
+    std::fs::write(home.data().join("meta.properties"), meta).unwrap();
+    let error = home.startup_error(&[]);
+    assert!(error.contains("run `ottla migrate-zookeeper` first"), "{error}");
+    assert_eq!(std::fs::read_dir(home.data()).unwrap().count(), 2);
+    assert_eq!(std::fs::read_to_string(home.data().join("meta.properties")).unwrap(), meta);
+}

@@ -215,6 +215,7 @@ fn byte_order_mark_does_not_hide_the_first_config_of_a_node() {
 fn file_for_zookeeper_mode_is_explained() {
     let error = Shell::new().fails("server @server/zookeeper-era.properties");
     assert!(error.contains("line 4: zookeeper.connect: ZooKeeper mode was removed"), "{error}");
+    assert!(error.contains("run `ottla migrate-zookeeper`"), "{error}");
 }
 
 /// The second byte of `à` is a no-break space in ISO 8859-1, which Java does not trim.

@@ -44,6 +44,12 @@ impl MetaProperties {
         Ok(Self { cluster_id, node_id: NodeId(node_id), directory_id })
     }
 
+    /// Returns whether `text` has version 0, which a broker in ZooKeeper mode writes.
+    pub fn is_of_zookeeper_mode(text: &str) -> bool {
+        let properties = properties::parse(text).unwrap_or_default();
+        properties.iter().rfind(|property| property.name == "version").is_none_or(|it| it.value.trim() == "0")
+    }
+
     /// The text of version 1.
     pub fn format(&self) -> String {
         let mut text = format!("node.id={}\n", self.node_id);

@@ -41,8 +41,9 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
         (properties.get("zookeeper.connect"), properties.get("process.roles"))
     {
         problems.push(format!(
-            "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0, and this file is for that mode. Ottla takes \
-             over KRaft clusters: migrate the cluster with Apache Kafka 3.9 first"
+            "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0, and this file is for that mode. Write a KRaft \
+             config for this node, stop the cluster, and run `ottla migrate-zookeeper` with that config; see \
+             docs/operations/zookeeper.md"
         ));
         // The configs that KRaft requires are missing for the same reason.
         return problems;

@@ -3,8 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_commit_log::disk::read_file;
 use ottla_commit_log::{
-    Disk, LogContext, LogDir, MetaProperties, OpenDirError, StorageError, read_meta_properties,
+    Disk, LogContext, LogDir, MetaProperties, OpenDirError, StorageError, names, read_meta_properties,
 };
 use ottla_model::{NodeId, Uuid};
 use tracing::{error, warn};
@@ -35,6 +36,11 @@ pub struct Directory {
 pub enum OpenError {
     #[error("{} is not formatted: run `ottla format` first", .0.display())]
     NotFormatted(PathBuf),
+    #[error(
+        "{} belongs to a broker in ZooKeeper mode: run `ottla migrate-zookeeper` first, or again if it was interrupted",
+        .0.display()
+    )]
+    NotMigrated(PathBuf),
     #[error("none of the directories in log.dirs can be used")]
     NoneUsable,
     #[error(transparent)]
@@ -74,6 +80,7 @@ pub fn open(
     config: &ServerConfig,
     mut new_id: impl FnMut() -> Uuid,
 ) -> Result<Directories, OpenError> {
+    check_migrated(context.files.disk(), config)?;
     let mut opened: Vec<Directory> = Vec::new();
     let mut offline = Vec::new();
     let mut cluster: Option<(PathBuf, String)> = None;
@@ -130,6 +137,26 @@ pub fn open(
     }
     let cluster_id = cluster.map(|(_, id)| id).unwrap_or_default();
     Ok(Directories { cluster_id, metadata, data, offline })
+}
+
+/// Rejects the directories of a broker in ZooKeeper mode. They would start a cluster without topics, in which every
+/// partition is a stray. A broker that Apache Kafka has migrated may keep such a `meta.properties`, but has a metadata
+/// log.
+fn check_migrated(disk: &dyn Disk, config: &ServerConfig) -> Result<(), OpenError> {
+    let metadata_log = disk.list(&config.metadata_log_dir.join(METADATA_PARTITION)).unwrap_or_default();
+    if metadata_log.iter().any(|entry| entry.name.ends_with(names::LOG) && entry.len > 0) {
+        return Ok(());
+    }
+    // The caller reports a file that is unreadable or invalid.
+    let is_of_zookeeper_mode = |path: &PathBuf| {
+        let bytes = read_file(disk, &path.join(META_PROPERTIES)).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        MetaProperties::parse(&text).is_ok() && MetaProperties::is_of_zookeeper_mode(&text)
+    };
+    directories(config)
+        .into_iter()
+        .find(is_of_zookeeper_mode)
+        .map_or(Ok(()), |path| Err(OpenError::NotMigrated(path)))
 }
 
 /// Locks a directory. Returns `None`, without touching it, if it is not formatted.
