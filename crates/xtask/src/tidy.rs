@@ -54,6 +54,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "znodes",
         ],
     ),
+    ("zk-client", &["model", "auth", "tls", "zk-protocol"]),
+    ("zk-migration", &["model", "protocol", "metadata", "auth", "commit-log", "quorum", "zk-client"]),
     ("admin", &["model", "protocol", "record", "metadata", "client", "auth"]),
     ("console", &["model", "client", "admin", "auth", "login"]),
     (
@@ -95,6 +97,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "client",
             "admin",
             "console",
+            "zk-client",
+            "zk-migration",
             "auth",
             "tls",
             "login",
