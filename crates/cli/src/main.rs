@@ -20,6 +20,7 @@ mod format;
 mod groups;
 mod log_dirs;
 mod man;
+mod migrate_zookeeper;
 mod offsets;
 mod perf;
 mod produce;
@@ -33,6 +34,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod users;
+mod zk;
 mod zookeeper;
 
 mod clusters;
@@ -89,6 +91,8 @@ enum Command {
     Console(console::Args),
     /// Format the log directories of a node
     Format(format::FormatArgs),
+    /// Convert a node of a stopped ZooKeeper-mode Kafka cluster to KRaft, in place of format
+    MigrateZookeeper(migrate_zookeeper::Args),
     /// Print the cluster id, node id and state of a node's log directories
     Info(format::InfoArgs),
     /// Print a new random UUID, for use as a cluster or directory id
@@ -131,6 +135,8 @@ enum Command {
     Quotas(quotas::Args),
     /// Create, list, renew and expire delegation tokens
     Tokens(tokens::Args),
+    /// List, read, change and watch the znodes of a ZooKeeper ensemble
+    Zk(zk::Args),
     /// Measure produce, consume and end-to-end throughput and latency
     Perf(perf::Args),
     /// Print a shell completion script
@@ -158,6 +164,7 @@ fn main() -> ExitCode {
         Command::Dev(args) => dev::run(&args),
         Command::Console(args) => console::run(&args),
         Command::Format(args) => format::format(args),
+        Command::MigrateZookeeper(args) => migrate_zookeeper::run(&args),
         Command::Info(args) => format::info(&args),
         Command::RandomUuid => {
             format::random_uuid();
@@ -182,6 +189,7 @@ fn main() -> ExitCode {
         Command::Users(args) => users::run(args),
         Command::Quotas(args) => quotas::run(args),
         Command::Tokens(args) => tokens::run(args),
+        Command::Zk(args) => zk::run(args),
         Command::Perf(args) => perf::run(args),
         Command::Completion(args) => completion::run(&args),
         Command::Man(args) => man::run(&args, command()),
