@@ -35,6 +35,7 @@ mod tools;
 mod transactions;
 mod wrappers;
 mod zookeeper;
+mod zookeeper_migration;
 
 use std::process::{ExitCode, Termination};
 use std::sync::mpsc;
@@ -67,6 +68,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("zookeeper", zookeeper::TESTS),
     ("takeover", takeover::TESTS),
     ("rollback", rollback::TESTS),
+    ("zookeeper_migration", zookeeper_migration::TESTS),
     ("crashes", crashes::TESTS),
     ("faults", faults::TESTS),
     ("disks", disks::TESTS),

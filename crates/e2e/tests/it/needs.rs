@@ -39,6 +39,8 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("zookeeper::kafka_*", ApacheKafka),
     ("takeover::*", ApacheKafka),
     ("rollback::*", ApacheKafka),
+    ("zookeeper_migration::kafka_*", ApacheKafka),
+    ("zookeeper_migration::*_apache", ApacheKafka),
     ("faults::*", Root),
     ("faults::mixed_implementations", ApacheKafka),
     ("disks::full_*", Root),
