@@ -517,8 +517,10 @@ impl World {
                         continue;
                     }
                     lock(&self.ledger).audit(*id, (topic.id, partition), log.clone());
-                    if *first.get_or_insert_with(|| log.clone()) != log {
-                        return Err(format!("host {id} holds other bytes of {name} than host 1"));
+                    let first = first.get_or_insert_with(|| log.clone());
+                    if *first != log {
+                        let difference = first_difference(log, first.clone());
+                        return Err(format!("the logs of {name} differ on hosts {id} and 1: {difference}"));
                     }
                 }
             }
@@ -577,4 +579,14 @@ fn content(node: &Node, topic: Uuid, partition: i32) -> Result<Bytes, String> {
         at = next;
     }
     Ok(content.into())
+}
+
+/// Describes the first pair of batches that differ between two logs.
+fn first_difference(one: Bytes, other: Bytes) -> String {
+    let headers =
+        |log| ottla_record::Batches::new(log).map(|batch| format!("{:?}", batch.map(|it| it.header)));
+    match headers(one).zip(headers(other)).find(|(one, other)| one != other) {
+        Some((one, other)) => format!("{one} and {other}"),
+        None => "the batch headers that both have are equal".to_owned(),
+    }
 }
