@@ -359,7 +359,7 @@ impl LogDir {
         self.create_registered(partition, None, config, now)
     }
 
-    /// Stores the topic ids of many new logs with one sync of the file system. After an error, which includes a system
+    /// Stores the topic ids of many new logs with two syncs of the file system. After an error, which includes a system
     /// without such a sync, [`Log::set_topic_id`] stores those that are missing.
     pub fn set_topic_ids(&self, logs: &mut [(Log, Uuid)]) -> Result<(), StorageError> {
         Log::set_topic_ids(logs, self.disk(), self.path()).during("write", || self.path().to_owned())

@@ -1,5 +1,6 @@
 //! Writes `partition.metadata`. After a crash the file is complete or missing, because Apache Kafka cannot load a log
-//! directory that has a partial one.
+//! directory that has a partial one. It is durable before the first append: a log without an id is taken for that of the
+//! current topic with its name, so the records of a deleted topic would reappear in a recreated one.
 
 use std::io;
 use std::path::Path;
@@ -7,12 +8,12 @@ use std::path::Path;
 use ottla_model::Uuid;
 
 use super::{Log, load};
-use crate::disk::{Disk, OpenMode, replace_file, temporary_path};
+use crate::disk::{Disk, OpenMode, temporary_path, write_file_atomically};
 use crate::error::{IoContext, StorageError};
 use crate::{checkpoint, names};
 
 impl Log {
-    /// Writes the topic's id into `partition.metadata`, once. The name is durable with the next sync.
+    /// Durably writes the topic's id into `partition.metadata`, once.
     ///
     /// Errors: [`StorageError::Foreign`] if the log is another topic's, and faults.
     pub fn set_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
@@ -40,14 +41,12 @@ impl Log {
     pub(super) fn write_topic_id(&mut self, topic_id: Uuid) -> Result<(), StorageError> {
         let path = self.path.join(names::PARTITION_METADATA);
         let text = checkpoint::format_partition_metadata(topic_id);
-        let written = replace_file(self.dir.context.files.disk(), &path, text.as_bytes());
+        let written = write_file_atomically(self.dir.context.files.disk(), &path, text.as_bytes());
         self.topic_id_dirty = written.is_err();
-        written.during("write", || path)?;
-        self.names.changed();
-        Ok(())
+        written.during("write", || path)
     }
 
-    /// Stores the topic ids of new logs in the directory `dir`, with one sync of its file system. After an error, some
+    /// Stores the topic ids of new logs in the directory `dir`, with two syncs of its file system. After an error, the
     /// logs remain without an id.
     pub(crate) fn set_topic_ids(logs: &mut [(Self, Uuid)], disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let path_of = |log: &Self| log.path.join(names::PARTITION_METADATA);
@@ -58,11 +57,13 @@ impl Log {
                 .write_all_at(text.as_bytes(), 0)?;
         }
         disk.sync_all(dir)?;
-        for (log, topic_id) in &mut new {
+        for (log, _) in &new {
             let path = path_of(log);
             disk.rename(&temporary_path(&path), &path)?;
+        }
+        disk.sync_all(dir)?;
+        for (log, topic_id) in &mut new {
             log.topic_id = Some(*topic_id);
-            log.names.changed();
         }
         Ok(())
     }

@@ -1,10 +1,10 @@
-//! Tests the creation of many logs with one sync.
+//! Tests that the topic ids of new logs survive crashes.
 
 use std::path::Path;
 
 use ottla_commit_log::checkpoint::format_partition_metadata;
 use ottla_commit_log::disk::{CrashImage, SimFault, read_file};
-use ottla_commit_log::{Log, LogDir, SimDisk};
+use ottla_commit_log::{Disk, Log, LogDir, SimDisk};
 use ottla_model::{TopicPartition, Uuid};
 
 use crate::support::*;
@@ -35,11 +35,28 @@ fn topic_id_is_complete_or_missing_after_a_crash_at_any_step() {
         for seed in 0..10 {
             stored_ids(&disk.crash(CrashImage::Torn(seed)));
         }
-        let stored = stored_ids(&disk.crash(CrashImage::ProcessKilled));
-        assert_eq!(logs.iter().filter(|(log, _)| log.topic_id() == Some(ID)).count(), stored);
+        let usable = logs.iter().filter(|(log, _)| log.topic_id() == Some(ID)).count();
+        assert_eq!(usable, if result.is_ok() { 3 } else { 0 });
         if result.is_ok() {
-            assert_eq!(stored, 3);
+            assert_eq!(stored_ids(&disk.crash(CrashImage::ProcessKilled)), 3);
             return;
+        }
+    }
+}
+
+#[test]
+fn log_that_survives_a_power_loss_has_its_topic_id() {
+    for is_bulk in [false, true] {
+        let (disk, dir, mut logs) = new_logs();
+        match is_bulk {
+            true => dir.set_topic_ids(&mut logs).unwrap(),
+            false => logs.iter_mut().for_each(|(log, id)| log.set_topic_id(*id).unwrap()),
+        }
+        for seed in 0..20 {
+            let disk = disk.crash(CrashImage::Torn(seed));
+            let survived =
+                (0..3).filter(|index| disk.list(&Path::new(DIR).join(format!("t-{index}"))).is_ok());
+            assert_eq!(stored_ids(&disk), survived.count(), "bulk: {is_bulk}, seed {seed}");
         }
     }
 }

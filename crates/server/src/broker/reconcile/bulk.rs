@@ -1,4 +1,4 @@
-//! Creates the logs of many new partitions with one sync per log directory, instead of one per partition.
+//! Creates the logs of many new partitions with two syncs per log directory, instead of two per partition.
 
 use ottla_commit_log::Log;
 use ottla_metadata::configs::Layers;
