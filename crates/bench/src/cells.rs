@@ -11,6 +11,7 @@ use ottla_record::Codec;
 
 use crate::connection::Topic;
 use crate::latency::{self, Latencies};
+use crate::limit::{self, Variant};
 use crate::load::{self, Script};
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
@@ -109,13 +110,13 @@ impl Bench<'_> {
         if !names().iter().any(|name| name != "startup" && self.options.wants(name)) {
             return Ok(());
         }
+        if self.implementation == Implementation::Limit {
+            return Load::all().into_iter().try_for_each(|load| self.limit(load, report));
+        }
         let mut subject = self.subject("loads")?;
         subject.start_ready()?;
         for load in Load::all() {
             self.throughput(&mut subject, load, report)?;
-        }
-        if self.implementation == Implementation::Limit {
-            return Ok(());
         }
         if self.options.wants("latency") {
             self.latency(&mut subject, report)?;
@@ -175,6 +176,31 @@ impl Bench<'_> {
             self.note_runs(report, &fetch, large, Target::OfKafka(0.85), &runs);
         }
         delete(subject, &produced.topic)
+    }
+
+    /// Measures new limit programs in each run. The produce figure is that of the cheaper variant.
+    fn limit(&self, load: Load, report: &mut Report) -> Result<()> {
+        let (produce, fetch) = (format!("produce-{}", load.name()), format!("fetch-{}", load.name()));
+        let fill = |variant| -> Result<_> {
+            let mut node = limit::start(self.home, variant, 1)?.remove(0);
+            Ok((throughput::produce(&mut node, load, "", self.options)?, node))
+        };
+        if self.options.wants(&produce) {
+            let mut runs = Vec::new();
+            for variant in Variant::ALL {
+                let own = settle(self.options, |_| Ok(fill(variant)?.0.0), Run::cpu_per_gib)?;
+                eprintln!("  limit {}: {:.3} s/GiB", variant.name(), least(&own, Run::cpu_per_gib));
+                runs.extend(own);
+            }
+            self.note_runs(report, &produce, load, Target::None, &runs);
+        }
+        if self.options.wants(&fetch) {
+            let ((_, produced), mut node) = fill(Variant::PageCache)?;
+            let run = |_| throughput::fetch(&mut node, load, &produced, self.options.quick);
+            let runs = settle(self.options, run, Run::cpu_per_gib)?;
+            self.note_runs(report, &fetch, Load { size: Size::Large, ..load }, Target::None, &runs);
+        }
+        Ok(())
     }
 
     fn note_runs(&self, report: &mut Report, name: &str, load: Load, target: Target, runs: &[Run]) {
@@ -349,9 +375,6 @@ pub fn least<T>(runs: &[T], figure: impl Fn(&T) -> f64) -> f64 {
 
 /// Deletes a topic and waits until its files are gone.
 pub fn delete(subject: &mut Subject, topic: &Topic) -> Result<()> {
-    if subject.implementation == Implementation::Limit {
-        return Ok(());
-    }
     subject.connect()?.delete_topic(topic)?;
     await_removal();
     Ok(())

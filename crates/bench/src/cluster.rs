@@ -21,7 +21,7 @@ use crate::Options;
 use crate::cells::{await_removal, settle};
 use crate::connection::{self, Connection, PRODUCE_VERSION, Topic, produce_request};
 use crate::latency::{self, Latencies};
-use crate::limit::replicated;
+use crate::limit::{self, Variant};
 use crate::load::Script;
 use crate::payload::{self, Size};
 use crate::report::{Report, Target};
@@ -141,22 +141,16 @@ fn fill(
     throughput::measured(nodes, scripts, batch.len())
 }
 
-/// One run against three limit programs of its own, which lead the partitions in turn.
+/// One run for each variant, against three limit programs that lead the partitions in turn. Returns the cheaper one.
 fn produce_to_limit(load: Load, home: &Path, options: &Options) -> Result<Run> {
-    let addresses = (0..NODES).map(|_| Ok(free_ports()?[0])).collect::<Result<Vec<_>>>()?;
-    let mut nodes = Vec::new();
-    for (id, &address) in (1..).zip(&addresses) {
-        let followers = addresses.iter().copied().filter(|other| *other != address);
-        let arguments = replicated::arguments(address, load.partitions, followers);
-        let mut node = Subject::limit(home.join(format!("limit-rf3-{id}")), address, arguments)?;
-        node.start()?;
-        nodes.push(node);
-    }
-    nodes.iter_mut().try_for_each(|node| node.connect().map(drop))?;
     let topic = Topic { name: String::new(), id: Uuid::default(), partitions: load.partitions };
-    let run = fill(&nodes, |id| (id - 1..load.partitions).step_by(NODES).collect(), &topic, load, options)?;
-    drop(nodes);
-    Ok(run)
+    let led = |id| (id - 1..load.partitions).step_by(NODES).collect();
+    let [one, other] = Variant::ALL.map(|variant| {
+        fill(&limit::start(home, variant, NODES)?, led, &topic, load, options).inspect(|run| {
+            eprintln!("  limit {}: {:.3} s/GiB", variant.name(), run.cpu_per_gib());
+        })
+    });
+    Ok(std::cmp::min_by_key(one?, other?, |run| run.cpu))
 }
 
 struct Cluster {

@@ -1,159 +1,187 @@
-//! The limit program, which does only the work that every broker must do. It receives produce requests, checksums them,
-//! writes them to a file and responds. It sends ranges of that file back with `sendfile`. It implements nothing else of
-//! Kafka.
+//! The limit program, which does only the work that every broker must do.
 //!
-//! One read takes all available frames, one write stores them, and one send returns all their responses.
+//! It receives all produce requests that have arrived, verifies their checksums, decompresses compressed batches,
+//! stores the requests with one write to a preallocated file, and responds. With replication, it forwards them to its
+//! peers before it responds. It serves fetches with `sendfile`.
+//!
+//! It parses no records, keeps no offsets or indexes, and has one file for all partitions. Its followers send no
+//! fetches. It trusts its clients to complete each frame and to read their responses.
 
-pub mod replicated;
+mod check;
+mod node;
+mod replicated;
+mod storage;
 
-use std::fs::File;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
+use std::net::TcpListener;
+use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
-use ottla_record::crc;
+use anyhow::{Context, Result};
 
 use crate::connection::Frame;
+use crate::subject::{Subject, free_ports};
+use node::Node;
+use storage::Log;
+pub use storage::Variant;
 
 /// The argument that makes this program the limit.
 pub const COMMAND: &str = "limit";
 
-const PRODUCE: i16 = 0;
-const FETCH: i16 = 1;
-const RESET: i16 = -1;
+/// Starts `nodes` limit programs with empty files. Each one replicates its requests to all the others.
+pub fn start(home: &Path, variant: Variant, nodes: usize) -> Result<Vec<Subject>> {
+    let ports = (0..nodes).map(|_| free_ports()).collect::<Result<Vec<_>>>()?;
+    let start_one = |id: usize| {
+        let peers = ports.iter().filter(|other| **other != ports[id]).map(|other| other[1]);
+        let addresses = ports[id].into_iter().chain(peers).map(|address| address.to_string());
+        let arguments = [COMMAND, variant.name()].map(str::to_owned).into_iter().chain(addresses).collect();
+        let mut node = Subject::limit(home.join(format!("limit-{id}")), ports[id][0], arguments)?;
+        node.start()?;
+        node.connect()?;
+        Ok(node)
+    };
+    (0..nodes).map(start_one).collect()
+}
 
-/// A request for a range of the file.
+/// Returns a request for a range of the file. Only [`Variant::PageCache`] serves it.
 pub fn fetch_frame(position: u64, bytes: u32) -> Frame {
-    let mut frame = 14u32.to_be_bytes().to_vec();
-    frame.extend_from_slice(&FETCH.to_be_bytes());
-    frame.extend_from_slice(&position.to_be_bytes());
-    frame.extend_from_slice(&bytes.to_be_bytes());
-    vec![frame.into()]
+    let body = [&node::FETCH[..], &position.to_be_bytes(), &bytes.to_be_bytes()].concat();
+    vec![[&(body.len() as u32).to_be_bytes(), &body[..]].concat().into()]
 }
 
-/// A request for a new file; the one before the last is removed, as a topic is after its run.
-pub fn reset_frame() -> Frame {
-    let mut frame = 2u32.to_be_bytes().to_vec();
-    frame.extend_from_slice(&RESET.to_be_bytes());
-    vec![frame.into()]
-}
-
-/// What has this program be the limit on `address`.
-pub fn arguments(address: SocketAddr) -> Vec<String> {
-    vec![COMMAND.to_owned(), address.to_string()]
-}
-
-/// Serves until killed, with its files in the current directory.
+/// Serves until killed, with its files in the current directory. The arguments are the variant, the address for
+/// clients, the address for leaders, and the addresses of the followers.
 pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
-    let address = arguments.next().context("the address argument is missing")?;
-    let files = Arc::new(Files { current: RwLock::new((0, Arc::new(File::open("/dev/null")?))) });
-    files.begin_next()?;
-    let listener = TcpListener::bind(address).context("listen")?;
-    for stream in listener.incoming() {
-        let (stream, files) = (stream?, files.clone());
-        std::thread::spawn(move || serve_connection(stream, &files));
-    }
-    Ok(())
+    let mut next = || arguments.next().context("an argument of the limit program is missing");
+    let (name, clients, leaders) = (next()?, next()?, next()?);
+    let variant = Variant::ALL.into_iter().find(|variant| variant.name() == name);
+    let variant = variant.with_context(|| format!("{name} is no variant of the limit program"))?;
+    let followers = arguments.map(|address| address.parse()).collect::<Result<_, _>>()?;
+    let leaders = TcpListener::bind(leaders).context("listen for leaders")?;
+    std::thread::spawn(move || replicated::accept_leaders(&leaders, Path::new("."), variant));
+    let node = Node::new(Log::create(Path::new("log"), variant)?, followers)?;
+    node.serve(&TcpListener::bind(clients).context("listen for clients")?)
 }
 
-/// The file that is written and read, numbered.
-struct Files {
-    current: RwLock<(u32, Arc<File>)>,
-}
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write;
+    use std::net::SocketAddr;
+    use std::path::PathBuf;
 
-impl Files {
-    fn current(&self) -> Arc<File> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+    use bytes::Bytes;
+    use ottla_model::Uuid;
+    use ottla_record::{Codec, HEADER_BYTES, crc};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::connection::{Connection, PRODUCE_VERSION, Topic, frame, produce_request};
+    use crate::payload;
+
+    /// A leader and its followers, which run on threads until the test process exits.
+    struct Nodes {
+        address: SocketAddr,
+        files: Vec<PathBuf>,
+        _home: TempDir,
     }
 
-    fn begin_next(&self) -> Result<()> {
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        let path = |n| format!("log-{n}");
-        let next = current.0 + 1;
-        let file =
-            File::options().create(true).read(true).append(true).open(path(next)).context("open a file")?;
-        *current = (next, Arc::new(file));
-        if next > 2 {
-            let old = path(next - 2);
-            // tidy: thread::sleep, to match a node, which the benchmark configures to keep a deleted topic's files for
-            // one second. In a virtual machine, memory that was freed long before its reuse costs more.
-            std::thread::spawn(move || {
-                std::thread::sleep(Duration::from_secs(1));
-                let _ = std::fs::remove_file(old);
-            });
-        }
-        Ok(())
-    }
-}
-
-fn serve_connection(mut stream: TcpStream, files: &Files) -> Result<()> {
-    stream.set_nodelay(true)?;
-    let mut buffer = vec![0; 4 << 20];
-    let mut filled = 0;
-    let mut responses = Vec::new();
-    let mut checksum = 0;
-    loop {
-        let received = stream.read(&mut buffer[filled..])?;
-        ensure!(received > 0, "closed");
-        filled += received;
-        let current = files.current();
-        let mut file: &File = &current;
-        // Where the frames that are to be written begin, and where whole frames end.
-        let mut written = 0;
-        let mut whole = 0;
-        while let Some((length, rest)) = buffer[whole..filled].split_first_chunk::<4>() {
-            let length = u32::from_be_bytes(*length) as usize;
-            let Some(frame) = rest.get(..length) else {
-                ensure!(length + 4 <= buffer.len(), "unexpected frame of {length} bytes");
-                break;
+    impl Nodes {
+        fn start(variant: Variant, followers: usize) -> Self {
+            let home = tempfile::tempdir().unwrap();
+            let listen = || {
+                let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+                (listener.local_addr().unwrap(), listener)
             };
-            match i16::from_be_bytes([frame[0], frame[1]]) {
-                PRODUCE => {
-                    checksum ^= crc::crc32c(frame);
-                    responses.extend_from_slice(&4u32.to_be_bytes());
-                    responses.extend_from_slice(&frame[4..8]);
+            let (mut files, mut addresses) = (vec![home.path().join("log")], Vec::new());
+            for id in 0..followers {
+                let ((address, listener), directory) = (listen(), home.path().join(id.to_string()));
+                fs::create_dir(&directory).unwrap();
+                files.push(directory.join("replica-0"));
+                addresses.push(address);
+                std::thread::spawn(move || replicated::accept_leaders(&listener, &directory, variant));
+            }
+            let node = Node::new(Log::create(&files[0], variant).unwrap(), addresses).unwrap();
+            let (address, listener) = listen();
+            std::thread::spawn(move || node.serve(&listener));
+            Self { address, files, _home: home }
+        }
+
+        fn connect(&self) -> Connection {
+            Connection::open(self.address).unwrap()
+        }
+
+        /// Asserts that each file holds these frames and nothing else, apart from zeros between them.
+        fn assert_stored(&self, frames: &[Vec<u8>]) {
+            for path in &self.files {
+                let content = fs::read(path).unwrap();
+                let mut rest = &content[..];
+                for frame in frames {
+                    let zeros = |bytes: &[u8]| bytes.iter().take_while(|byte| **byte == 0).count();
+                    rest =
+                        rest[zeros(rest) - zeros(frame)..].strip_prefix(&frame[..]).expect("the next frame");
                 }
-                key => {
-                    file.write_all(&buffer[written..whole])?;
-                    stream.write_all(&responses)?;
-                    responses.clear();
-                    written = whole + 4 + length;
-                    match key {
-                        FETCH => send_file(&mut stream, file, frame)?,
-                        RESET => {
-                            files.begin_next()?;
-                            stream.write_all(&[0, 0, 0, 0])?;
-                        }
-                        _ => return Ok(()),
-                    }
+                assert!(rest == vec![0; rest.len()], "{} has other bytes", path.display());
+            }
+        }
+    }
+
+    fn topic() -> Topic {
+        Topic { name: String::new(), id: Uuid::default(), partitions: 100 }
+    }
+
+    fn produce_frame(partition: i32, batch: &Bytes) -> Vec<u8> {
+        frame(&produce_request(&topic(), partition, batch), PRODUCE_VERSION).unwrap().concat()
+    }
+
+    #[test]
+    fn acknowledged_requests_are_in_the_file_of_every_replica() {
+        let batches = [(1, Codec::None), (9000, Codec::None), (150, Codec::Lz4), (150, Codec::Zstd)]
+            .map(|(records, codec)| payload::build(records, codec));
+        let frames: Vec<_> = (0..12).map(|n| produce_frame(n as i32, &batches[n % 4])).collect();
+        for (variant, followers) in Variant::ALL.into_iter().flat_map(|variant| [(variant, 0), (variant, 2)])
+        {
+            let nodes = Nodes::start(variant, followers);
+            for pipelined in frames.chunks(6) {
+                let mut stream = nodes.connect().into_stream();
+                stream.write_all(&pipelined.concat()).unwrap();
+                let mut connection = Connection::of(stream);
+                for _ in pipelined {
+                    crate::throughput::check_produced(connection.read_frame().unwrap()).unwrap();
                 }
             }
-            whole += 4 + length;
+            nodes.assert_stored(&frames);
         }
-        file.write_all(&buffer[written.min(whole)..whole])?;
-        stream.write_all(&responses)?;
-        responses.clear();
-        buffer.copy_within(whole..filled, 0);
-        filled -= whole;
-        std::hint::black_box(checksum);
     }
-}
 
-fn send_file(stream: &mut TcpStream, file: &File, frame: &[u8]) -> Result<()> {
-    let position = u64::from_be_bytes(*frame[2..].first_chunk().context("a position")?);
-    let bytes = u32::from_be_bytes(*frame[10..].first_chunk().context("a length")?);
-    stream.write_all(&bytes.to_be_bytes())?;
-    send_range(stream, file, position, bytes as usize)
-}
-
-fn send_range(stream: &TcpStream, file: &File, mut position: u64, bytes: usize) -> Result<()> {
-    let mut rest = bytes;
-    while rest > 0 {
-        let sent = rustix::fs::sendfile(stream, file, Some(&mut position), rest)?;
-        ensure!(sent > 0, "the file is shorter than the requested range");
-        rest -= sent;
+    #[test]
+    fn batch_with_a_bad_checksum_or_bad_compression_is_neither_stored_nor_acknowledged() {
+        let valid = payload::build(10, Codec::None);
+        let [mut bad_checksum, mut bad_compression] =
+            [valid.to_vec(), payload::build(10, Codec::Lz4).to_vec()];
+        *bad_checksum.last_mut().unwrap() ^= 1;
+        bad_compression[HEADER_BYTES] ^= 1;
+        let checksum = crc::crc32c(&bad_compression[check::CRC_START..]);
+        bad_compression[check::CRC_START - 4..check::CRC_START].copy_from_slice(&checksum.to_be_bytes());
+        for variant in Variant::ALL {
+            let nodes = Nodes::start(variant, 2);
+            for invalid in [&bad_checksum, &bad_compression] {
+                assert!(nodes.connect().produce(&topic(), 0, &invalid.clone().into()).is_err());
+            }
+            assert_eq!(nodes.connect().produce(&topic(), 0, &valid).unwrap(), 0);
+            nodes.assert_stored(&[produce_frame(0, &valid)]);
+        }
     }
-    Ok(())
+
+    #[test]
+    fn fetch_returns_the_requested_range_of_what_was_written() {
+        let (nodes, batch) = (Nodes::start(Variant::PageCache, 0), payload::build(100, Codec::None));
+        nodes.connect().produce(&topic(), 0, &batch).unwrap();
+        let fetch = |position, bytes| {
+            let mut stream = nodes.connect().into_stream();
+            stream.write_all(&fetch_frame(position, bytes).concat()).unwrap();
+            Connection::of(stream).read_frame()
+        };
+        let stored = produce_frame(0, &batch);
+        assert_eq!(fetch(7, 5000).unwrap(), stored[7..5007]);
+        assert!(fetch(1, stored.len() as u32).is_err(), "preallocated space was served");
+    }
 }

@@ -108,7 +108,6 @@ fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     match arguments.next().as_deref() {
         Some(limit::COMMAND) => return limit::serve(arguments),
-        Some(limit::replicated::COMMAND) => return limit::replicated::serve(arguments),
         Some(client::COMMAND) => return client::load(arguments),
         _ => {}
     }

@@ -13,7 +13,6 @@ use ottla_e2e::{artifacts, process};
 use rustix::process::Signal;
 
 use crate::connection::Connection;
-use crate::limit;
 use crate::tls::TlsPort;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
@@ -66,11 +65,7 @@ pub struct Subject {
 impl Subject {
     /// Formats a directory; nothing runs yet.
     pub fn formatted(implementation: Implementation, home: PathBuf, ottla: &Path) -> Result<Self> {
-        let ports = free_ports()?;
-        if implementation == Implementation::Limit {
-            return Self::limit(home, ports[0], limit::arguments(ports[0]));
-        }
-        Self::standalone(implementation, home, ottla, ports, "", &[])
+        Self::standalone(implementation, home, ottla, free_ports()?, "", &[])
     }
 
     /// Formats a directory for a single node. `configs` override the usual ones, and `format` are further options.

@@ -116,15 +116,6 @@ pub fn produce(subject: &mut Subject, load: Load, name: &str, options: &Options)
     let (batch, records) = payload::batch(load.size, load.codec);
     let topic = match subject.implementation {
         Implementation::Limit => {
-            let reset = Script {
-                address: subject.address,
-                frames: vec![limit::reset_frame()],
-                requests: 1,
-                in_flight: 1,
-                until: None,
-                responses: Answers::Any,
-            };
-            load::run(vec![reset])?;
             Topic { name: name.to_owned(), id: ottla_model::Uuid::default(), partitions: load.partitions }
         }
         _ => {
