@@ -6,8 +6,8 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::process::Child;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -33,6 +33,9 @@ struct Server {
 }
 
 impl Ensemble {
+    /// The class that runs a server of Apache ZooKeeper.
+    pub const APACHE_MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
     /// Starts `size` servers with empty directories, and waits until all serve clients. A single server is standalone.
     /// `extra` has further lines of every zoo.cfg, in which `{id}` is the server's id.
     pub fn start(implementation: Implementation, size: usize, extra: &str) -> Result<Self> {
@@ -43,6 +46,11 @@ impl Ensemble {
 
     /// Like [`Self::start`], but only writes each server's zoo.cfg and `myid`.
     pub fn create(size: usize, extra: &str) -> Result<Self> {
+        Self::create_in(&std::env::temp_dir(), size, extra)
+    }
+
+    /// Like [`Self::create`], with the servers' directories below `parent`.
+    pub fn create_in(parent: &Path, size: usize, extra: &str) -> Result<Self> {
         let ports = free_ports::<21>()?;
         ensure!((1..=7).contains(&size), "an ensemble has 1 to 7 servers");
         let ports: Vec<&[SocketAddr]> = ports.chunks(3).take(size).collect();
@@ -50,8 +58,10 @@ impl Ensemble {
             |(id, ports): (i32, &&[SocketAddr])| format!("server.{id}={}:{}\n", ports[1], ports[2].port());
         let members: String = (1..).zip(&ports).filter(|_| size > 1).map(line).collect();
         let servers = ports.iter().map(|ports| Server { address: ports[0], child: None }).collect();
-        let ensemble =
-            Self { servers, home: tempfile::tempdir().context("create a directory for an ensemble")? };
+        let ensemble = Self {
+            servers,
+            home: tempfile::tempdir_in(parent).context("create a directory for an ensemble")?,
+        };
         for id in ensemble.ids() {
             let (address, data) = (ensemble.address(id), ensemble.data(id));
             fs::create_dir_all(&data).context("create a data directory")?;
@@ -73,7 +83,6 @@ impl Ensemble {
     /// Starts stopped servers together, and waits until each serves clients. They must complete a majority.
     pub fn launch_as(&mut self, ids: &[i32], implementation: Implementation) -> Result<()> {
         for &id in ids {
-            ensure!(self.server(id).child.is_none(), "server {id} is already running");
             let mut command;
             if implementation == Implementation::Ottla {
                 command = process::bound(&artifacts::ottla_binary()?.display().to_string());
@@ -81,10 +90,9 @@ impl Ensemble {
             } else {
                 tier::require(Need::ApacheKafka)?;
                 command = process::java(&artifacts::zookeeper_jars()?);
-                command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
+                command.arg(Self::APACHE_MAIN_CLASS);
             }
-            command.arg(self.config(id));
-            self.server(id).child = Some(process::spawn_logged(command, &self.log_file(id))?);
+            self.spawn(id, command)?;
         }
         let deadline = Instant::now() + START_LIMIT;
         for &id in ids {
@@ -98,6 +106,14 @@ impl Ensemble {
                 pause();
             }
         }
+        Ok(())
+    }
+
+    /// Starts a stopped server by running `command` with its zoo.cfg as the last argument, and returns at once.
+    pub fn spawn(&mut self, id: i32, mut command: Command) -> Result<()> {
+        ensure!(self.server(id).child.is_none(), "server {id} is already running");
+        command.arg(self.config(id));
+        self.server(id).child = Some(process::spawn_logged(command, &self.log_file(id))?);
         Ok(())
     }
 
