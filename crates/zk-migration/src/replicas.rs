@@ -51,21 +51,30 @@ pub(crate) fn check<'a>(
         found.insert(name);
     }
 
-    let mut missing = Vec::new();
+    let (mut lost, mut copied) = (Vec::new(), Vec::new());
     for topic in image.topics.iter_by_name("") {
         for (index, partition) in &topic.partitions {
             let name = TopicPartition::new(topic.name.clone(), *index);
             let has_had_leader = partition.leader_epoch > LeaderEpoch(0);
-            if has_had_leader && partition.isr.contains(&broker) && !found.contains(&name) {
-                missing.push(name);
+            if has_had_leader && partition.replicas.contains(&broker) && !found.contains(&name) {
+                // An empty replica in the ISR could become the leader and truncate the others. If there is no replica
+                // at all, the config probably names the wrong directories.
+                let is_lost = partition.isr.contains(&broker) || found.is_empty();
+                if is_lost { &mut lost } else { &mut copied }.push(name);
             }
         }
     }
-    if !missing.is_empty() {
+    if !lost.is_empty() {
         findings.obstacles.push(format!(
-            "broker {broker} is in the ISR of partitions that are not in log.dirs: {}. As their leader it would \
-             truncate the other replicas. Check log.dirs; to accept the loss, create an empty directory for each",
-            listed(&missing)
+            "broker {broker} has replicas that are not in log.dirs: {}. Check log.dirs. If they are lost, create an \
+             empty directory for each; as a leader it would truncate the other replicas",
+            listed(&lost)
+        ));
+    }
+    if !copied.is_empty() {
+        findings.warnings.push(format!(
+            "broker {broker} will copy these replicas again, because they are not in log.dirs: {}",
+            listed(&copied)
         ));
     }
     if !strays.is_empty() {

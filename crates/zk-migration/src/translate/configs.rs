@@ -16,6 +16,8 @@ pub(super) const DEFAULT_ENTITY: &str = "<default>";
 
 /// The topic configs that Kafka 4.0 removed without a successor. Their broker defaults have the prefix `log.`.
 const REMOVED: [&str; 2] = ["message.format.version", "message.downconversion.enable"];
+/// The dynamic configs that would replace a node's listeners with those of a broker that had no controller listener.
+const LISTENERS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
 /// The least `segment.bytes` since Kafka 4.0.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 
@@ -67,11 +69,8 @@ impl Translator<'_> {
                 };
                 match value.as_ref().map(Secret::expose) {
                     Err(error) => self.block(path, format!("cannot decrypt {name}: {error}")),
-                    Ok(_) if configs::not_dynamic(target, &name).is_some() => {
-                        self.warn(
-                            path,
-                            format!("{name} is not dynamic in KRaft mode: set it in server.properties"),
-                        );
+                    Ok(_) if configs::not_dynamic(target, &name).is_some() || LISTENERS.contains(&&*name) => {
+                        self.warn(path, format!("{name} is left out: set it in server.properties"));
                     }
                     Ok(value) if configs::check_broker_value(&name, value).is_err() => {
                         self.block(

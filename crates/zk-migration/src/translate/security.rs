@@ -103,9 +103,7 @@ impl Translator<'_> {
                     match self.acl(kind, name, pattern, &acl) {
                         Some(record) => self.add(path, record),
                         // Leaving it out could lift a denial.
-                        None => {
-                            self.block(path, "an ACL has an unknown resource type, operation or permission")
-                        }
+                        None => self.block(path, "an ACL has an unknown type, operation or permission"),
                     }
                 }
             }

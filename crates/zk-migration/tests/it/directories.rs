@@ -216,6 +216,18 @@ fn directory_that_does_not_match_zookeeper_is_rejected_unchanged() {
 }
 
 #[test]
+fn broker_outside_every_isr_is_rejected_only_if_it_has_none_of_its_replicas() {
+    // Broker 3 was stopped first.
+    let (cluster, node) = (cluster_with(&[]), Node { id: NodeId(3), ..node("/a") });
+    let disk = SimDisk::new();
+    assert_rejected(&disk, &node, "broker 3 has replicas that are not in log.dirs");
+    put(&disk, "/b/ledger-0/partition.metadata", "");
+    let findings = Directories::open(&disk, &node).unwrap().check(&cluster);
+    assert_eq!(findings.obstacles, [""; 0]);
+    assert_only(&findings.warnings[cluster.findings.warnings.len()..], "will copy these replicas again");
+}
+
+#[test]
 fn partition_of_another_broker_causes_a_warning() {
     let (cluster, node) = (cluster_with(&[]), node("/a"));
     let disk = broker_disk(&cluster);

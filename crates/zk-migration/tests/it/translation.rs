@@ -181,6 +181,7 @@ fn config_without_a_place_in_kraft_is_left_out_with_a_warning() {
         ("/config/topics/orders", "message.format.version"),
         ("/config/topics/orders", "vendor.setting"),
         ("/config/brokers/2", "advertised.listeners"),
+        ("/config/brokers/2", "listeners"),
         ("/config/brokers/2", "log.message.downconversion.enable"),
         ("/config/clients/batch", "SCRAM-SHA-256"),
     ] {
@@ -214,7 +215,7 @@ fn znode_that_prevents_the_migration_is_named_without_its_secrets() {
         ("/config/users/alice", r#"{"config":{"SCRAM-SHA-256":"salt=hush"}}"#, "credential is malformed"),
         ("/config/users/%FF", "", "percent-encoded"),
         ("/config/clients/a", r#"{"config":{"producer_byte_rate":"NaN"}}"#, "not a number"),
-        ("/kafka-acl/Topic/a", acl, "unknown resource type, operation or permission"),
+        ("/kafka-acl/Topic/a", acl, "unknown type, operation or permission"),
         ("/delegation_token/tokens/a", "{}", "not the JSON"),
         ("/latest_producer_id_block", r#"{"block_end":"9223372036854775807"}"#, "block_end"),
     ] {
