@@ -48,13 +48,15 @@ impl Connection {
     }
 
     fn open_at(config: &Config, host: &str, port: u16) -> Result<Self, Error> {
+        // The servers share the timeout, so that a silent one does not keep the client from the others for long.
+        let timeout = config.timeout.div_f64(config.servers.len() as f64);
         let mut socket = Err(io::Error::other("the host has no address"));
         for address in (host, port).to_socket_addrs()? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&address, config.timeout));
+            socket = socket.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         let socket = socket?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(config.timeout))?;
+        socket.set_read_timeout(Some(timeout))?;
         socket.set_write_timeout(Some(config.timeout))?;
         let stream: Box<dyn Stream> = match &config.tls {
             Some(tls) => Box::new(StreamOwned::new(tls.connect(host)?, socket.try_clone()?)),
@@ -76,6 +78,7 @@ impl Connection {
         if granted_ms <= 0 {
             return Err(io::Error::other("the server rejected the session").into());
         }
+        connection.set_timeout(config.timeout)?;
         connection.session_timeout = Duration::from_millis(granted_ms.unsigned_abs().into());
         Ok(connection)
     }
