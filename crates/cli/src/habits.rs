@@ -14,6 +14,7 @@ pub fn with_aliases(root: Command) -> Command {
     help::map_commands(root, &|path, command| match path {
         [name] if name.ends_with('s') => command.alias(&*name[..name.len() - 1].to_owned().leak()),
         [_, "list"] => command.alias("ls"),
+        ["zk", "ls"] => command.alias("list"),
         [_, "delete" | "remove"] => command.alias("rm"),
         [_, "describe"] => command.alias("desc"),
         ["groups", "reset"] => command.aliases(["seek", "reset-offsets"]),

@@ -11,13 +11,10 @@ use ottla_server::storage;
 use ottla_zk_migration::{Cluster, Directories, Error, Findings, Node, read_znodes, translate};
 
 use crate::utc::Timestamp;
-use crate::zk::Login;
+use crate::waiting;
+use crate::zk::{Session, with_exit_code};
 
 #[derive(clap::Args)]
-#[command(after_help = "Examples:
-  ottla migrate-zookeeper --zookeeper zk1:2181/kafka --config server.properties --dry-run
-  ottla migrate-zookeeper --zookeeper zk1:2181/kafka --config server.properties
-  ottla migrate-zookeeper --config server.properties --undo")]
 pub struct Args {
     /// The cluster's zookeeper.connect: servers as host:port, separated by commas, and an optional /chroot
     #[arg(short, long, value_name = "SERVERS", required_unless_present = "undo")]
@@ -32,7 +29,7 @@ pub struct Args {
     #[arg(long, conflicts_with = "dry_run")]
     undo: bool,
     #[command(flatten)]
-    login: Login,
+    session: Session,
 }
 
 pub fn run(args: &Args) -> Result<()> {
@@ -53,17 +50,21 @@ pub fn run(args: &Args) -> Result<()> {
     let is_read_here =
         |warning: &str| warning.contains(": password.encoder.") || warning.contains(": zookeeper.ssl.");
     for warning in warnings.iter().filter(|warning| !is_read_here(warning)) {
-        eprintln!("warning: {warning}");
+        warning!("{warning}");
     }
 
     let lookup = |name: &str| config.static_broker.get(name).map(ToString::to_string);
-    let znodes = read_znodes(&mut args.login.connect(zookeeper, &lookup)?)?;
+    let mut client = args.session.connect(zookeeper, &lookup)?;
+    let znodes = match waiting::during("reading the cluster's znodes", move || read_znodes(&mut client)) {
+        Err(Error::ZooKeeper(error)) => return Err(with_exit_code(error.into())),
+        znodes => znodes?,
+    };
     let cluster = translate(&znodes, &encoder_secrets(&config))?;
     print_summary(&cluster);
     let mut findings = directories.check(&cluster);
     check_config(&config, &cluster, &mut findings);
     for warning in &findings.warnings {
-        eprintln!("warning: {warning}");
+        warning!("{warning}");
     }
     if !findings.obstacles.is_empty() {
         bail!(Error::Obstacles(findings.obstacles));

@@ -2,6 +2,7 @@
 //!
 //! A thread polls the command's client, so no command has to report its own waits, and one that blocks is covered too.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -70,6 +71,19 @@ pub fn stop<T, E>(outcome: &Result<T, E>) {
     {
         stall.end();
     }
+}
+
+/// Runs blocking work that uses no Kafka client, and reports it as `what` if it takes long.
+pub fn during<T>(what: &str, work: impl FnOnce() -> T) -> T {
+    thread::scope(|scope| {
+        let (_running, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            if ended.recv_timeout(REPORT_AFTER) == Err(RecvTimeoutError::Timeout) {
+                labelled("waiting", format_args!("{what} has taken {} s", seconds(REPORT_AFTER)));
+            }
+        });
+        work()
+    })
 }
 
 impl Watched {

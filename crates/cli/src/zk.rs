@@ -10,12 +10,14 @@ use ottla_zk_client::protocol::{ANY_VERSION, ErrorCode, EventKind, FRAME_BYTES_M
 use ottla_zk_client::{Client, Config, Error};
 use serde_json::json;
 
-use crate::confirm::Consent;
+use crate::confirm::{self, Consent};
 use crate::exit::{Unreachable, Usage, usage};
+use crate::print::{self, Remarks};
 use crate::table::{Format, Table, print_json};
-use crate::text;
+use crate::{text, waiting};
 
 #[derive(clap::Args)]
+#[command(next_help_heading = "Connection")]
 pub struct Args {
     /// The servers as host:port, separated by commas, and an optional /chroot
     #[arg(short, long, global = true, env = "OTTLA_ZOOKEEPER", default_value = "localhost:2181")]
@@ -25,7 +27,7 @@ pub struct Args {
     #[arg(long, global = true, value_name = "FILE")]
     tls_config: Option<PathBuf>,
     #[command(flatten)]
-    login: Login,
+    session: Session,
     /// The output format
     #[arg(long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     output: Format,
@@ -33,26 +35,22 @@ pub struct Args {
     action: Action,
 }
 
-/// The credentials of a ZooKeeper session.
+/// The options of every command that opens a ZooKeeper session.
 #[derive(clap::Args)]
-pub struct Login {
+pub struct Session {
     /// Authenticate with ZooKeeper's digest scheme; other users of this machine can see an argument
-    #[arg(
-        long,
-        global = true,
-        env = "OTTLA_ZOOKEEPER_DIGEST",
-        hide_env_values = true,
-        value_name = "NAME:PASSWORD"
-    )]
+    #[arg(long, global = true, env = "OTTLA_ZOOKEEPER_DIGEST", hide_env_values = true)]
+    #[arg(value_name = "NAME:PASSWORD")]
     digest: Option<String>,
+    /// Print no notes on stderr, and do not report what the command is waiting for
+    #[arg(short, long, global = true, env = "OTTLA_QUIET")]
+    #[arg(value_parser = clap::builder::FalseyValueParser::new())]
+    quiet: bool,
 }
 
 #[derive(Subcommand)]
 enum Action {
     /// List the children of a znode
-    #[command(
-        after_help = "Examples:\n  ottla zk ls /brokers/ids\n  ottla zk ls -r /config -z zk1:2181/kafka"
-    )]
     Ls {
         /// The parent znode
         #[arg(default_value = "/")]
@@ -62,7 +60,6 @@ enum Action {
         recursive: bool,
     },
     /// Print the data of a znode
-    #[command(after_help = "Examples:\n  ottla zk get /cluster/id\n  ottla zk get /controller --stat")]
     Get {
         /// The znode
         path: String,
@@ -71,7 +68,6 @@ enum Action {
         stat: bool,
     },
     /// Replace the data of a znode
-    #[command(after_help = "Example:\n  ottla zk set /app/mode standby --if-version 3")]
     Set {
         /// The znode
         path: String,
@@ -82,7 +78,6 @@ enum Action {
         if_version: Option<i32>,
     },
     /// Create a persistent znode that is open to everyone, and print its path
-    #[command(after_help = "Example:\n  ottla zk create /app/mode active --parents")]
     Create {
         /// The new znode
         path: String,
@@ -96,7 +91,6 @@ enum Action {
         sequential: bool,
     },
     /// Delete a znode
-    #[command(after_help = "Examples:\n  ottla zk delete /app/mode\n  ottla zk delete /app --recursive")]
     Delete {
         /// The znode
         path: String,
@@ -111,7 +105,6 @@ enum Action {
         consent: Consent,
     },
     /// Print a line for each change of a znode; needs ZooKeeper 3.6
-    #[command(after_help = "Example:\n  ottla zk watch /brokers --recursive")]
     Watch {
         /// The znode, which need not exist
         path: String,
@@ -124,21 +117,24 @@ enum Action {
     },
 }
 
-impl Login {
+impl Session {
     /// Opens a session. `lookup` returns the value of a TLS config.
     pub fn connect(&self, servers: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Result<Client> {
+        print::limit(if self.quiet { Remarks::Warnings } else { Remarks::All });
+        confirm::set_cluster(servers.to_owned());
         let connect = || {
             let mut config = Config::new(servers)?;
             config.read_tls(lookup)?;
             config.digest = self.digest.as_deref().map(Secret::from);
             Client::connect(&config)
         };
-        connect().map_err(|error| with_exit_code(error.into()))
+        let connected = waiting::during(&format!("connecting to ZooKeeper at {servers}"), connect);
+        connected.map_err(|error| with_exit_code(error.into()))
     }
 }
 
 /// Gives an error of the ZooKeeper client the type that selects its exit code.
-fn with_exit_code(error: anyhow::Error) -> anyhow::Error {
+pub fn with_exit_code(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(Error::Invalid(_) | Error::Tls(_)) => Usage(error.to_string()).into(),
         Some(Error::Unreachable(_) | Error::Disconnected(_)) => Unreachable(error.to_string()).into(),
@@ -147,7 +143,7 @@ fn with_exit_code(error: anyhow::Error) -> anyhow::Error {
 }
 
 pub fn run(args: Args) -> Result<()> {
-    let Args { zookeeper, tls_config, login, output, mut action } = args;
+    let Args { zookeeper, tls_config, session, output, mut action } = args;
     let read = |file| {
         text::read_properties(file).map_err(|error| Usage(format!("cannot read --tls-config: {error}")))
     };
@@ -162,17 +158,18 @@ pub fn run(args: Args) -> Result<()> {
         Action::Set { data, .. } | Action::Create { data: Some(data), .. } => data_of(std::mem::take(data))?,
         _ => Vec::new(),
     };
-    let connect = || login.connect(&zookeeper, &lookup);
+    let connect = || session.connect(&zookeeper, &lookup);
     perform(&connect, action, &data, output).map_err(with_exit_code)
 }
 
 fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], output: Format) -> Result<()> {
     let mut client = connect()?;
     // Each command has a new session, and its server may not have applied the previous command's write yet.
-    client.sync()?;
+    request(|| client.sync())?;
     match action {
         Action::Ls { path, recursive } => {
-            let mut names = if recursive { client.descendants(&path)? } else { client.children(&path)? };
+            let mut names =
+                request(|| if recursive { client.descendants(&path) } else { client.children(&path) })?;
             names.sort_unstable();
             match output {
                 Format::Table => names.iter().for_each(|name| println!("{name}")),
@@ -180,7 +177,7 @@ fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], ou
             }
         }
         Action::Get { path, stat } => {
-            let znode = client.get(&path)?;
+            let znode = request(|| client.get(&path))?;
             match output {
                 _ if stat => stat_table(&znode.stat).print(output)?,
                 Format::Table => print_data(&znode.data).context("write to stdout")?,
@@ -191,39 +188,46 @@ fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], ou
                 }
             }
         }
-        Action::Set { path, if_version, .. } => client.set(&path, data, if_version.unwrap_or(ANY_VERSION))?,
+        Action::Set { path, if_version, .. } => {
+            request(|| client.set(&path, data, if_version.unwrap_or(ANY_VERSION)))?;
+        }
         Action::Create { path, parents, sequential, .. } => {
             let mode = if sequential { flags::SEQUENTIAL } else { flags::PERSISTENT };
-            let mut created = client.create(&path, data, mode);
-            if parents && created.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NO_NODE)) {
-                for (end, _) in path.match_indices('/').skip(1) {
-                    unless(ErrorCode::NODE_EXISTS, client.create(&path[..end], b"", flags::PERSISTENT))?;
+            let created = request(|| match client.create(&path, data, mode) {
+                Err(error) if parents && error.code() == Some(ErrorCode::NO_NODE) => {
+                    for (end, _) in path.match_indices('/').skip(1) {
+                        unless(ErrorCode::NODE_EXISTS, client.create(&path[..end], b"", flags::PERSISTENT))?;
+                    }
+                    client.create(&path, data, mode)
                 }
-                created = client.create(&path, data, mode);
-            }
+                created => created,
+            })?;
             match output {
-                Format::Table => println!("{}", created?),
-                Format::Json => print_json(&json!({ "path": created? }))?,
+                Format::Table => println!("{created}"),
+                Format::Json => print_json(&json!({ "path": created }))?,
             }
         }
         Action::Delete { path, recursive: true, .. } if path == "/" => {
             return usage("the root cannot be deleted");
         }
         Action::Delete { path, recursive, if_version, consent } => {
-            let descendants = if recursive { client.descendants(&path)? } else { Vec::new() };
+            let descendants = if recursive { request(|| client.descendants(&path))? } else { Vec::new() };
             if !descendants.is_empty() {
                 consent.confirm(&format!("delete {path} and the {} znodes below it", descendants.len()))?;
                 // The session may have expired during the prompt.
                 client = connect()?;
             }
-            for descendant in descendants.iter().rev() {
-                unless(ErrorCode::NO_NODE, client.delete(descendant, ANY_VERSION))?;
-            }
-            client.delete(&path, if_version.unwrap_or(ANY_VERSION))?;
+            request(|| {
+                for descendant in descendants.iter().rev() {
+                    unless(ErrorCode::NO_NODE, client.delete(descendant, ANY_VERSION))?;
+                }
+                client.delete(&path, if_version.unwrap_or(ANY_VERSION))
+            })?;
         }
         Action::Watch { path, recursive, count } => {
-            client.watch(&path, if recursive { WatchMode::RECURSIVE } else { WatchMode::PERSISTENT })?;
-            eprintln!("watching {path}");
+            let mode = if recursive { WatchMode::RECURSIVE } else { WatchMode::PERSISTENT };
+            request(|| client.watch(&path, mode))?;
+            note!("watching {path}");
             for _ in 0..count.unwrap_or(u64::MAX) {
                 let event = client.next_event()?;
                 let line = match output {
@@ -238,6 +242,10 @@ fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], ou
         }
     }
     Ok(())
+}
+
+fn request<T>(send: impl FnOnce() -> T) -> T {
+    waiting::during("the request to ZooKeeper", send)
 }
 
 fn data_of(argument: String) -> Result<Vec<u8>> {

@@ -52,6 +52,14 @@ fn slow_controller_is_not_reported_as_lost() {
 }
 
 #[test]
+fn silent_zookeeper_is_reported() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    follow("", &format!("zk ls -z {address}"))
+        .wait_for(&format!("waiting: connecting to ZooKeeper at {address} has taken 2 s"));
+}
+
+#[test]
 fn wrong_advertised_address_is_named() {
     // A port that is bound but not listening refuses connections.
     let closed = TcpSocket::new_v4().unwrap();
