@@ -13,6 +13,7 @@ mod request;
 mod sasl_client;
 mod sasl_server;
 mod segment_recovery;
+mod zookeeper;
 
 /// The memory that a byte of input may cost, in addition to the base of its target.
 const MEMORY_PER_BYTE: u64 = 256;
@@ -41,9 +42,10 @@ pub const SASL_SERVER: Target =
     Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
+pub const ZOOKEEPER: Target = Target { name: "zookeeper", check: zookeeper::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 10] = [
+pub const TARGETS: [Target; 11] = [
     CHECKPOINT,
     INDEX_RECOVERY,
     JAAS,
@@ -54,6 +56,7 @@ pub const TARGETS: [Target; 10] = [
     SASL_CLIENT,
     SASL_SERVER,
     SEGMENT_RECOVERY,
+    ZOOKEEPER,
 ];
 
 impl Target {

@@ -124,7 +124,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("scenario", &[]),
-    ("fuzz-targets", &["model", "protocol", "record", "commit-log", "auth", "tls"]),
+    ("fuzz-targets", &["model", "protocol", "record", "commit-log", "auth", "tls", "zk-protocol", "znodes"]),
     ("bench", &["model", "protocol", "record", "client", "e2e", "auth", "tls", "login"]),
     ("e2e", &["model", "protocol", "record", "client", "tls"]),
     ("testing", &["model", "protocol", "commit-log", "runtime", "server", "auth", "tls"]),
