@@ -35,6 +35,7 @@ mod tools;
 mod transactions;
 mod wrappers;
 mod zookeeper;
+mod zookeeper_differential;
 mod zookeeper_migration;
 
 use std::process::{ExitCode, Termination};
@@ -58,6 +59,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("console", console::TESTS),
     ("groups", groups::TESTS),
     ("differential", differential::TESTS),
+    ("zookeeper_differential", zookeeper_differential::TESTS),
     ("clients", clients::TESTS),
     ("clients_suite", clients_suite::TESTS),
     ("security", security::TESTS),

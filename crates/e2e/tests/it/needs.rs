@@ -37,6 +37,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("packages::*", Root),
     ("zookeeper::*_apache", ApacheKafka),
     ("zookeeper::kafka_*", ApacheKafka),
+    ("zookeeper_differential::live_*", ApacheKafka),
     ("takeover::*", ApacheKafka),
     ("rollback::*", ApacheKafka),
     ("zookeeper_migration::kafka_*", ApacheKafka),
