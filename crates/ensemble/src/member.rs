@@ -372,7 +372,9 @@ impl Member {
         if !was_paused {
             for session_id in self.timers.expired(now, interval_ms, self.clients.database.tree().sessions()) {
                 info!("expiring session {session_id:#x}");
-                self.propose_own(&Command::ExpireSession { session_id });
+                let session =
+                    self.clients.database.tree().attachment(session_id).expect("the session is open");
+                self.propose_own(&Command::ExpireSession { session });
             }
         }
         if now >= self.next_reap {

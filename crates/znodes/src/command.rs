@@ -24,8 +24,8 @@ pub enum Command<'a> {
     Connect { session_id: i64, password: &'a [u8], timeout_ms: i32 },
     /// A client's write, with everything that its result depends on besides the tree.
     Request { session: Attachment, identities: Cow<'a, Identities>, ttl_nodes: bool, body: &'a [u8] },
-    /// Ends a session and deletes its ephemeral znodes.
-    ExpireSession { session_id: i64 },
+    /// Ends a session and deletes its ephemeral znodes, unless the session was resumed after the leader's decision.
+    ExpireSession { session: Attachment },
     /// Deletes a container or TTL znode if it is still due for deletion.
     Reap { path: &'a str },
 }
@@ -39,7 +39,7 @@ impl Encode for Command<'_> {
             Self::Request { session, identities, ttl_nodes, body } => {
                 (2_u8, (session, &**identities, ttl_nodes, body)).encode(out);
             }
-            Self::ExpireSession { session_id } => (3_u8, session_id).encode(out),
+            Self::ExpireSession { session } => (3_u8, session).encode(out),
             Self::Reap { path } => (4_u8, path).encode(out),
         }
     }
@@ -56,7 +56,7 @@ impl<'a> Decode<'a> for Command<'a> {
                 let (session, identities, ttl_nodes, body) = Decode::decode(input)?;
                 Self::Request { session, identities: Cow::Owned(identities), ttl_nodes, body }
             }
-            3 => Self::ExpireSession { session_id: Decode::decode(input)? },
+            3 => Self::ExpireSession { session: Decode::decode(input)? },
             4 => Self::Reap { path: Decode::decode(input)? },
             other => return Err(DecodeError::Type(other.into())),
         })

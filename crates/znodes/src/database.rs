@@ -238,13 +238,11 @@ impl Database {
                     _ => Outcome::Response { session, frame: response },
                 }
             }
-            Command::ExpireSession { session_id } => match transaction.tree.sessions.get(&session_id) {
-                Some(&Session { generation, .. }) => {
-                    transaction.close_session(session_id);
-                    Outcome::Closed { session: Attachment { session_id, generation }, frame: &[] }
-                }
-                None => Outcome::None,
-            },
+            Command::ExpireSession { session } if check_attachment(transaction.tree, session).is_ok() => {
+                transaction.close_session(session.session_id);
+                Outcome::Closed { session, frame: &[] }
+            }
+            Command::ExpireSession { .. } => Outcome::None,
             Command::Reap { path } => {
                 transaction.remove_if(path, |znode| znode.is_reapable(time_ms));
                 Outcome::None

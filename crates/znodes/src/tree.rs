@@ -12,9 +12,9 @@ use std::{array, fmt, iter, mem};
 use hashbrown::HashTable;
 use ottla_zk_protocol::{Acl, ErrorCode, PASSWORD_BYTES, perms};
 
-use crate::Hasher;
 use crate::acl::AclTable;
 use crate::znode::{Meta, Znode, parent_path};
+use crate::{Attachment, Hasher};
 
 pub const CONFIG_PATH: &str = "/zookeeper/config";
 /// The znodes that every tree has and that cannot be deleted, parents first.
@@ -111,6 +111,13 @@ impl Tree {
     /// Returns the id and the timeout in milliseconds of each session, sorted by id.
     pub fn sessions(&self) -> impl ExactSizeIterator<Item = (i64, i32)> {
         self.sessions.iter().map(|(id, session)| (*id, session.timeout_ms))
+    }
+
+    /// Returns the current attachment of a session.
+    pub fn attachment(&self, session_id: i64) -> Option<Attachment> {
+        self.sessions
+            .get(&session_id)
+            .map(|session| Attachment { session_id, generation: session.generation })
     }
 
     /// Returns the paths of a session's ephemeral znodes.

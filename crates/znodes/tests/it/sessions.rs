@@ -28,13 +28,24 @@ fn expiry_deletes_ephemerals_with_events_and_fails_later_writes() {
     }
     watcher.expect(&Request::AddWatch { path: "/", mode: WatchMode::RECURSIVE }).unwrap();
     assert_eq!(server.tree(Tree::counters).ephemerals, 2);
+    let session = server.tree(|tree| tree.attachment(owner.session.id)).unwrap();
     for _ in 0..2 {
-        server.commit(&Command::ExpireSession { session_id: owner.session.id });
+        server.commit(&Command::ExpireSession { session });
     }
     assert_eq!(events(&mut watcher), ["/a deleted", "/b deleted"]);
     assert_eq!(owner.call(&create("/d", flags::EPHEMERAL)).unwrap().1, Err(ErrorCode::SESSION_EXPIRED));
     assert_eq!(server.tree(Tree::counters).ephemerals, 0);
     assert!(server.resume(owner.session.clone()).is_none());
+}
+
+#[test]
+fn expiry_has_no_effect_if_the_session_was_resumed_before_it_commits() {
+    let server = Server::empty();
+    let silent = server.client().session;
+    let session = server.tree(|tree| tree.attachment(silent.id)).unwrap();
+    let mut resumed = server.resume(silent).unwrap();
+    server.commit(&Command::ExpireSession { session });
+    resumed.expect(&create("/a", flags::EPHEMERAL)).unwrap();
 }
 
 #[test]
