@@ -85,7 +85,8 @@ impl LogRecord for Entry {
     }
 
     fn restore(self, tree: &mut LoadingTree) -> Result<(), String> {
-        tree.0.get_or_insert_with(Loader::new).push(&self.0).map_err(|error| error.to_string())
+        let loader = tree.0.get_or_insert_with(|| Loader::with_hash_seed(random::u64()));
+        loader.push(&self.0).map_err(|error| error.to_string())
     }
 }
 
@@ -96,7 +97,7 @@ pub struct LoadingTree(Option<Loader>);
 impl LoadingTree {
     /// Returns the tree, which is a new one if there was no snapshot.
     pub fn finish(self) -> Result<Tree, ottla_znodes::SnapshotError> {
-        self.0.map_or_else(|| Ok(Tree::new()), Loader::finish)
+        self.0.map_or_else(|| Ok(Tree::with_hash_seed(random::u64())), Loader::finish)
     }
 }
 

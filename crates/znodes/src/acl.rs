@@ -42,11 +42,16 @@ impl AclList {
 #[derive(Default)]
 pub struct AclTable {
     lists: HashTable<Arc<AclList>>,
+    hasher: Hasher,
     bytes: usize,
     bytes_after_purge: usize,
 }
 
 impl AclTable {
+    pub fn new(hasher: Hasher) -> Self {
+        Self { hasher, ..Self::default() }
+    }
+
     /// Returns the list to store for a request, without duplicates and with `auth` replaced by the caller's digests.
     pub fn resolve(&mut self, requested: &[Acl<'_>], caller: &Identities) -> Result<Arc<AclList>, ErrorCode> {
         let (mut seen, mut entries, mut bytes) = (BTreeSet::new(), Vec::new(), 0);
@@ -74,7 +79,7 @@ impl AclTable {
     }
 
     pub fn intern_encoded(&mut self, encoded: &[u8]) -> Result<Arc<AclList>, DecodeError> {
-        let hash = |encoded: &[u8]| Hasher::default().hash_one(encoded);
+        let hash = |encoded: &[u8]| self.hasher.hash_one(encoded);
         if let Some(list) = self.lists.find(hash(encoded), |list| *list.encoded == *encoded) {
             return Ok(list.clone());
         }

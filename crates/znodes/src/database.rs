@@ -102,7 +102,8 @@ impl Database {
     pub fn new(config: Config, mut tree: Tree) -> Self {
         let slot = tree.find(CONFIG_PATH).expect("every tree has the system znodes");
         tree.replace(slot, tree.get(slot).with_data(Some(config.ensemble.as_bytes())));
-        let watches = Watches::new(config.watch_bytes_per_connection_max, config.watch_bytes_max);
+        let watches =
+            Watches::new(config.watch_bytes_per_connection_max, config.watch_bytes_max, tree.hasher.clone());
         Self {
             config,
             tree,

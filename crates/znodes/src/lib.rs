@@ -29,6 +29,6 @@ pub use snapshot::{Loader, Snapshot, SnapshotError};
 pub use tree::{Counters, Tree};
 pub use watches::ConnectionId;
 
-/// The hasher of every table. Its seed is fixed, and no result depends on the order of a table.
+/// The hasher of every table. Its seed comes from the server, and no result depends on the order of a table.
 type Hasher = foldhash::fast::FixedState;
 type HashMap<K, V> = std::collections::HashMap<K, V, Hasher>;

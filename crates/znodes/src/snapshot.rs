@@ -95,7 +95,12 @@ pub struct Loader {
 
 impl Loader {
     pub fn new() -> Self {
-        Self { tree: Tree::without_root(), header: None, previous_acl: None }
+        Self::with_hash_seed(0)
+    }
+
+    /// Returns the builder of a tree like that of [`Tree::with_hash_seed`].
+    pub fn with_hash_seed(seed: u64) -> Self {
+        Self { tree: Tree::without_root(seed), header: None, previous_acl: None }
     }
 
     pub fn push(&mut self, mut chunk: &[u8]) -> Result<(), SnapshotError> {

@@ -32,6 +32,7 @@ pub struct Tree {
     links: Vec<Links>,
     free_slots: Vec<Slot>,
     index: HashTable<Slot>,
+    pub(crate) hasher: Hasher,
     /// The owner and slot of each ephemeral, container and TTL znode.
     owned: BTreeSet<(i64, Slot)>,
     counters: Counters,
@@ -69,12 +70,18 @@ pub struct Counters {
 impl Tree {
     /// Returns the tree of a new ensemble.
     pub fn new() -> Self {
-        let mut tree = Self::without_root();
+        Self::with_hash_seed(0)
+    }
+
+    /// Like [`Self::new`]. A random seed prevents clients from choosing paths or ACLs whose hashes collide.
+    pub fn with_hash_seed(seed: u64) -> Self {
+        let mut tree = Self::without_root(seed);
         tree.add_system_znodes();
         tree
     }
 
-    pub(crate) fn without_root() -> Self {
+    pub(crate) fn without_root(hash_seed: u64) -> Self {
+        let hasher = Hasher::with_seed(hash_seed);
         Self {
             pages: Vec::new(),
             links: Vec::new(),
@@ -82,7 +89,8 @@ impl Tree {
             index: HashTable::new(),
             owned: BTreeSet::new(),
             counters: Counters::default(),
-            acls: AclTable::default(),
+            acls: AclTable::new(hasher.clone()),
+            hasher,
             sessions: BTreeMap::new(),
             last_zxid: 0,
         }
@@ -134,7 +142,7 @@ impl Tree {
     /// Returns the slot of the znode at `path`, or `NO_NODE`.
     pub(crate) fn find(&self, path: &str) -> Result<Slot, ErrorCode> {
         let is_match = |slot: &Slot| self.get(*slot).key() == path.as_bytes();
-        self.index.find(widen(hash(path.as_bytes())), is_match).copied().ok_or(ErrorCode::NO_NODE)
+        self.index.find(widen(self.hash(path.as_bytes())), is_match).copied().ok_or(ErrorCode::NO_NODE)
     }
 
     pub(crate) fn find_parent(&self, path: &str) -> Result<Slot, ErrorCode> {
@@ -174,7 +182,8 @@ impl Tree {
 
     /// Stores a childless znode whose path is not in use, and links it to `parent` if there is one.
     pub(crate) fn insert(&mut self, znode: Znode, parent: Option<Slot>) -> Slot {
-        let links = Links { hash: hash(znode.key()), first_child: NO_SLOT, previous: NO_SLOT, next: NO_SLOT };
+        let links =
+            Links { hash: self.hash(znode.key()), first_child: NO_SLOT, previous: NO_SLOT, next: NO_SLOT };
         let slot = self.free_slots.pop().unwrap_or_else(|| {
             if self.links.len().is_multiple_of(PAGE_SLOTS) {
                 self.pages.push(Arc::new(array::from_fn(|_| None)));
@@ -250,10 +259,10 @@ impl Tree {
         znode.meta = Meta { version, mzxid: zxid, mtime: time_ms, ..znode.meta };
         self.replace(slot, znode)
     }
-}
 
-fn hash(path: &[u8]) -> u32 {
-    Hasher::default().hash_one(path) as u32
+    fn hash(&self, path: &[u8]) -> u32 {
+        self.hasher.hash_one(path) as u32
+    }
 }
 
 /// Spreads a stored hash over 64 bits, because the index uses both the lowest and the highest bits.

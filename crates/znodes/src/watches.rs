@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use ottla_zk_protocol::{ErrorCode, EventKind};
 
-use crate::HashMap;
 use crate::znode::parent_path;
+use crate::{HashMap, Hasher};
 
 /// The watches of one connection on one path, as a set of the following bits.
 pub type Modes = u8;
@@ -46,8 +46,8 @@ struct Watcher {
 }
 
 impl Watches {
-    pub fn new(bytes_per_connection_max: usize, bytes_max: usize) -> Self {
-        Self { bytes_max, bytes_per_connection_max, ..Self::default() }
+    pub fn new(bytes_per_connection_max: usize, bytes_max: usize, hasher: Hasher) -> Self {
+        Self { by_path: HashMap::with_hasher(hasher), bytes_max, bytes_per_connection_max, ..Self::default() }
     }
 
     pub fn count(&self) -> usize {

@@ -29,7 +29,7 @@ pub fn load(name: &str, mut file: impl Read) -> io::Result<Tree> {
 }
 
 fn read(mut stream: Stream<impl Read>) -> io::Result<Tree> {
-    let mut tree = Tree::without_root();
+    let mut tree = Tree::without_root(0);
     let (mut text, mut data) = (Vec::new(), Vec::new());
     stream.header(*b"ZKSN")?;
     for _ in 0..stream.int()? {

@@ -7,7 +7,8 @@ use crate::server::{Server, config, create};
 use crate::workload;
 
 fn load(chunks: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Tree, SnapshotError> {
-    let mut loader = Loader::new();
+    // The other trees have the seed 0.
+    let mut loader = Loader::with_hash_seed(7);
     chunks.into_iter().try_for_each(|chunk| loader.push(chunk.as_ref()))?;
     loader.finish()
 }
