@@ -234,7 +234,7 @@ fn write_zookeeper_files(hosts: &[Host], voters: usize, random: &mut Random) -> 
         let epoch = if length >= committed && random.chance(250) { b"2" } else { b"1" };
         host.disk.create_dir(directory).expect("the disk works");
         for (name, bytes) in
-            [(zookeeper_log::NAME, &zookeeper_log::of_creates(length)[..]), ("currentEpoch", epoch)]
+            [(zookeeper_log::NAME, &zookeeper_log::of_creates(length, b"data")[..]), ("currentEpoch", epoch)]
         {
             write_file_atomically(&host.disk, &directory.join(name), bytes).expect("the disk works");
         }

@@ -18,6 +18,9 @@ use crate::znode::Znode;
 /// The ACL of a znode that refers to a list that its snapshot lacks. It grants nothing.
 const UNKNOWN_ACL: Acl<'_> = Acl { perms: 0, scheme: "unknown", id: "" };
 
+/// The most bytes of one znode's path, data and ACL. A larger one would not fit into a batch of the server's snapshot.
+const ZNODE_BYTES_MAX: usize = 6 << 20;
+
 /// The result of an import.
 #[derive(Debug)]
 pub struct Imported {
@@ -47,6 +50,10 @@ pub enum ImportError {
          or truncated; check dataLogDir, or use the files of another server"
     )]
     Gap { file: String, last: i64, next: i64 },
+    #[error(
+        "znode {path:?} has {bytes} bytes, but the limit is {ZNODE_BYTES_MAX}; shorten or delete it in ZooKeeper"
+    )]
+    TooLarge { path: String, bytes: usize },
 }
 
 /// Returns the state that Apache ZooKeeper would load, or `None` if there is no snapshot and no log.
@@ -87,6 +94,10 @@ pub fn import<R: Read>(
     let first = logs.iter().rposition(|(zxid, _)| *zxid <= imported.tree.last_zxid).unwrap_or(0);
     for &(_, name) in &logs[first..] {
         log::replay(name, open(name), &mut imported)?;
+    }
+    let bytes = |znode: &Znode| znode.size() + znode.acl.encoded.len();
+    if let Some(znode) = imported.tree.znodes().find(|znode| bytes(znode) > ZNODE_BYTES_MAX) {
+        return Err(ImportError::TooLarge { path: znode.path().to_owned(), bytes: bytes(znode) });
     }
     imported.tree.add_system_znodes();
     imported.check();

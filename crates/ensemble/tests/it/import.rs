@@ -16,7 +16,7 @@ const SYSTEM_ZNODES: usize = 3;
 fn write_log(servers: &Servers, id: usize, creates: usize) -> PathBuf {
     let directory = servers.data(id).join("version-2");
     fs::create_dir(&directory).unwrap();
-    fs::write(directory.join(zookeeper_log::NAME), zookeeper_log::of_creates(creates)).unwrap();
+    fs::write(directory.join(zookeeper_log::NAME), zookeeper_log::of_creates(creates, b"data")).unwrap();
     fs::write(directory.join("currentEpoch"), "1").unwrap();
     directory
 }
@@ -38,7 +38,7 @@ fn import_continues_zxids_and_sequence_numbers_and_keeps_the_files() {
     servers.launch(&[1]);
     assert_znodes(&servers, 1, 8);
     assert_eq!(fs::read_dir(&directory).unwrap().count(), 2);
-    assert_eq!(fs::read(directory.join(zookeeper_log::NAME)).unwrap(), zookeeper_log::of_creates(7));
+    assert_eq!(fs::read(directory.join(zookeeper_log::NAME)).unwrap(), zookeeper_log::of_creates(7, b"data"));
 
     servers.stop(1);
     fs::write(directory.join("log.200000001"), "").unwrap();
@@ -68,4 +68,16 @@ fn server_with_imported_data_stops_if_the_majority_started_empty() {
     servers.launch(&[1, 2]);
     servers.try_launch(3).unwrap();
     assert!(servers.failure(3).contains("elected a leader that started empty"));
+}
+
+#[test]
+fn znode_that_no_snapshot_can_hold_stops_the_import_until_it_is_shorter() {
+    let mut servers = Servers::configure(1, 0, CONFIG);
+    let log = write_log(&servers, 1, 1).join(zookeeper_log::NAME);
+    fs::write(&log, zookeeper_log::of_creates(1, &vec![0; 9 << 20])).unwrap();
+    let error = servers.try_launch(1).unwrap_err().to_string();
+    assert!(error.contains("znode \"/imported1\" has 9437"), "{error}");
+    fs::write(&log, zookeeper_log::of_creates(1, &vec![0; 6_000_000])).unwrap();
+    servers.launch(&[1]);
+    assert_znodes(&servers, 1, 1);
 }
