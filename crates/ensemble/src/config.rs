@@ -29,7 +29,6 @@ const IGNORED: &[&str] = &[
     "autopurge.purgeInterval",
     "autopurge.snapRetainCount",
     "electionAlg",
-    "initLimit",
     "preAllocSize",
     "serverCnxnFactory",
     "standaloneEnabled",
@@ -54,6 +53,8 @@ pub struct EnsembleConfig {
     pub(crate) tick_ms: i64,
     /// `syncLimit` in milliseconds: how long a member keeps serving without contact to a majority.
     pub(crate) sync_limit_ms: i64,
+    /// `initLimit` in milliseconds: how long the log is kept for a member that has stopped fetching.
+    pub(crate) init_limit_ms: i64,
     pub(crate) session_timeouts_ms: RangeInclusive<i32>,
     pub(crate) sessions_max: usize,
     pub(crate) connections_max: usize,
@@ -155,6 +156,7 @@ impl EnsembleConfig {
             verifies_member_host: security::verifies_member_host(configs)?,
             tick_ms,
             sync_limit_ms: configs.number("syncLimit", 5, 1..=INT_MAX)? * tick_ms,
+            init_limit_ms: configs.number("initLimit", 10, 1..=INT_MAX)? * tick_ms,
             session_timeouts_ms,
             sessions_max: limit("maxSessions", 100_000)?,
             connections_max: limit("maxCnxns", 0)?,

@@ -33,6 +33,8 @@ use crate::words::{self, Status};
 pub const BACKLOG_BYTES_TO_PAUSE: usize = 256 << 10;
 /// A write counts as at least this many bytes towards the next snapshot, so that large writes bring it forward.
 const WRITE_BYTES_MIN: usize = 1024;
+/// The size up to which the log is kept for a member that is catching up.
+const RETAINED_LOG_BYTES_MAX: u64 = 2 << 30;
 /// The most containers and TTL nodes that one check deletes.
 const REAPED_MAX: usize = 10_000;
 /// The most sessions in one report to the leader.
@@ -196,7 +198,10 @@ impl Member {
                 }
             }
             Endpoint::Inbound(from, token) => match peer_protocol::read_message(from, frame) {
-                Ok(PeerMessage::Quorum(request)) => self.driver.request(now, token, request)?,
+                Ok(PeerMessage::Quorum(request)) => {
+                    self.peers.observe(now, from, &request);
+                    self.driver.request(now, token, request)?;
+                }
                 Ok(PeerMessage::Sessions(ids)) => ids.into_iter().for_each(|id| self.timers.touch(now, id)),
                 // A record that cannot be applied would stop every member, at every start.
                 Ok(PeerMessage::Forward { record, .. }) if !is_valid(record) => {
@@ -327,13 +332,26 @@ impl Member {
         self.settle(now)
     }
 
-    /// Records the end of a snapshot job, and deletes the snapshots and segments that are no longer needed.
+    /// Records the end of a snapshot job.
     pub fn complete_snapshot(&mut self, now: Millis, id: Option<SnapshotId>) -> Result<(), Fault> {
         self.snapshots.written(id);
         self.snapshots.schedule_clean(now);
-        self.snapshots.clean(now, &mut self.driver)?;
+        self.clean(now)?;
         self.driver.snapshots_changed(now)?;
         self.settle(now)
+    }
+
+    /// Deletes the snapshots and segments that are no longer needed. Returns whether there were any.
+    fn clean(&mut self, now: Millis) -> Result<bool, QuorumError> {
+        Ok(!self.has_lagging_member(now) && self.snapshots.clean(now, &mut self.driver)?)
+    }
+
+    /// Returns whether a member is catching up from before the newest snapshot. This member then neither writes nor
+    /// deletes snapshots; otherwise sustained writes could remove each one before the other member has passed it.
+    fn has_lagging_member(&self, now: Millis) -> bool {
+        let since = now + -self.config.init_limit_ms;
+        self.snapshots.newest().is_some_and(|newest| self.peers.is_log_needed(newest.end, since))
+            && self.driver.view().size_bytes() < RETAINED_LOG_BYTES_MAX
     }
 
     /// Returns when [`Self::tick`] is due.
@@ -346,7 +364,7 @@ impl Member {
         self.settle(now)?;
         if now >= self.next_sweep {
             self.sweep(now);
-            if self.snapshots.clean(now, &mut self.driver)? {
+            if self.clean(now)? {
                 self.driver.snapshots_changed(now)?;
             }
         }
@@ -435,6 +453,7 @@ impl Member {
             self.applied_epoch = batch.epoch;
         }
         if let Some(last) = delivery.batches.last()
+            && !self.has_lagging_member(now)
             && let Some(job) = self.snapshots.due(now, &self.driver, last.end, last.epoch, last.timestamp)
         {
             self.snapshot_job = Some((job, self.clients.database.tree().snapshot()));
@@ -442,10 +461,11 @@ impl Member {
         Ok(())
     }
 
-    /// Serves clients while there is a leader in reach, and the database has everything from before its epoch.
+    /// Serves clients while there is a leader in reach, and the database has caught up with its epoch.
     fn update_term(&mut self) {
         let raft = self.driver.raft();
-        let leader = raft.leader().filter(|_| raft.has_live_leader() && self.applied_epoch == raft.epoch());
+        let is_current = raft.has_caught_up() && self.applied_epoch == raft.epoch();
+        let leader = raft.leader().filter(|_| raft.has_live_leader() && is_current);
         let leader =
             leader.filter(|leader| *leader == self.config.id || self.peers.link(*leader).is_fetching);
         let term = leader.map(|leader| Term { leader, epoch: raft.epoch() });

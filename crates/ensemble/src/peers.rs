@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use ottla_model::{Millis, NodeId};
+use ottla_model::{Millis, NodeId, Offset};
 use ottla_quorum::Reply;
-use ottla_raft::{Failure, Outgoing, RequestId, ResponseBody, Token};
+use ottla_raft::{Failure, Outgoing, Request, RequestId, ResponseBody, Token};
 
 use crate::outbox::Outbox;
 use crate::peer_protocol;
@@ -44,9 +44,26 @@ pub struct Peers {
     /// The connections that other members have opened. Each one's number is the token of its requests.
     inbound: BTreeMap<Token, (NodeId, Outbox)>,
     accepted: u64,
+    /// The offset from which each member needs this member's log, and the time of its request.
+    needs: BTreeMap<NodeId, (Offset, Millis)>,
 }
 
 impl Peers {
+    /// Records the offset at which the sender of a fetch continues.
+    pub fn observe(&mut self, now: Millis, from: NodeId, request: &Request) {
+        let position = match request {
+            Request::Fetch(fetch) => fetch.position,
+            Request::FetchSnapshot(fetch) => fetch.snapshot,
+            _ => return,
+        };
+        self.needs.insert(from, (position.offset, now));
+    }
+
+    /// Returns whether a member that has fetched at `since` or later needs the log below `offset`.
+    pub fn is_log_needed(&self, offset: Offset, since: Millis) -> bool {
+        self.needs.values().any(|(from, at)| *from < offset && *at >= since)
+    }
+
     pub fn link(&mut self, voter: NodeId) -> &mut Link {
         self.links.entry(voter).or_default()
     }

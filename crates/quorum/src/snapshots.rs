@@ -73,6 +73,11 @@ impl Snapshots {
         }
     }
 
+    /// Returns the newest complete snapshot.
+    pub fn newest(&self) -> Option<SnapshotId> {
+        self.last
+    }
+
     /// Counts a delivered batch.
     pub fn delivered(&mut self, size_bytes: usize) {
         self.bytes_since += size_bytes as u64;

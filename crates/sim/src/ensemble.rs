@@ -96,7 +96,8 @@ impl World {
         let mut random = Random::new(seed);
         let (voters, observers) = [(3, 0), (3, 1), (3, 0), (5, 0), (1, 0)][seed as usize % 5];
         let mut zoo_cfg = format!(
-            "dataDir=/zk\nclientPort={CLIENT_PORT}\ntickTime=200\nsyncLimit=8\nsnapshot.trust.empty=true\nsnapCount={}\n",
+            "dataDir=/zk\nclientPort={CLIENT_PORT}\ntickTime=200\nsyncLimit=8\ninitLimit=3\n\
+             snapshot.trust.empty=true\nsnapCount={}\n",
             [20, 200, 100_000][random.below(3) as usize]
         );
         let mut hosts = Vec::new();

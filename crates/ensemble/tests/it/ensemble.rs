@@ -1,5 +1,7 @@
 //! Several servers.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use ottla_zk_protocol::{Request, flags};
 
 use crate::client::{Client, Session, create, get, set, tcp};
@@ -42,9 +44,9 @@ fn minority_closes_its_connections_and_accepts_none() {
 
 #[test]
 fn follower_catches_up_from_a_snapshot_with_large_znodes() {
-    let mut servers = Servers::start(3, 0, "snapCount=5");
-    let (leader, follower) = (servers.with_mode("leader"), servers.with_mode("follower"));
-    servers.stop(follower);
+    let mut servers = Servers::configure(3, 0, "snapCount=5");
+    servers.launch(&[1, 2]);
+    let (leader, follower) = (servers.with_mode("leader"), 3);
     let (mut client, large) = (Client::connect(servers.port(leader)), "x".repeat(1_000_000));
     for path in ["/a", "/b", "/c"] {
         client.call(&[create(path, 0), set(path, &large)]);
@@ -53,4 +55,27 @@ fn follower_catches_up_from_a_snapshot_with_large_znodes() {
     servers.launch(&[follower]);
     let mut client = Client::connect(servers.port(follower));
     assert!(client.call(&[get("/c"), set("/a", &large)]) == [format!("data {large}"), "version 2".into()]);
+}
+
+#[test]
+fn follower_catches_up_while_writes_keep_the_leader_taking_snapshots() {
+    let mut servers = Servers::configure(3, 0, "snapCount=5");
+    servers.launch(&[1, 2]);
+    let (port, large) = (servers.port(servers.with_mode("leader")), "x".repeat(1_000_000));
+    let mut client = Client::connect(port);
+    for path in (0..8).map(|number| format!("/{number}")) {
+        client.call(&[create(&path, 0), set(&path, &large)]);
+    }
+    // The writer is not scoped, so that a failure of the test ends it too.
+    static IS_DONE: AtomicBool = AtomicBool::new(false);
+    let writer = std::thread::spawn(move || {
+        let mut client = Client::connect(port);
+        while !IS_DONE.load(Ordering::Relaxed) {
+            assert!(client.call(&[set("/0", "")])[0].starts_with("version"));
+        }
+    });
+    servers.launch(&[3]);
+    assert_eq!(Client::connect(servers.port(3)).call(&[set("/7", "")]), ["version 2"]);
+    IS_DONE.store(true, Ordering::Relaxed);
+    writer.join().unwrap();
 }
