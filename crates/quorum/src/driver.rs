@@ -56,15 +56,15 @@ pub enum QuorumError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("cannot append to the metadata log: {0}")]
+    #[error("cannot append to the quorum's log: {0}")]
     Append(#[from] AppendError),
-    #[error("cannot read the metadata log: {0}")]
+    #[error("cannot read the quorum's log: {0}")]
     Read(#[from] ReadError),
-    #[error("cannot decode the metadata log: {0}")]
+    #[error("cannot decode the quorum's log: {0}")]
     Batch(#[from] BatchDataError),
-    #[error("cannot encode a batch for the metadata log: {0}")]
+    #[error("cannot encode a batch for the quorum's log: {0}")]
     Encode(#[from] EncodeError),
-    #[error("the metadata log starts at offset {start}, but no snapshot covers the records before it")]
+    #[error("the quorum's log starts at offset {start}, but no snapshot covers the records before it")]
     SnapshotMissing { start: Offset },
     #[error(transparent)]
     Fault(#[from] Fault),
@@ -473,7 +473,7 @@ impl<R: LogRecord> Driver<R> {
                         match read_batches(bytes) {
                             Ok(read) => arrived = read,
                             Err(error) => {
-                                tracing::error!(%error, "the leader's metadata batches are corrupt");
+                                tracing::error!(%error, "the batches from the quorum's leader are corrupt");
                                 let result = Err(Failure::Unreachable);
                                 return self.step(now, Event::Answered { id, result });
                             }
@@ -517,7 +517,7 @@ impl<R: LogRecord> Driver<R> {
             match snapshot::read_of::<R>(&*self.disk, path) {
                 Ok(content) => download.content = Some(content),
                 Err(error) => {
-                    tracing::error!(%error, "the metadata snapshot fetched from the leader is invalid");
+                    tracing::error!(%error, "the snapshot fetched from the quorum's leader is invalid");
                     self.give_up_download();
                     return Ok(false);
                 }
@@ -554,7 +554,7 @@ impl<R: LogRecord> Driver<R> {
             self.disk.sync_dir(&self.directory).during("sync", || self.directory.clone())?;
         }
         self.undelivered.clear();
-        tracing::info!(snapshot = id.file_name(), "installed a metadata snapshot from the leader");
+        tracing::info!(snapshot = id.file_name(), "installed a snapshot from the quorum's leader");
         self.installed =
             Some(Installed { id, timestamp: content.last_contained_log_timestamp, records: content.records });
         Ok(Some(Event::SnapshotInstalled { snapshot: piece.snapshot, control: content.quorum }))
@@ -562,7 +562,7 @@ impl<R: LogRecord> Driver<R> {
 
     /// Truncates the records that the leader does not have.
     fn truncate(&mut self, now: Millis, offset: Offset) -> Result<(), QuorumError> {
-        tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the metadata log to match the leader");
+        tracing::info!(%offset, end = %self.log.log_end_offset(), "truncating the quorum's log to match the leader");
         log_check::prepare_truncation(&*self.disk, &self.directory, offset)?;
         self.log.truncate_to(offset, now)?;
         // Otherwise a power loss could mix old batches with new ones, which would look like corruption.
@@ -622,7 +622,7 @@ impl<R: LogRecord> Driver<R> {
         if !self.is_damage_reported {
             tracing::error!(
                 error = %damage(),
-                "cannot serve the metadata log; this controller will not start again until the file is repaired"
+                "cannot serve the quorum's log; this node will not start again until the file is repaired"
             );
             self.is_damage_reported = true;
         }

@@ -45,17 +45,17 @@ pub fn open_log(
         let (path, damage) = (files.segment_path(end.segment), describe(end, flaw));
         match (why_not_torn(&files, end, flaw, raft.me.key.id)?, raft.part) {
             (None, _) => {
-                tracing::warn!(path = %path.display(), "truncating an incomplete write from the metadata log {damage}");
+                tracing::warn!(path = %path.display(), "truncating an incomplete write from the quorum's log {damage}");
             }
             (Some(_), Part::Broker) => tracing::error!(
                 path = %path.display(),
-                "the metadata log is corrupt {damage}; truncating it there and fetching the rest from the controllers"
+                "the quorum's log is corrupt {damage}; truncating it there and fetching the rest from the leader"
             ),
             (Some(evidence), Part::Controller) => {
                 let ValidEnd { position, offset, .. } = end;
                 let reason = format!(
                     "{damage}. This is not an incomplete write, because {evidence}. The log has not been changed. If \
-                     the quorum has other voters, replace this controller like one that lost its disk. If it is the \
+                     the quorum has other voters, replace this node like one that lost its disk. If it is the \
                      only voter, restore the directory from a backup; or truncate the file to {position} bytes and \
                      delete the later segments, which loses the changes from offset {offset} on that are in no snapshot"
                 );

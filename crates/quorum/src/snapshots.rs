@@ -155,7 +155,7 @@ impl Snapshots {
             let too_old = match snapshot::read_timestamp(&*disk, &directory.join(oldest.file_name())) {
                 Ok(timestamp) => self.limits.retention_ms >= 0 && now - timestamp > self.limits.retention_ms,
                 Err(error) => {
-                    tracing::warn!(%error, "removing an old metadata snapshot that cannot be read");
+                    tracing::warn!(%error, "removing an old snapshot that cannot be read");
                     true
                 }
             };

@@ -117,7 +117,7 @@ pub enum Fault {
     #[error("epoch {epoch} has two leaders, {known} and {other}")]
     TwoLeaders { epoch: LeaderEpoch, known: ottla_model::NodeId, other: ottla_model::NodeId },
     #[error(
-        "node {me}, this node's id, already leads epoch {epoch}: another process has it, or this node's metadata \
+        "node {me}, this node's id, already leads epoch {epoch}: another process has it, or this node's \
          directory was emptied while it led"
     )]
     LeadsElsewhere { epoch: LeaderEpoch, me: ottla_model::NodeId },
