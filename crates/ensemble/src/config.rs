@@ -20,7 +20,7 @@ pub use text::ConfigError;
 use text::{Configs, ReadFile};
 
 /// The highest `jute.maxbuffer`. A request and the identities of its connection must fit into a batch of the log.
-const FRAME_BYTES_LIMIT: i64 = 4 << 20;
+const FRAME_BYTES_LIMIT: usize = 4 << 20;
 const INT_MAX: i64 = i32::MAX as i64;
 
 /// Configs that tune ZooKeeper's implementation, and are ignored without a warning.
@@ -98,10 +98,14 @@ impl EnsembleConfig {
             configs.add_file(&dynamic)?;
         }
         security::reject_unsupported(&configs)?;
-        let config = Self::of(&configs)?;
+        let mut config = Self::of(&configs)?;
         let mut warnings = Vec::new();
         if configs.flag("reconfigEnabled", false)? {
             warnings.push("reconfigEnabled is ignored: dynamic reconfiguration is not supported".to_owned());
+        }
+        if config.frame_bytes_max > FRAME_BYTES_LIMIT {
+            config.frame_bytes_max = FRAME_BYTES_LIMIT;
+            warnings.push(format!("jute.maxbuffer is lowered to its limit of {FRAME_BYTES_LIMIT} bytes"));
         }
         let unused = configs.unused().filter(|name| !IGNORED.contains(name));
         warnings.extend(unused.map(|name| format!("{name} is ignored")));
@@ -161,11 +165,8 @@ impl EnsembleConfig {
             sessions_max: limit("maxSessions", 100_000)?,
             connections_max: limit("maxCnxns", 0)?,
             connections_per_address_max: limit("maxClientCnxns", 60)?,
-            frame_bytes_max: configs.number(
-                "jute.maxbuffer",
-                FRAME_BYTES_MAX as i64,
-                1024..=FRAME_BYTES_LIMIT,
-            )? as usize,
+            frame_bytes_max: configs.number("jute.maxbuffer", FRAME_BYTES_MAX as i64, 1024..=INT_MAX)?
+                as usize,
             outstanding_max: configs.number("globalOutstandingLimit", 1000, 1..=INT_MAX)? as usize,
             snapshot_after_writes: configs.number("snapCount", 100_000, 1..=INT_MAX)?,
             reap_interval_ms: configs.number("znode.container.checkIntervalMs", 60_000, 1..=INT_MAX)?,

@@ -26,6 +26,7 @@ fn usual_files_load_and_unknown_configs_only_warn() {
     assert_eq!(load(&format!("{BASE}{sample}skipACL=no"), "-Xmx1g -Djute.maxbuffer=0x400000"), Ok(vec![]));
     assert_eq!(load("dataDir=/data\ndynamicConfigFile=dynamic", ""), Ok(vec![]));
     assert_eq!(load(&format!("{BASE}forceSync=no"), ""), Ok(vec!["forceSync is ignored".into()]));
+    assert!(load(BASE, "-Djute.maxbuffer=50000000").unwrap()[0].contains("lowered to its limit of 4194304"));
 }
 
 #[test]
