@@ -204,6 +204,10 @@ impl Clients {
         by_id.into_values().collect()
     }
 
+    pub fn reset_counters(&mut self) {
+        self.connections.values_mut().for_each(|client| client.received = 0);
+    }
+
     /// Closes every connection that has begun its handshake.
     pub fn close_all(&mut self, reason: &str) {
         self.close_where(reason, |client| !client.is_new());

@@ -63,6 +63,10 @@ pub fn respond(word: &str, status: &mut Status<'_>) -> String {
         ("dirs", _) => format!("datadir_size: 0\nlogdir_size: {}\n", status.log_bytes),
         ("dump", _) => dump(clients),
         ("wchs" | "wchc" | "wchp", _) => watches(word, clients),
+        ("crst", _) => {
+            status.clients.reset_counters();
+            "Connection stats reset.\n".into()
+        }
         ("srst", _) => {
             status.clients.traffic = Traffic::default();
             "Server stats reset.\n".into()

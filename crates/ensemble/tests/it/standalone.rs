@@ -101,7 +101,7 @@ fn four_letter_words_and_metrics_describe_the_server() {
         &format!(
             "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n\
          metricsProvider.httpHost=127.0.0.1\nmetricsProvider.httpPort={port}\n\
-         4lw.commands.whitelist=ruok, mntr, conf, dump, wchp, stat"
+         4lw.commands.whitelist=ruok, mntr, conf, dump, wchp, stat, crst, cons"
         ),
     );
     let mut client = Client::connect(servers.port(1));
@@ -115,6 +115,9 @@ fn four_letter_words_and_metrics_describe_the_server() {
         ("conf", "tickTime=3000\n"),
         ("dump", &format!("{session}:\n\t/e\n")),
         ("wchp", &format!("/e\n\t{session}\n")),
+        ("cons", &format!("recved=3,sid={session})")),
+        ("crst", "Connection stats reset.\n"),
+        ("cons", &format!("recved=0,sid={session})")),
         ("envi", "envi is not executed because it is not in the whitelist.\n"),
     ] {
         let text = servers.word(1, word);
