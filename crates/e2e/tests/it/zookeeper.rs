@@ -1,5 +1,7 @@
 //! `ottla zookeeper` with real clients: Curator, kazoo, and Apache Kafka in ZooKeeper mode.
 
+mod import;
+
 use std::fs;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -19,6 +21,7 @@ use crate::Named;
 
 pub const TESTS: &[Named] = &[
     ("documented_commands", documented_commands_start_a_server),
+    ("import_from_apache", import::ottla_continues_from_the_directories_of_an_ensemble),
     ("recipes_from_apache", recipes_survive_the_takeover_and_leader_kills),
     ("kafka_3_9", kafka_survives_the_loss_of_its_controller_and_of_the_leader),
 ];
@@ -58,6 +61,18 @@ struct Recipes {
 }
 
 impl Recipes {
+    fn curator(ensemble: &Ensemble) -> Result<Self> {
+        let mut java = process::java(&artifacts::zookeeper_clients()?.0);
+        java.arg("Recipes");
+        Self::start(java, ensemble)
+    }
+
+    fn kazoo(ensemble: &Ensemble) -> Result<Self> {
+        let mut python = process::bound(&artifacts::zookeeper_clients()?.1.display().to_string());
+        python.arg(artifacts::crate_dir().join("clients/recipes/recipes.py"));
+        Self::start(python, ensemble)
+    }
+
     fn start(mut command: Command, ensemble: &Ensemble) -> Result<Self> {
         let home = tempfile::tempdir()?;
         command.arg(ensemble.connect_string()).arg(home.path().join("stop"));
@@ -95,13 +110,8 @@ impl Drop for Recipes {
 
 /// The clients begin on Apache ZooKeeper, and keep their sessions to the end.
 fn recipes_survive_the_takeover_and_leader_kills() -> Result<()> {
-    let (mut curator, mut kazoo) = artifacts::zookeeper_clients().map(|(class_path, python)| {
-        (process::java(&class_path), process::bound(&python.display().to_string()))
-    })?;
-    curator.arg("Recipes");
-    kazoo.arg(artifacts::crate_dir().join("clients/recipes/recipes.py"));
     let mut ensemble = Ensemble::start(Apache, 3, "snapCount=100")?;
-    let mut programs = [Recipes::start(curator, &ensemble)?, Recipes::start(kazoo, &ensemble)?];
+    let mut programs = [Recipes::curator(&ensemble)?, Recipes::kazoo(&ensemble)?];
     let mut await_rounds = || programs.iter_mut().try_for_each(Recipes::await_rounds);
     await_rounds()?;
     // The directory of the server that dies first is shorter than the others.

@@ -3,7 +3,7 @@
 
 // The state machine's own tests run the same operations in memory.
 #[path = "../../../znodes/tests/it/workload/mod.rs"]
-mod workload;
+pub mod workload;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -30,7 +30,7 @@ pub const TESTS: &[Named] = &[
 /// If set, the directory to which `live_import` copies ZooKeeper's files and what it expects from them.
 const TESTDATA_VARIABLE: &str = "E2E_ZNODES_TESTDATA";
 
-fn config() -> String {
+pub fn config() -> String {
     format!(
         "extendedTypesEnabled=true\nmaxSessionTimeout={TIMEOUT_MS}\nDigestAuthenticationProvider.superDigest={}\n",
         workload::SUPER_DIGEST
@@ -38,7 +38,7 @@ fn config() -> String {
 }
 
 /// Connects the client with this index, each to another server if there are enough.
-fn dial(ensemble: &Ensemble, client: usize) -> io::Result<TcpStream> {
+pub fn dial(ensemble: &Ensemble, client: usize) -> io::Result<TcpStream> {
     let ids = ensemble.ids();
     let stream = TcpStream::connect(ensemble.address(ids[client % ids.len()]))?;
     stream.set_nodelay(true)?;
@@ -75,14 +75,14 @@ fn live_import() -> Result<()> {
         )?;
         ensemble.launch_as(&[1], Implementation::Apache)?;
         sessions.extend(workload::run(seed..seed + 1, &|client| dial(&ensemble, client))?.1);
-        znodes = workload::dump(dial(&ensemble, 0)?)?;
+        znodes = workload::dump(dial(&ensemble, 0)?, "/")?;
         ensemble.kill(1)?;
     }
     if let Some(directory) = std::env::var_os(TESTDATA_VARIABLE) {
         save_testdata(&ensemble.data(1), &znodes, &sessions, directory.as_ref())?;
     }
     ensemble.launch_as(&[1], Implementation::Ottla)?;
-    workload::compare(&znodes, &workload::dump(dial(&ensemble, 0)?)?)?;
+    workload::compare(&znodes, &workload::dump(dial(&ensemble, 0)?, "/")?)?;
     for session in sessions {
         let mut client =
             Client::connect(dial(&ensemble, 0)?, session)?.context("an imported session has expired")?;

@@ -63,7 +63,7 @@ fn imported_tree_equals_what_apache_zookeeper_served() {
     assert_eq!(imported.tree.reapable(1 << 40).count(), 0);
     let server = Server::new(config(), imported.tree);
     let expected = fs::read_to_string(testdata("znodes.txt")).unwrap();
-    compare(&expected.lines().collect::<Vec<_>>(), &dump(server.dial()).unwrap()).unwrap();
+    compare(&expected.lines().collect::<Vec<_>>(), &dump(server.dial(), "/").unwrap()).unwrap();
 }
 
 #[test]

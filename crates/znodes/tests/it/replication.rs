@@ -39,7 +39,7 @@ fn replica_with_other_configs_reaches_the_same_tree_from_any_snapshot() {
     }
     assert!(restored.len() > 10);
     let restored = Server::new(config(), restored.swap_remove(0));
-    assert_eq!(workload::dump(restored.dial()).unwrap(), workload::dump(leader.dial()).unwrap());
+    assert_eq!(workload::dump(restored.dial(), "/").unwrap(), workload::dump(leader.dial(), "/").unwrap());
 }
 
 #[test]

@@ -56,11 +56,11 @@ pub fn compare(expected: &[impl AsRef<str>], actual: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Returns a line with the exact data, ACL and `Stat` of every znode except `/zookeeper/config`.
-pub fn dump(wire: impl Read + Write) -> Result<Vec<String>> {
+/// Returns a line with the exact data, ACL and `Stat` of `root` and each znode below it, except `/zookeeper/config`.
+pub fn dump(wire: impl Read + Write, root: &str) -> Result<Vec<String>> {
     let mut client = Client::connect(wire, Session::default())?.context("open a session")?;
     client.log_in(SUPER_SECRET)?;
-    let (mut lines, mut pending) = (Vec::new(), vec!["/".to_owned()]);
+    let (mut lines, mut pending) = (Vec::new(), vec![root.to_owned()]);
     while let Some(path) = &pending.pop() {
         let data = brief(&client.expect(&Request::GetData { path, watch: false })?);
         if let Response::Acl { acl, .. } = client.expect(&Request::GetAcl { path })? {
