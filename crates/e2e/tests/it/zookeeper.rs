@@ -140,6 +140,19 @@ fn controller_of(cluster: &ZkModeCluster, broker: i32) -> Result<i32> {
     Cursor(&response[response.len().saturating_sub(8)..]).i32()
 }
 
+/// Writes the number `round` to each partition of the topic `first`, and reads the numbers of all rounds back.
+fn pass_records(bootstrap: &str, round: usize) -> Result<()> {
+    let mut bash = process::bound("bash");
+    bash.arg("-ec").arg(format!(
+        "for p in 0 1 2; do echo {round} | \"$0\" produce first -p $p; done; \"$0\" consume first --until-end | sort"
+    ));
+    bash.arg(artifacts::ottla_binary()?).env("OTTLA_BOOTSTRAP", bootstrap);
+    let output = process::output(bash, LIMIT)?;
+    let expected: String = (1..=round).map(|round| format!("{round}\n").repeat(3)).collect();
+    ensure!(output.status.success() && output.stdout == expected.as_bytes(), "round {round}: {output:?}");
+    Ok(())
+}
+
 fn kafka_survives_the_loss_of_its_controller_and_of_the_leader() -> Result<()> {
     let mut ensemble = Ensemble::start(Ottla, 3, "")?;
     let connect = format!("{}/kafka", ensemble.connect_string());
@@ -162,6 +175,7 @@ fn kafka_survives_the_loss_of_its_controller_and_of_the_leader() -> Result<()> {
         anyhow::Ok(controller)
     };
     let controller = create_topic(&cluster, &[1, 2, 3], "first")?;
+    pass_records(&cluster.bootstrap(), 1)?;
 
     let leader = ensemble.leader()?;
     ensemble.kill(leader)?;
@@ -170,11 +184,13 @@ fn kafka_survives_the_loss_of_its_controller_and_of_the_leader() -> Result<()> {
         create_topic(&cluster, &[1, 2, 3], "second")? == controller,
         "the controller has lost its session"
     );
+    pass_records(&cluster.bootstrap(), 2)?;
     ensemble.launch_as(&[leader], Ottla)?;
 
     // The ensemble's next leader must expire the session of the dead controller.
     cluster.kill(controller)?;
     ensemble.kill(ensemble.leader()?)?;
     let survivors: Vec<i32> = cluster.ids().into_iter().filter(|id| *id != controller).collect();
-    create_topic(&cluster, &survivors, "third").map(drop)
+    create_topic(&cluster, &survivors, "third")?;
+    pass_records(&cluster.node(survivors[0]).bootstrap(), 3)
 }
