@@ -74,14 +74,22 @@ impl Client {
     pub async fn run(mut self) {
         loop {
             let member = 1 + self.random.below(self.members.into()) as i32;
+            let mut pause_ms = self.random.below(100) as u64;
             if let Some(mut connection) = self.connect(member).await {
                 self.work(&mut connection).await;
                 let (number, watched, mut history) = (self.number, self.watched.take(), self.history());
                 history.watched.extend(watched);
-                let is_calm = history.phase == Phase::Calm;
-                history.check(!is_calm, || format!("client {number} lost its connection without a fault"));
+                let phase = history.phase;
+                history.check(phase != Phase::Calm, || {
+                    format!("client {number} lost its connection without a fault")
+                });
+                drop(history);
+                // The client returns at about the time at which its session expires.
+                if phase == Phase::Faults && self.random.chance(100) {
+                    pause_ms = SESSION_TIMEOUT_MS as u64 - 200 + self.random.below(800) as u64;
+                }
             }
-            sleep(Duration::from_millis(self.random.below(100) as u64)).await;
+            sleep(Duration::from_millis(pause_ms)).await;
         }
     }
 

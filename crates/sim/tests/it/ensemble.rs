@@ -14,6 +14,7 @@ fn ensemble_keeps_its_guarantees_in_every_layout() {
         );
     }
     assert!(reports.iter().any(|report| report.crashes > 0 && report.resumed_sessions > 0));
+    assert!(reports.iter().any(|report| report.expired_sessions > 0));
 }
 
 #[test]
