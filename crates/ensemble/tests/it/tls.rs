@@ -63,4 +63,8 @@ fn members_replicate_over_tls_and_reject_a_certificate_for_another_host() {
     servers.stop(servers.with_mode("leader"));
     servers.with_mode("leader");
     assert_eq!(servers.mode(4), None);
+    servers.stop(4);
+    fs::write(&observer, fs::read_to_string(&observer).unwrap() + &stores("127.0.0.1")).unwrap();
+    servers.launch(&[4]);
+    assert_eq!(servers.with_mode("observer"), 4);
 }
