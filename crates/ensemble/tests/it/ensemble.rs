@@ -1,11 +1,24 @@
 //! Several servers.
 
+use std::fs;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_zk_protocol::{Request, flags};
 
 use crate::client::{Client, Session, create, get, set, tcp};
 use crate::servers::{Servers, wait_for};
+
+fn copy(from: &Path, to: &Path) {
+    if from.is_dir() {
+        fs::create_dir(to).unwrap();
+        for name in fs::read_dir(from).unwrap().map(|entry| entry.unwrap().file_name()) {
+            copy(&from.join(&name), &to.join(&name));
+        }
+    } else {
+        fs::copy(from, to).unwrap();
+    }
+}
 
 #[test]
 fn session_and_writes_survive_the_death_of_the_leader() {
@@ -28,6 +41,29 @@ fn session_and_writes_survive_the_death_of_the_leader() {
     );
     servers.launch(&[leader]);
     assert_eq!(Client::connect(servers.port(leader)).call(&[get("/e")]), ["data 2"]);
+}
+
+#[test]
+fn standalone_server_becomes_an_ensemble_with_copies_of_its_directory() {
+    let mut standalone = Servers::start(1, 0, "");
+    Client::connect(standalone.port(1)).call(&[create("/a", 0), set("/a", "1")]);
+    standalone.stop(1);
+    let mut servers = Servers::configure(3, 0, "");
+    (1..=3).for_each(|id| copy(&standalone.data(1).join("ottla"), &servers.data(id).join("ottla")));
+    servers.launch(&[1, 2, 3]);
+    assert_eq!(Client::connect(servers.port(3)).call(&[get("/a"), set("/a", "2")]), ["data 1", "version 2"]);
+}
+
+#[test]
+fn server_without_its_directory_copies_the_data_from_the_others() {
+    let mut servers = Servers::start(3, 0, "");
+    let lost = servers.with_mode("leader");
+    Client::connect(servers.port(lost)).call(&[create("/a", 0), set("/a", "1")]);
+    servers.kill(lost);
+    fs::remove_dir_all(servers.data(lost).join("ottla")).unwrap();
+    servers.with_mode("leader");
+    servers.launch(&[lost]);
+    assert_eq!(Client::connect(servers.port(lost)).call(&[get("/a")]), ["data 1"]);
 }
 
 #[test]
