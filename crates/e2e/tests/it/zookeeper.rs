@@ -45,8 +45,8 @@ fn documented_commands_start_a_server() -> Result<()> {
     let home = tempfile::tempdir()?;
     let mut bash = process::bound("bash");
     // The server runs in the background, and ends with the script.
-    let function = "ottla() { setpriv --pdeathsig KILL -- \"$OTTLA\" \"$@\"; }; trap 'kill -- -$!' EXIT";
-    bash.arg("-eumc").arg(format!("{function}\n{script}")).current_dir(home.path());
+    let function = "ottla() { exec setpriv --pdeathsig KILL -- \"$OTTLA\" \"$@\"; }";
+    bash.arg("-euc").arg(format!("{function}\n{script}")).current_dir(home.path());
     bash.env("OTTLA", artifacts::ottla_binary()?.canonicalize()?);
     let output = process::output(bash, LIMIT)?;
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
