@@ -67,6 +67,8 @@ pub fn run(options: &Options, home: &Path, ottla: &Path) -> Report {
         report.note_failure(implementation, outcome);
         let outcome = cluster::run(implementation, home, ottla, options, &mut report);
         report.note_failure(implementation, outcome);
+        let outcome = crate::zookeeper::run(implementation, home, ottla, options, &mut report);
+        report.note_failure(implementation, outcome);
     }
     report
 }

@@ -23,6 +23,7 @@ mod limit;
 mod load;
 mod metrics;
 mod payload;
+mod process_tree;
 mod report;
 mod security;
 mod subject;
@@ -30,6 +31,7 @@ mod throughput;
 mod tls;
 mod topic_changes;
 mod transactions;
+mod zookeeper;
 
 use std::path::{Path, PathBuf};
 
@@ -119,7 +121,8 @@ fn main() -> Result<()> {
             .chain(transactions::CELLS)
             .chain(groups::CELLS)
             .chain(security::CELLS)
-            .chain(cluster::CELLS);
+            .chain(cluster::CELLS)
+            .chain(zookeeper::CELLS);
         for name in cells::names().into_iter().chain(others.map(str::to_owned)).chain(client::names()) {
             println!("{name}");
         }

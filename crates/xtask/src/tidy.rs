@@ -125,7 +125,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("scenario", &[]),
     ("fuzz-targets", &["model", "protocol", "record", "commit-log", "auth", "tls", "zk-protocol", "znodes"]),
-    ("bench", &["model", "protocol", "record", "client", "e2e", "auth", "tls", "login"]),
+    ("bench", &["model", "protocol", "record", "client", "e2e", "auth", "tls", "login", "zk-protocol"]),
     ("e2e", &["model", "protocol", "record", "client", "tls"]),
     ("testing", &["model", "protocol", "commit-log", "runtime", "server", "auth", "tls"]),
     ("xtask", &["model", "protocol", "bench"]),
