@@ -589,6 +589,12 @@ impl Node {
         String::from_utf8_lossy(text.get(self.log_start as usize..).unwrap_or_default()).into_owned()
     }
 
+    /// Keeps the directory, with the data and the log, when the node is dropped.
+    pub fn keep(&mut self) {
+        eprintln!("e2e: kept {}", self.home.path().display());
+        self.home.disable_cleanup(true);
+    }
+
     /// Adds the last lines of the node's log to an error.
     pub fn explained<T>(&self, outcome: Result<T>) -> Result<T> {
         outcome.map_err(|error| anyhow::anyhow!("{error:#}\n--- the node's log:\n{}", self.log_tail()))
@@ -610,8 +616,7 @@ impl Drop for Node {
         }
         // E2E_KEEP=1 keeps the directory for debugging.
         if std::env::var_os("E2E_KEEP").is_some() {
-            eprintln!("e2e: kept {}", self.home.path().display());
-            self.home.disable_cleanup(true);
+            self.keep();
         }
         drop(self.mount.take());
     }

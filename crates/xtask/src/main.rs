@@ -11,6 +11,7 @@ mod golden;
 mod librdkafka;
 mod schemas;
 mod sim;
+mod soak;
 mod tidy;
 
 use std::process::ExitCode;
@@ -40,6 +41,8 @@ enum Task {
     Librdkafka(librdkafka::Args),
     /// Run seeds of the deterministic simulator (see its --help)
     Sim(sim::Args),
+    /// Run every kind of workload on three nodes with TLS, and kill a node each minute
+    Soak(soak::Args),
     /// Compare the message structs with the schemas in Apache Kafka's published jars
     Schemas(schemas::Args),
 }
@@ -56,6 +59,7 @@ fn main() -> ExitCode {
         Task::Golden(args) => golden::run(args),
         Task::Librdkafka(args) => librdkafka::run(&args),
         Task::Sim(args) => sim::run(&args),
+        Task::Soak(args) => soak::run(&args),
         Task::Schemas(args) => schemas::run(args),
     };
     match outcome {

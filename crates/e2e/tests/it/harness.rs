@@ -24,7 +24,7 @@ fn check(modifier: &str, command: &str, output: &str) -> Result<()> {
     scenario.check(Tools::Apache, &*world::under_test()?, &expected)
 }
 
-fn fails_with(outcome: Result<()>, text: &str) -> Result<()> {
+pub fn fails_with(outcome: Result<()>, text: &str) -> Result<()> {
     let error = format!("{:#}", outcome.err().context("the check passed")?);
     ensure!(error.contains(text), "the error does not contain {text:?}: {error}");
     Ok(())

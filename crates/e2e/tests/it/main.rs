@@ -30,6 +30,7 @@ mod rollback;
 mod scripts;
 mod security;
 mod share_groups;
+mod soak;
 mod takeover;
 mod tools;
 mod transactions;
@@ -80,6 +81,7 @@ const SUITES: &[(&str, &[Named])] = &[
     ("share_groups", share_groups::TESTS),
     ("consumer_groups", consumer_groups::TESTS),
     ("group_migration", group_migration::TESTS),
+    ("soak", soak::TESTS),
     ("disk_changes", disk_changes::TESTS),
     ("intruders", intruders::TESTS),
     ("operations", operations::TESTS),

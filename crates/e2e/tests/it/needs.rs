@@ -64,6 +64,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("group_migration::*", ApacheKafka),
     ("group_migration::*", Frameworks),
     ("group_migration::mixed_cluster", Root),
+    ("soak::three_nodes", Root),
     ("disk_changes::*", ApacheKafka),
     ("disk_changes::*", Root),
     ("intruders::*", Root),

@@ -1,0 +1,98 @@
+//! Tests that the checks of the soak pass a correct history, and fail for the defect that each is meant to find.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use super::MINUTE;
+use super::checkers::{GroupLedger, Sequence, ShareLedger};
+use super::cleanup::superseded_by;
+use super::resources::{Resources, Usage};
+use super::run::{PARTITIONS, Progress, STALL_MAX, Workload};
+use crate::harness::fails_with;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+pub fn sequence() -> Result<()> {
+    let check = |numbers: &[i64]| {
+        let mut sequence = Sequence::default();
+        numbers.iter().try_for_each(|number| sequence.add(*number))
+    };
+    check(&[0, 1, 2])?;
+    fails_with(check(&[0, 2]), "loss: record 1")?;
+    fails_with(check(&[0, 1, 1]), "duplicate: record 1")
+}
+
+pub fn group_ledger() -> Result<()> {
+    let mut ledger = GroupLedger::default();
+    [0, 1, 2].into_iter().try_for_each(|number| ledger.read(number))?;
+    ledger.commit(2)?;
+    // The next owner of the partition reads the uncommitted record again.
+    ledger.read(2)?;
+    fails_with(ledger.read(1), "duplicate: record 1")?;
+    fails_with(ledger.read(4), "loss")?;
+    fails_with(ledger.commit(4), "loss")
+}
+
+pub fn share_ledger() -> Result<()> {
+    let (mut ledger, start) = (ShareLedger::default(), Instant::now());
+    [0, 1, 3].into_iter().for_each(|number| ledger.accept(number, start));
+    ledger.confirm(0, start + SECOND);
+    ledger.deliver(0, start)?;
+    ledger.deliver(1, start + 2 * SECOND)?;
+    fails_with(ledger.deliver(0, start + 2 * SECOND), "duplicate: record 0")?;
+    ensure!(ledger.unaccepted == 2, "the lost record 2 does not stop the progress");
+
+    let later = start + STALL_MAX + SECOND;
+    ledger.accept(2, later);
+    ensure!((ledger.unaccepted, ledger.remembered()) == (4, 2), "the ledger keeps old records");
+    fails_with(ledger.deliver(1, later), "duplicate: record 1")
+}
+
+/// Scans a compacted log of 60 records, in which record 51 has the key of record 1, and 50 has not that of record 0.
+pub fn scan() -> Result<()> {
+    let check = |numbers: Vec<i64>| {
+        let (mut sequence, is_removable) = (Sequence::default(), |number| superseded_by(number) < 60);
+        numbers.into_iter().try_for_each(|number| sequence.add_after_gap(number, is_removable))?;
+        sequence.skip_to(60, is_removable)
+    };
+    let without = |missing: i64| (0..60).filter(|number| *number != missing).collect();
+    check(without(1))?;
+    for lost in [0, 11, 59] {
+        fails_with(check(without(lost)), &format!("loss: record {lost} "))?;
+    }
+    fails_with(check((0..60).chain([59]).collect()), "duplicate: record 59")
+}
+
+pub fn progress() -> Result<()> {
+    let (mut progress, start) = (Progress::default(), Instant::now());
+    let (feeder, reader) = (Workload::Produced.alone(), Workload::Share.alone());
+    let advance = |progress: &mut Progress, group, records, now| {
+        progress.register(group, start);
+        (0..PARTITIONS).for_each(|partition| progress.advance(group, partition, records, now));
+    };
+    advance(&mut progress, reader, 9, start);
+    advance(&mut progress, reader, 9, start + MINUTE);
+    advance(&mut progress, feeder, 10, start + MINUTE);
+    progress.is_fed = true;
+    progress.check_stalls(start + STALL_MAX)?;
+    fails_with(progress.check_stalls(start + STALL_MAX + SECOND), "share-0 has stayed at 9")?;
+    fails_with(progress.check_complete(), "share-0 has 9 of the 10")?;
+    advance(&mut progress, reader, 10, start + MINUTE);
+    progress.check_complete()?;
+    progress.register(Workload::Compacted.alone(), start);
+    fails_with(progress.check_complete(), "compacted-0 has made no progress")
+}
+
+pub fn resources() -> Result<()> {
+    let check = |memory_kib, descriptors| {
+        let mut resources = Resources::new(60 * MINUTE);
+        resources.add(5 * MINUTE, Usage { memory_kib: 9000, descriptors: 900 });
+        resources.add(15 * MINUTE, Usage { memory_kib: 1000, descriptors: 100 });
+        resources.add(55 * MINUTE, Usage { memory_kib, descriptors });
+        resources.check()
+    };
+    check(1500, 150)?;
+    fails_with(check(1501, 150), "memory")?;
+    fails_with(check(1500, 151), "descriptors")
+}

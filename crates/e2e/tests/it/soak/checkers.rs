@@ -1,0 +1,119 @@
+//! The checks for lost and duplicated records. Each covers one partition, whose records are numbered from 0.
+//!
+//! Their memory does not grow with the duration of the soak.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+
+use super::run::STALL_MAX;
+
+/// Checks that every number appears once and in order.
+#[derive(Default)]
+pub struct Sequence {
+    pub next: i64,
+}
+
+impl Sequence {
+    pub fn add(&mut self, number: i64) -> Result<()> {
+        self.add_after_gap(number, |_| false)
+    }
+
+    /// Like [`Self::add`], in a log from which compaction or retention may have removed the numbers that `is_removable`
+    /// accepts.
+    pub fn add_after_gap(&mut self, number: i64, is_removable: impl Fn(i64) -> bool) -> Result<()> {
+        ensure!(number >= self.next, "duplicate: record {number} follows record {}", self.next - 1);
+        self.skip_to(number, is_removable)?;
+        self.next += 1;
+        Ok(())
+    }
+
+    /// Checks that all numbers from the next one up to `end` may be missing.
+    pub fn skip_to(&mut self, end: i64, is_removable: impl Fn(i64) -> bool) -> Result<()> {
+        while self.next < end {
+            ensure!(is_removable(self.next), "loss: record {} is missing", self.next);
+            self.next += 1;
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a group skips no record, and reads none again after its commit was confirmed.
+#[derive(Default)]
+pub struct GroupLedger {
+    /// The first record that no member has read.
+    unread: i64,
+    /// The highest confirmed commit.
+    pub committed: i64,
+}
+
+impl GroupLedger {
+    pub fn read(&mut self, number: i64) -> Result<()> {
+        let Self { unread, committed } = *self;
+        ensure!(number <= unread, "loss: the group skips from record {unread} to {number}");
+        ensure!(number >= committed, "duplicate: record {number} is read after the commit of {committed}");
+        self.unread = unread.max(number + 1);
+        Ok(())
+    }
+
+    pub fn commit(&mut self, offset: i64) -> Result<()> {
+        ensure!(offset <= self.unread, "loss: offset {offset} is committed before {} is read", self.unread);
+        self.committed = self.committed.max(offset);
+        Ok(())
+    }
+}
+
+/// A member's acceptance of a record.
+#[derive(Clone, Copy)]
+struct Acceptance {
+    sent: Instant,
+    /// An acceptance that is not confirmed may or may not have taken effect.
+    confirmed: Option<Instant>,
+}
+
+/// Checks that a share group delivers no record after its acceptance was confirmed.
+///
+/// A record that is lost, or is not delivered again after a release, stops [`Self::unaccepted`].
+#[derive(Default)]
+pub struct ShareLedger {
+    /// The first record that no member has accepted.
+    pub unaccepted: i64,
+    /// The records before this one were accepted so long ago that their locks have expired many times over.
+    forgotten: i64,
+    accepted: BTreeMap<i64, Acceptance>,
+}
+
+impl ShareLedger {
+    /// Checks a delivery that has reached its member after `arrived_after`.
+    pub fn deliver(&self, number: i64, arrived_after: Instant) -> Result<()> {
+        let confirmed = self.accepted.get(&number).and_then(|acceptance| acceptance.confirmed);
+        ensure!(
+            number >= self.forgotten && confirmed.is_none_or(|confirmed| confirmed > arrived_after),
+            "duplicate: record {number} is delivered after its acceptance"
+        );
+        Ok(())
+    }
+
+    pub fn accept(&mut self, number: i64, now: Instant) {
+        self.accepted.entry(number).or_insert(Acceptance { sent: now, confirmed: None }).sent = now;
+        while self.accepted.contains_key(&self.unaccepted) {
+            self.unaccepted += 1;
+        }
+        while self.accepted.get(&self.forgotten).is_some_and(|oldest| now - oldest.sent > STALL_MAX) {
+            self.accepted.remove(&self.forgotten);
+            self.forgotten += 1;
+        }
+    }
+
+    pub fn confirm(&mut self, number: i64, now: Instant) {
+        if let Some(acceptance) = self.accepted.get_mut(&number) {
+            acceptance.confirmed.get_or_insert(now);
+        }
+    }
+
+    /// Returns how many records the ledger has in memory.
+    pub fn remembered(&self) -> usize {
+        self.accepted.len()
+    }
+}

@@ -1,0 +1,75 @@
+//! Share groups, whose members release every tenth record at its first delivery, and accept all other deliveries.
+
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use ottla_client::Acknowledgement::{Accept, Release};
+use ottla_client::blocking::ShareConsumer;
+
+use super::checkers::ShareLedger;
+use super::feeder::{self, EVENTS};
+use super::groups::POLL;
+use super::run::{Group, PARTITIONS, Run, Workload, lock};
+
+/// The delivery limit is the highest allowed, because members that leave or lose their connection use up deliveries.
+pub const GROUP_CONFIGS: [(&str, &str); 3] = [
+    ("share.auto.offset.reset", "earliest"),
+    ("share.record.lock.duration.ms", "15000"),
+    ("share.delivery.count.limit", "10"),
+];
+
+type Ledgers = Mutex<[ShareLedger; PARTITIONS as usize]>;
+
+pub fn start(run: &Arc<Run>) {
+    for group in Workload::Share.groups() {
+        let ledgers = Ledgers::default();
+        run.spawn_members(group, move |run, stays| member(run, group, &ledgers, stays));
+    }
+}
+
+fn member(run: &Run, group: Group, ledgers: &Ledgers, stays: &dyn Fn() -> bool) -> Result<()> {
+    let mut consumer = ShareConsumer::new(&run.config_with(&[
+        ("group.id", &group.to_string()),
+        ("share.acknowledgement.mode", "explicit"),
+        // More than a group may have in flight, so each poll empties the client's buffer.
+        ("max.poll.records", "10000"),
+    ])?)?;
+    consumer.subscribe([EVENTS])?;
+    // The lock of a buffered record may end, and another member may then accept it. The records of a poll have arrived
+    // after the start of the previous one.
+    let mut arrived_after = Instant::now();
+    while stays() {
+        let begun = Instant::now();
+        let Some(records) = run.tolerate(consumer.poll(POLL))? else { continue };
+        let mut accepted = Vec::new();
+        for record in &records {
+            let number = feeder::number(&record)?;
+            let ledger = &mut lock(ledgers)[record.partition() as usize];
+            ledger.deliver(number, arrived_after).with_context(|| feeder::position(&record))?;
+            if number % 10 == 3 && record.delivery_count() == Some(1) {
+                consumer.acknowledge(&record, Release)?;
+            } else {
+                consumer.acknowledge(&record, Accept)?;
+                ledger.accept(number, begun);
+                accepted.push((record.topic_partition(), number));
+            }
+        }
+        arrived_after = begun;
+        let results = consumer.commit()?;
+        let (now, mut ledgers) = (Instant::now(), lock(ledgers));
+        for (of, number) in accepted.into_iter().filter(|(of, _)| results.get(*of) == Some(&Ok(()))) {
+            ledgers[of.partition as usize].confirm(number, now);
+        }
+        for (of, result) in results {
+            run.report(group, of.partition, ledgers[of.partition as usize].unaccepted);
+            if let Err(error) = result {
+                run.progress().count_error(&error);
+            }
+        }
+    }
+    if let Err(error) = consumer.close() {
+        run.progress().count_error(&error);
+    }
+    Ok(())
+}
