@@ -1,7 +1,7 @@
 //! The header and origin of one request.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use ottla_auth::SecurityProtocol;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
@@ -46,10 +46,9 @@ impl RequestContext {
 }
 
 /// Returns the principal of a connection that has not authenticated: `User:ANONYMOUS`.
+///
+/// Each connection has its own, because every request changes the reference count.
 pub fn anonymous() -> Arc<DefaultPrincipalData> {
-    static ANONYMOUS: LazyLock<Arc<DefaultPrincipalData>> = LazyLock::new(|| {
-        let (kind, name) = ("User".into(), "ANONYMOUS".into());
-        Arc::new(DefaultPrincipalData { r#type: kind, name, token_authenticated: false })
-    });
-    Arc::clone(&ANONYMOUS)
+    let (kind, name) = (Str::from_static("User"), Str::from_static("ANONYMOUS"));
+    Arc::new(DefaultPrincipalData { r#type: kind, name, token_authenticated: false })
 }

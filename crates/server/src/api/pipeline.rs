@@ -65,8 +65,8 @@ impl Admission {
 }
 
 /// The result of [`start_produce`].
-pub enum Started {
-    Pending(PendingProduce),
+pub enum Started<'a> {
+    Pending(PendingProduce<'a>),
     /// The request is too large to be pipelined, and goes to [`handle`].
     Large(RequestContext, Decoder),
 }
@@ -197,13 +197,13 @@ async fn call_offloaded(
 
 /// Decodes a produce request and queues its batches. `completed` is notified when it is ready for [`finish_produce`].
 /// If it [has deferred batches](PendingProduce::has_deferred), [`continue_produce`] must precede the next request.
-pub fn start_produce(
-    listener: &ListenerContext,
+pub fn start_produce<'a>(
+    listener: &'a ListenerContext,
     admission: Admission,
     context: RequestContext,
     body: Decoder,
     completed: &Arc<Notify>,
-) -> Result<Started, Rejected> {
+) -> Result<Started<'a>, Rejected> {
     let Verdict::Allowed(Route::Pipelined, limits) = admission.0 else {
         panic!("{admission:?} is not the admission of a produce request");
     };
@@ -217,7 +217,7 @@ pub fn start_produce(
 }
 
 /// Validates and writes the deferred batches of a produce request off the network threads.
-pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce) {
+pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce<'_>) {
     listener.capacity().large_threads.run(async { pending.append_deferred() }).await;
 }
 
@@ -239,7 +239,7 @@ async fn produce_alone(
 }
 
 /// Runs the remaining stages of a complete produce request. A request with `acks=0` has no response.
-pub fn finish_produce(mut pending: PendingProduce) -> Result<Option<EncodedResponse>, Rejected> {
+pub fn finish_produce(mut pending: PendingProduce<'_>) -> Result<Option<EncodedResponse>, Rejected> {
     let response = pending.take_response()?;
     response.map(|response| stages::respond(pending.context(), response.into_reply())).transpose()
 }

@@ -62,14 +62,15 @@ pub async fn serve(
     idle_max: Duration,
     stopping: Arc<Stopping>,
 ) {
-    let (node, stopwatch) = (Arc::clone(&listener.node), Stopwatch::default());
+    let (node, stopwatch) = (&listener.node, Stopwatch::default());
     let (quotas, counters) = (&node.broker().context.quotas, node.broker().context.counters.as_deref());
     let mut session = Session {
         connection,
         id: NEXT_CONNECTION_ID.fetch_add(1, Ordering::Relaxed),
         unsent: Unsent::new(&listener.capacity().responses),
         peer,
-        listener,
+        listener_name: Arc::from(&*listener.name),
+        listener: &listener,
         credentials,
         throttle: Throttle::new(quotas, counters, &stopwatch),
         requests: counters.map(|counters| &counters.requests),
@@ -116,7 +117,9 @@ struct Session<'a> {
     id: u64,
     unsent: Unsent,
     peer: SocketAddr,
-    listener: Arc<ListenerContext>,
+    listener: &'a ListenerContext,
+    /// A copy, so that the requests of different connections do not change the same reference count.
+    listener_name: Arc<str>,
     credentials: Credentials,
     throttle: Throttle<'a>,
     /// Set on a node that has metrics. Only then are requests timed.
@@ -128,7 +131,7 @@ struct Session<'a> {
     /// Whether the connection may have share sessions, which end with it.
     has_share_fetched: bool,
     /// The produce requests, with the times at which they were read.
-    pending: VecDeque<(PendingProduce, Option<Instant>)>,
+    pending: VecDeque<(PendingProduce<'a>, Option<Instant>)>,
     /// The sum of the entries of `pending`.
     pending_entries: usize,
     /// Notified when a request in `pending` completes on another thread.
@@ -275,7 +278,7 @@ impl Session<'_> {
                 }
             }
             let mut drop_response = false;
-            if let Some(intervention) = pipeline::intervene(&self.listener, &context, &body) {
+            if let Some(intervention) = pipeline::intervene(self.listener, &context, &body) {
                 self.enter_shards(entered);
                 self.wait_for_pending().await?;
                 entered = 0;
@@ -299,9 +302,9 @@ impl Session<'_> {
                     }
                 }
             }
-            let admission = pipeline::admit(&self.listener, &context, &body)?;
+            let admission = pipeline::admit(self.listener, &context, &body)?;
             if admission.is_pipelined() {
-                match pipeline::start_produce(&self.listener, admission, context, body, &self.completed)? {
+                match pipeline::start_produce(self.listener, admission, context, body, &self.completed)? {
                     Started::Large(returned, rewound) => (context, body) = (returned, rewound),
                     Started::Pending(mut pending) => {
                         let turn_ms = pending.began() - *turn_began.get_or_insert(pending.began());
@@ -309,7 +312,7 @@ impl Session<'_> {
                             self.enter_shards(entered);
                             (entered, turn_began) = (self.pending.len(), None);
                             match pending.has_deferred() {
-                                true => pipeline::continue_produce(&self.listener, &mut pending).await,
+                                true => pipeline::continue_produce(self.listener, &mut pending).await,
                                 false => tokio::task::yield_now().await,
                             }
                         }
@@ -334,7 +337,7 @@ impl Session<'_> {
             self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
             let api = (context.api_key, context.api_version);
             let is_exempt =
-                self.throttle.measures_time() && pipeline::is_from_node(&self.listener, admission, &context);
+                self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, &context);
             let mut response = self.handle_request(admission, context, body).await?;
             if let (Some(requests), Some(read_at)) = (self.requests, read_at.take()) {
                 let is_replica = response.is_for_replica() || self.listener.kind == Listener::Controller;
@@ -437,7 +440,7 @@ impl Session<'_> {
             peer: self.peer,
             connection_id: self.id,
             principal: Arc::clone(&self.credentials.principal),
-            listener: Arc::clone(&self.listener.name),
+            listener: Arc::clone(&self.listener_name),
             security_protocol: self.listener.security_protocol,
             is_forwarded: false,
             more_received: None,

@@ -48,8 +48,8 @@ const INLINE_MS: i64 = 10;
 const DEFERRED_MS: i64 = 1_500;
 
 /// A produce request whose batches are queued in their shards.
-pub struct PendingProduce {
-    broker: Arc<Broker>,
+pub struct PendingProduce<'a> {
+    broker: &'a Broker,
     context: RequestContext,
     acks: Acks,
     acks_are_valid: bool,
@@ -83,17 +83,16 @@ struct PendingTopic {
 }
 
 /// Validates a request and queues its batches in their shards. [`PendingProduce::enter_shards`] must follow.
-pub fn start(
-    broker: &Arc<Broker>,
+pub fn start<'a>(
+    broker: &'a Broker,
     context: RequestContext,
     mut request: ProduceRequest,
     completed: &Arc<Notify>,
-) -> PendingProduce {
+) -> PendingProduce<'a> {
     drop_repeated(&mut request.topic_data);
-    let broker = Arc::clone(broker);
     let (now, began) = (clock::now(), clock::steady());
     let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
-    let (transaction, request_error) = match transaction_of(&broker, &context, &request) {
+    let (transaction, request_error) = match transaction_of(broker, &context, &request) {
         Ok(transaction) => (transaction, None),
         Err(outcome) => (None, Some(outcome)),
     };
@@ -209,12 +208,12 @@ fn transaction_of(
     }))
 }
 
-impl PendingProduce {
+impl PendingProduce<'_> {
     /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
     fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
-        let access = Access::new(&self.broker, &self.context);
+        let access = Access::new(self.broker, &self.context);
         match self.context.api_version {
-            TOPIC_ID_VERSION.. => access.check_topic_id(&self.broker, Operation::Write, topic.topic_id),
+            TOPIC_ID_VERSION.. => access.check_topic_id(self.broker, Operation::Write, topic.topic_id),
             _ => access.check(Operation::Write, ResourceType::Topic, &topic.name),
         }
     }
