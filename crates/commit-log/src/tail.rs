@@ -37,7 +37,7 @@ impl TailBudget {
         self.limit
     }
 
-    /// Bytes held at the moment.
+    /// Returns the bytes that are charged, which may exceed those held by an eighth.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
@@ -83,6 +83,8 @@ pub(crate) struct Tail {
     /// Bytes held, and from which batch on.
     bytes: usize,
     first_with_bytes: usize,
+    /// The bytes that this tail has taken from the budget.
+    charged: usize,
     pub end_offset: Offset,
     pub end_position: u64,
 }
@@ -96,6 +98,7 @@ impl Tail {
             batches: VecDeque::new(),
             bytes: 0,
             first_with_bytes: 0,
+            charged: 0,
             end_offset,
             end_position,
         }
@@ -125,11 +128,28 @@ impl Tail {
             return;
         }
         self.bytes += batch.size;
-        self.budget.used.fetch_add(batch.size, Ordering::Relaxed);
         self.batches.push_back(batch);
-        while self.bytes > BYTES_MAX || (self.bytes > 0 && self.budget.used() > self.budget.limit) {
+        while self.bytes > BYTES_MAX || self.exceeds_budget() {
             self.release_next();
         }
+        self.update_charge();
+    }
+
+    fn exceeds_budget(&self) -> bool {
+        self.bytes > self.charged && self.budget.used() + (self.bytes - self.charged) > self.budget.limit
+    }
+
+    /// Adjusts the charge unless it covers the bytes with little to spare. All logs share the budget, so a tail that
+    /// only replaces old batches with new ones must not write to it.
+    fn update_charge(&mut self) {
+        if self.bytes > self.charged {
+            self.budget.used.fetch_add(self.bytes - self.charged, Ordering::Relaxed);
+        } else if self.charged - self.bytes > self.bytes / 8 {
+            self.budget.used.fetch_sub(self.charged - self.bytes, Ordering::Relaxed);
+        } else {
+            return;
+        }
+        self.charged = self.bytes;
     }
 
     /// Lets go the bytes of the batch at the front, if it has any.
@@ -143,7 +163,6 @@ impl Tail {
         let Some(batch) = self.batches.get_mut(self.first_with_bytes) else { return };
         batch.bytes = Bytes::new();
         self.bytes -= batch.size;
-        self.budget.used.fetch_sub(batch.size, Ordering::Relaxed);
         self.first_with_bytes += 1;
     }
 
@@ -152,6 +171,7 @@ impl Tail {
         while self.bytes > 0 {
             self.release_next();
         }
+        self.update_charge();
     }
 
     /// Empties the tail after the segment rolled or the log was truncated.
@@ -220,14 +240,33 @@ mod tests {
         }
     }
 
+    fn empty_tail(budget: &Arc<TailBudget>) -> Tail {
+        let (files, sizes) = (FileCache::new(Arc::new(SimDisk::new()), 8), SegmentSizes::default());
+        let segment = Segment::new(&files, Path::new("/d"), Offset(0), "", sizes, Millis(0));
+        Tail::new(budget.clone(), Arc::new(segment), Offset(0))
+    }
+
+    #[test]
+    fn full_tail_keeps_its_charge_while_batch_sizes_vary() {
+        for limit in [10_000, usize::MAX] {
+            let budget = TailBudget::new(limit);
+            let (mut tail, mut charges) = (empty_tail(&budget), Vec::new());
+            for n in 0..1000 {
+                let position = tail.end_position;
+                tail.push(TailBatch { position, ..batch(n, 100 + n as usize % 7 * 10) });
+                assert!((tail.bytes..=limit).contains(&budget.used()));
+                charges.push(budget.used());
+            }
+            assert!(charges[500..].iter().all(|charge| *charge == charges[500]), "{charges:?}");
+            drop(tail);
+            assert_eq!(budget.used(), 0);
+        }
+    }
+
     #[test]
     fn bytes_go_before_positions_and_the_budget_is_kept() {
         let budget = TailBudget::new(100);
-        let files = FileCache::new(Arc::new(SimDisk::new()), 8);
-        let sizes = SegmentSizes::default();
-        let segment = Arc::new(Segment::new(&files, Path::new("/d"), Offset(0), "", sizes, Millis(0)));
-        let mut tail = Tail::new(budget.clone(), segment.clone(), Offset(0));
-        let mut other = Tail::new(budget.clone(), segment.clone(), Offset(0));
+        let (mut tail, mut other) = (empty_tail(&budget), empty_tail(&budget));
         (0..200).for_each(|n| tail.push(batch(n, 10)));
         assert_eq!(budget.used(), 100);
         assert_eq!(tail.batches.len(), BATCHES_MAX);
@@ -240,7 +279,7 @@ mod tests {
         assert_eq!(tail.find(Offset(200)), None);
         assert_eq!(tail.position_below(Offset(200)), Some(2000));
         assert_eq!(tail.position_below(Offset(150)), Some(1500));
-        tail.reset(segment, Offset(5));
+        tail.reset(tail.segment.clone(), Offset(5));
         assert_eq!(budget.used(), 0);
     }
 }
