@@ -76,6 +76,10 @@ fn directory_of_zookeeper_mode_does_not_start_a_new_cluster() {
     std::fs::write(home.data().join("meta.properties"), meta).unwrap();
     let error = home.startup_error(&[]);
     assert!(error.contains("run `ottla migrate-zookeeper` first"), "{error}");
+    for command in ["ottla info", "ottla format -t 6XNTQ4fEQAaDabDiSpW6Rw --standalone --ignore-formatted"] {
+        let output = home.shell(&format!("{command} 2>&1")).output().unwrap();
+        assert!(!output.status.success() && stdout(&output).contains("migrate-zookeeper"), "{output:?}");
+    }
     assert_eq!(std::fs::read_dir(home.data()).unwrap().count(), 2);
     assert_eq!(std::fs::read_to_string(home.data().join("meta.properties")).unwrap(), meta);
 }

@@ -155,7 +155,7 @@ fn file_of_zookeeper_mode_gets_one_error_that_names_the_mode() {
         concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/input/server/zookeeper-era.properties"),
     ]);
     let errors: Vec<_> = stderr(&output).lines().filter(|line| line.starts_with("error: ")).collect();
-    assert!(matches!(errors[..], [error] if error.contains("Ottla takes over KRaft clusters")), "{errors:?}");
+    assert!(matches!(errors[..], [error] if error.contains("run `ottla migrate-zookeeper`")), "{errors:?}");
 }
 
 #[test]

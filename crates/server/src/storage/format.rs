@@ -12,6 +12,7 @@ use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, User
 use ottla_raft::{Endpoint, ReplicaKey, VersionRange, Voter, VoterSet};
 
 use super::layout::{META_PROPERTIES, METADATA_PARTITION, directories};
+use super::open::check_migrated;
 use crate::config::ServerConfig;
 use crate::quorum::KRAFT_VERSIONS;
 use crate::quorum::snapshot::{self, SnapshotError, SnapshotHead, SnapshotId};
@@ -123,6 +124,7 @@ pub fn format(
     if options.cluster_id.is_empty() {
         return Err(FormatError::Usage("You must specify the cluster id.".into()));
     }
+    check_migrated(disk, config).map_err(|error| FormatError::Usage(error.to_string()))?;
     check_quorum(config, options)?;
     let levels = feature_levels(config, options)?;
     let mut formatted = Formatted {

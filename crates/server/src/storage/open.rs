@@ -142,7 +142,7 @@ pub fn open(
 /// Rejects the directories of a broker in ZooKeeper mode. They would start a cluster without topics, in which every
 /// partition is a stray. A broker that Apache Kafka has migrated may keep such a `meta.properties`, but has a metadata
 /// log.
-fn check_migrated(disk: &dyn Disk, config: &ServerConfig) -> Result<(), OpenError> {
+pub(super) fn check_migrated(disk: &dyn Disk, config: &ServerConfig) -> Result<(), OpenError> {
     let metadata_log = disk.list(&config.metadata_log_dir.join(METADATA_PARTITION)).unwrap_or_default();
     if metadata_log.iter().any(|entry| entry.name.ends_with(names::LOG) && entry.len > 0) {
         return Ok(());
@@ -199,6 +199,7 @@ pub fn info(disk: &dyn Disk, config: &ServerConfig) -> (String, bool) {
             }
         }
     }
+    problems.extend(check_migrated(disk, config).err().map(|error| error.to_string()));
     let mut text = String::new();
     let section = |text: &mut String, title: &str, lines: &[String]| {
         if !lines.is_empty() {
