@@ -1,8 +1,9 @@
-//! `ottla migrate-zookeeper` on three-broker clusters of Apache Kafka in ZooKeeper mode, and `ottla zk`.
+//! `ottla migrate-zookeeper` on clusters of Apache Kafka in ZooKeeper mode, and `ottla zk`.
 //!
 //! The commands of docs/operations/zookeeper.md run as they stand, except for the addresses.
 
 mod commands;
+mod single;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,10 @@ use crate::Named;
 pub const TESTS: &[Named] = &[
     ("kafka_2_8", killed_cluster_follows_the_docs),
     ("kafka_3_9", cluster_survives_formatted_controllers_and_a_late_broker),
+    ("kafka_2_8_without_topic_ids", single::old_protocol),
+    ("dedicated_controller", single::controller_without_directories),
+    ("zk_commands", || commands::run(Ottla)),
+    ("tls_and_digest", || commands::secured(Ottla)),
     ("zk_commands_on_apache", || commands::run(Apache)),
     ("tls_and_digest_on_apache", || commands::secured(Apache)),
 ];
@@ -247,6 +252,8 @@ fn killed_cluster_follows_the_docs() -> Result<()> {
     shell.fails(&migrate(1).replace("/kafka", ""), 1, "ZooKeeper has no Kafka cluster")?;
     shell.run("grep -v password.encoder node1/server.properties > node1/no-secret.properties")?;
     shell.fails(&migrate(1).replace("server.", "no-secret."), 1, "/config/brokers/1: cannot decrypt")?;
+    shell.run("sed s/=encoder-secret/=wrong/ node1/server.properties > node1/wrong.properties")?;
+    shell.fails(&migrate(1).replace("server.", "wrong."), 1, "is not the secret that encrypted it")?;
     let report = shell.run(&documented("2. Check")?)?;
     ensure!(report.contains("topics: 4\n") && report.contains("delegation tokens: 1\n"), "{report}");
     ensure!(setup.files()? == files, "a dry run or a rejected command has changed a log directory");
@@ -262,12 +269,17 @@ fn killed_cluster_follows_the_docs() -> Result<()> {
     setup.verify_and_hand_over()
 }
 
-/// Returns a dedicated controller, formatted as a new cluster with the migrated cluster's id. It and `others` vote.
-fn formatted_controller(setup: &Setup, others: &[&Node]) -> Result<Node> {
+/// Returns the unformatted controller 100.
+fn dedicated_controller() -> Result<Node> {
     let [broker, controller] = free_ports()?;
     let place =
         Place { id: 100, roles: Roles::Controller, broker, controller, namespace: None, disk: Disk::Plain };
-    let node = Node::create(Ottla, place, "")?;
+    Node::create(Ottla, place, "")
+}
+
+/// Returns a dedicated controller, formatted as a new cluster with the migrated cluster's id. It and `others` vote.
+fn formatted_controller(setup: &Setup, others: &[&Node]) -> Result<Node> {
+    let node = dedicated_controller()?;
     let voters = [others, &[&node]].concat();
     // It is the first to stand for election.
     node.configure(&format!("{}\ncontroller.quorum.election.timeout.ms=200", voters_config(&voters)))?;
