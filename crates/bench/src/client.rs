@@ -10,25 +10,26 @@
 //! memory is the peak of the whole process.
 
 mod load;
-mod table;
 mod workload;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use ottla_e2e::{artifacts, process};
 
 pub use self::load::{COMMAND, run as load};
-pub use self::table::Table;
-use self::table::Target;
 use self::workload::{LATENCY_WARM_UP, Mode};
 use crate::Options;
-use crate::cells::await_removal;
-use crate::subject::{Implementation, Subject};
+use crate::bench::Bench;
+use crate::cell::{Cell, OTTLA};
+use crate::cluster::Cluster;
+use crate::report::Target;
+use crate::subject::Subject;
 
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 3;
 /// `buffer.memory` of every producer.
 const BUFFER_BYTES: usize = 32 << 20;
 /// The memory that Ottla's client may use in addition to `buffer.memory`.
@@ -43,18 +44,20 @@ enum Client {
 
 impl Client {
     const ALL: [Self; 3] = [Self::Ottla, Self::Librdkafka, Self::Java];
+    /// The columns of the report, in the same order.
+    const COLUMNS: [&str; 3] = ["ottla", "librdkafka", "java"];
 }
 
 /// A mode, how large records are, and where they go.
 #[derive(Clone, Copy, Debug)]
-struct Cell {
+struct Case {
     mode: Mode,
     record_bytes: usize,
     codec: &'static str,
     partitions: i32,
 }
 
-impl Cell {
+impl Case {
     fn all() -> Vec<Self> {
         let mut cells = Vec::new();
         for mode in [Mode::Produce, Mode::Consume] {
@@ -80,7 +83,7 @@ impl Cell {
     fn records(&self, options: &Options) -> usize {
         let sent = if self.record_bytes == 100 { 1_200_000 } else { 300_000 };
         match self.mode {
-            Mode::Latency => LATENCY_WARM_UP + options.amount(10_000),
+            Mode::Latency => LATENCY_WARM_UP + options.amount(5_000),
             Mode::Produce => options.amount(sent),
             // Reading is cheap, and CPU time is counted in steps of 10 ms.
             Mode::Consume => options.amount(2 * sent),
@@ -110,86 +113,67 @@ impl Cell {
     }
 }
 
-pub fn names() -> impl Iterator<Item = String> {
-    Cell::all().into_iter().map(|cell| cell.name())
-}
-
-/// Measures the cells that are wanted.
-pub fn run(options: &Options, home: &Path, ottla: &Path) -> Result<Table> {
-    let cells: Vec<Cell> = Cell::all().into_iter().filter(|cell| options.wants(&cell.name())).collect();
-    let mut table = Table::default();
-    if cells.is_empty() {
-        return Ok(table);
-    }
-    let programs = Programs::build()?;
-    let mut node = Subject::formatted(Implementation::Ottla, home.join("client"), ottla)?;
-    node.start_ready()?;
-    eprintln!("clients");
-    for cell in cells {
-        measure(cell, &mut node, &programs, options, &mut table)
-            .with_context(|| format!("measure {}", cell.name()))?;
-    }
-    Ok(table)
-}
-
-fn measure(
-    cell: Cell,
-    node: &mut Subject,
-    programs: &Programs,
-    options: &Options,
-    table: &mut Table,
-) -> Result<()> {
-    let name = cell.name();
-    let mut best = Client::ALL.map(|_| Outcome::default());
-    let create = |node: &mut Subject, name: &str| {
-        node.connect()?.create_topic(name, cell.partitions, &[("file.delete.delay.ms", "1000")])
+pub fn cells() -> Vec<Cell> {
+    let cell = |case: Case| {
+        Cell::shared(&case.name(), OTTLA, 1, move |bench, cluster| measure(case, bench, cluster))
     };
+    Case::all().into_iter().map(cell).collect()
+}
+
+fn measure(cell: Case, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
+    static PROGRAMS: OnceLock<Result<Programs>> = OnceLock::new();
+    let programs = PROGRAMS.get_or_init(Programs::build).as_ref().map_err(|error| anyhow!("{error:#}"))?;
+    let (name, options) = (cell.name(), bench.options);
+    let mut best = Client::ALL.map(|_| Outcome::default());
     let filled = match cell.mode {
         Mode::Consume => {
-            let topic = create(node, &name)?;
-            let fill = Cell { mode: Mode::Produce, ..cell };
+            let topic = cluster.create(cell.partitions, &[])?;
+            let fill = Case { mode: Mode::Produce, ..cell };
             // Twice what a round reads: at the end of the log the last fetch of a round would wait, and delay the next.
-            programs.run(Client::Ottla, fill, node, &name, cell.records(options), 2)?;
+            programs.run(Client::Ottla, fill, &cluster.nodes[0], &topic.name, cell.records(options), 2)?;
             Some(topic)
         }
         _ => None,
     };
-    for pass in 0..options.runs {
+    for _ in 0..options.runs.max(1) {
         for client in Client::ALL {
             let own = match filled {
                 Some(_) => None,
-                None => Some(create(node, &format!("{name}-{client:?}-{pass}"))?),
+                None => Some(cluster.create(cell.partitions, &[])?),
             };
             let topic = own.as_ref().or(filled.as_ref()).context("a topic")?;
             let rounds = if cell.mode == Mode::Latency { 1 } else { ROUNDS };
-            let outcome = programs.run(client, cell, node, &topic.name, cell.records(options), rounds)?;
+            let outcome =
+                programs.run(client, cell, &cluster.nodes[0], &topic.name, cell.records(options), rounds)?;
             eprintln!("  {name} {client:?}: {}", outcome.summary());
             best[client as usize].take_best(outcome);
             if let Some(topic) = own {
-                node.connect()?.delete_topic(&topic)?;
-                await_removal();
+                cluster.delete(&topic)?;
             }
         }
     }
     if let Some(topic) = filled {
-        node.connect()?.delete_topic(&topic)?;
-        await_removal();
+        cluster.delete(&topic)?;
     }
     let records = cell.records(options) as f64;
-    let mut note = |figure: &str, unit, target, of: &dyn Fn(&Outcome) -> f64| {
-        table.note(format!("{name} {figure}"), unit, target, best.each_ref().map(of));
+    let note = |figure: &str, unit, target, of: &dyn Fn(&Outcome) -> f64| {
+        for (column, outcome) in Client::COLUMNS.into_iter().zip(&best) {
+            bench.report.borrow_mut().note_in(column, &bench.name(figure), unit, target, of(outcome));
+        }
     };
     match cell.mode {
         Mode::Latency => {
             note("p50", "us", Target::None, &|outcome| outcome.latencies[0]);
-            note("p99", "us", Target::AtMostOfLibrdkafka(1.0), &|outcome| outcome.latencies[1]);
+            note("p99", "us", Target::OfLibrdkafka(1.0), &|outcome| outcome.latencies[1]);
             note("max", "us", Target::None, &|outcome| outcome.latencies[2]);
         }
         mode => {
-            note("rate", "k rec/s", Target::AtLeastOfEach(1.5), &|outcome| records / outcome.wall / 1e3);
-            note("cpu", "ns/rec", Target::AtMostOfBetter(0.6), &|outcome| outcome.cpu * 1e9 / records);
+            note("rate", "k rec/s", Target::AtLeastOfBetterClient(1.5), &|outcome| {
+                records / outcome.wall / 1e3
+            });
+            note("cpu", "ns/rec", Target::OfBetterClient(0.6), &|outcome| outcome.cpu * 1e9 / records);
             let bound = match mode {
-                Mode::Produce => Target::AtMost((BUFFER_BYTES >> 20) as f64 + MEMORY_BESIDE_MIB),
+                Mode::Produce => Target::Value((BUFFER_BYTES >> 20) as f64 + MEMORY_BESIDE_MIB),
                 _ => Target::None,
             };
             note("memory", "MiB", bound, &|outcome| outcome.peak_mib);
@@ -278,7 +262,7 @@ impl Programs {
     fn run(
         &self,
         client: Client,
-        cell: Cell,
+        cell: Case,
         node: &Subject,
         topic: &str,
         records: usize,

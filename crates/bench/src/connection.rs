@@ -1,4 +1,4 @@
-//! One request after the other, for everything that is not measured.
+//! Requests, and a connection that waits for each response, for everything but the measured loads.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,27 +7,51 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use ottla_model::{ErrorCode, Uuid};
+use ottla_protocol::api::api_versions::{ApiVersion, ApiVersionsRequest};
+use ottla_protocol::api::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use ottla_protocol::api::delete_topics::DeleteTopicsRequest;
 use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponsePartition};
 use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use ottla_protocol::{Request, Segment, decode_response, encode_request};
 
+use crate::wait;
+
+/// The versions for Apache Kafka and Ottla. A peer may get lower ones.
 pub const PRODUCE_VERSION: i16 = 13;
 pub const FETCH_VERSION: i16 = 17;
+/// The last version of Produce and Fetch that has topic names instead of ids.
+const LAST_VERSION_WITH_NAMES: i16 = 12;
+/// Apache Kafka writes at most 10,000 metadata records per request, so a larger topic is created in two steps.
+const CREATED_PARTITIONS_MAX: i32 = 5000;
 
 /// How long a request with a retriable error is repeated.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause before a retry, which the Java producer also makes after CONCURRENT_TRANSACTIONS.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// A topic by what requests need of it.
+/// A topic, and the versions of the requests for it.
 #[derive(Clone, Debug)]
 pub struct Topic {
     pub name: String,
     pub id: Uuid,
     pub partitions: i32,
+    pub produce_version: i16,
+    pub fetch_version: i16,
+}
+
+impl Topic {
+    /// Returns a topic for the limit program, which ignores names and ids.
+    pub fn unnamed(partitions: i32) -> Self {
+        let (produce_version, fetch_version) = (PRODUCE_VERSION, FETCH_VERSION);
+        Self { name: String::new(), id: Uuid::ZERO, partitions, produce_version, fetch_version }
+    }
+
+    pub fn produce_frame(&self, partition: i32, batch: &Bytes) -> Result<Frame> {
+        frame(&produce_request(self, partition, batch), self.produce_version)
+    }
 }
 
 /// A request as it is sent, in pieces that share their batches.
@@ -44,19 +68,28 @@ pub fn frame<R: Request>(request: &R, version: i16) -> Result<Frame> {
 }
 
 pub fn produce_request(topic: &Topic, partition: i32, batch: &Bytes) -> ProduceRequest {
-    ProduceRequest {
-        acks: -1,
-        timeout_ms: 30_000,
-        topic_data: vec![TopicProduceData {
-            topic_id: topic.id,
-            partition_data: vec![PartitionProduceData {
-                index: partition,
-                records: Some(batch.clone().into()),
-            }],
-            ..TopicProduceData::default()
-        }],
-        ..ProduceRequest::default()
-    }
+    let topic_data = vec![topic_data(topic, [partition], batch)];
+    ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..ProduceRequest::default() }
+}
+
+/// Returns the part of a Produce request that sends the batch to each of these partitions.
+pub fn topic_data(
+    topic: &Topic,
+    partitions: impl IntoIterator<Item = i32>,
+    batch: &Bytes,
+) -> TopicProduceData {
+    let data = |index| PartitionProduceData { index, records: Some(batch.clone().into()) };
+    let partition_data = partitions.into_iter().map(data).collect();
+    TopicProduceData { name: topic.name.as_str().into(), topic_id: topic.id, partition_data }
+}
+
+/// Fails if the Produce response has an error.
+pub fn check_produced(response: Bytes, version: i16) -> Result<()> {
+    let (_, response) = decode_response::<ProduceRequest>(response, version)?;
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let partition = partitions.next().context("the response lacks the partition")?;
+    ensure!(partition.error_code == 0, "produce: {} {:?}", partition.error_code, partition.error_message);
+    Ok(())
 }
 
 pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32) -> FetchRequest {
@@ -65,6 +98,7 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
         min_bytes: 1,
         max_bytes: 64 << 20,
         topics: vec![FetchTopic {
+            topic: topic.name.as_str().into(),
             topic_id: topic.id,
             partitions: vec![FetchPartition {
                 partition,
@@ -72,7 +106,6 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
                 partition_max_bytes: max_bytes,
                 ..FetchPartition::default()
             }],
-            ..FetchTopic::default()
         }],
         ..FetchRequest::default()
     }
@@ -96,12 +129,31 @@ pub fn retry<T>(api: &str, mut attempt: impl FnMut() -> Result<(i16, T)>) -> Res
 /// A connection that waits for each response.
 pub struct Connection<S = TcpStream> {
     stream: S,
+    /// The node's versions, or empty until they are needed.
+    versions: Vec<ApiVersion>,
 }
 
 impl<S: Read + Write> Connection<S> {
     /// Over a stream that is open.
     pub fn of(stream: S) -> Self {
-        Self { stream }
+        Self { stream, versions: Vec::new() }
+    }
+
+    /// Returns the highest version of a request that the node supports, up to `max`.
+    fn version<R: Request>(&mut self, max: i16) -> Result<i16> {
+        if self.versions.is_empty() {
+            self.versions = self.call(&ApiVersionsRequest::default(), 0)?.api_keys;
+        }
+        let supported = self.versions.iter().find(|it| it.api_key == R::KEY as i16 && it.min_version <= max);
+        let supported =
+            supported.with_context(|| format!("the node lacks {} up to version {max}", R::KEY.name()))?;
+        Ok(supported.max_version.min(max))
+    }
+
+    /// Like [`Self::call`], with the highest version that the node supports, up to `max`.
+    pub fn call_up_to<R: Request>(&mut self, request: &R, max: i16) -> Result<R::Response> {
+        let version = self.version::<R>(max)?;
+        self.call(request, version)
     }
 
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
@@ -133,7 +185,7 @@ impl Connection {
     pub fn open(address: SocketAddr) -> Result<Self> {
         let stream = TcpStream::connect(address).with_context(|| format!("connect to {address}"))?;
         stream.set_nodelay(true)?;
-        let mut connection = Self { stream };
+        let mut connection = Self::of(stream);
         connection.set_timeout(Duration::from_secs(90))?;
         Ok(connection)
     }
@@ -147,15 +199,8 @@ impl Connection {
         self.stream
     }
 
-    /// Creates a topic and waits until all of its partitions are led.
-    pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<Topic> {
-        let topic = self.ask_for_topic(name, partitions, 1, configs)?;
-        self.await_led(&topic, &(0..partitions).collect::<Vec<_>>())?;
-        Ok(topic)
-    }
-
-    /// Creates a topic; brokers lead its partitions a little later.
-    pub fn ask_for_topic(
+    /// Creates a topic. Its partitions get their leaders a little later.
+    pub fn request_topic(
         &mut self,
         name: &str,
         partitions: i32,
@@ -168,19 +213,29 @@ impl Connection {
         };
         let id = self.create(CreatableTopic {
             name: name.into(),
-            num_partitions: partitions,
+            num_partitions: partitions.min(CREATED_PARTITIONS_MAX),
             replication_factor: replicas,
             configs: configs.iter().map(config).collect(),
             ..CreatableTopic::default()
         })?;
-        Ok(Topic { name: name.to_owned(), id, partitions })
+        if partitions > CREATED_PARTITIONS_MAX {
+            let topics =
+                vec![CreatePartitionsTopic { name: name.into(), count: partitions, assignments: None }];
+            let request = CreatePartitionsRequest { topics, timeout_ms: 60_000, validate_only: false };
+            let results = self.call_up_to(&request, 3)?.results;
+            ensure!(results.iter().all(|result| result.error_code == 0), "add partitions: {results:?}");
+        }
+        let max = |version| if id.is_zero() { LAST_VERSION_WITH_NAMES } else { version };
+        let produce_version = self.version::<ProduceRequest>(max(PRODUCE_VERSION))?;
+        let fetch_version = self.version::<FetchRequest>(max(FETCH_VERSION))?;
+        Ok(Topic { name: name.to_owned(), id, partitions, produce_version, fetch_version })
     }
 
     /// Sends CreateTopics for one topic, and returns its id.
     pub fn create(&mut self, topic: CreatableTopic) -> Result<Uuid> {
         let request =
             CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
-        let response = self.call(&request, 7)?;
+        let response = self.call_up_to(&request, 7)?;
         let result = response.topics.first().context("the response lacks the topic")?;
         ensure!(
             result.error_code == 0,
@@ -193,8 +248,7 @@ impl Connection {
     }
 
     /// Waits until the node has become leader of these partitions.
-    pub fn await_led(&mut self, topic: &Topic, partitions: &[i32]) -> Result<()> {
-        let begun = Instant::now();
+    pub fn await_led(&mut self, topic: &Topic, partitions: &[i32], timeout: Duration) -> Result<()> {
         let partition = |&partition_index: &i32| ListOffsetsPartition {
             partition_index,
             timestamp: -2,
@@ -208,25 +262,27 @@ impl Connection {
             }],
             ..ListOffsetsRequest::default()
         };
-        loop {
-            let response = self.call(&request, 7)?;
-            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            if partitions.all(|partition| partition.error_code == 0) {
-                return Ok(());
-            }
-            ensure!(begun.elapsed() < Duration::from_secs(30), "{} has no leaders", topic.name);
-            // tidy: thread::sleep, because a broker sends no notification when it has become the leader.
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        wait::until(&format!("{} has leaders", topic.name), timeout, || {
+            let response = self.call_up_to(&request, 7)?;
+            Ok(response.topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0))
+        })
+    }
+
+    /// Returns a topic's partitions as the node knows them, or none if it does not know the topic.
+    pub fn partitions_of(&mut self, topic: &str) -> Result<Vec<MetadataResponsePartition>> {
+        let request = MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        Ok(self.call_up_to(&request, 12)?.topics.pop().map(|topic| topic.partitions).unwrap_or_default())
     }
 
     pub fn delete_topic(&mut self, topic: &Topic) -> Result<()> {
-        let request = DeleteTopicsRequest {
-            topics: vec![DeleteTopicState { name: Some(topic.name.as_str().into()), ..Default::default() }],
-            timeout_ms: 30_000,
-            ..DeleteTopicsRequest::default()
-        };
-        let response = self.call(&request, 6)?;
+        let topic_names = vec![topic.name.as_str().into()];
+        let request =
+            DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
+        let response = self.call_up_to(&request, 5)?;
         let error = response.responses.first().context("the response lacks the topic")?.error_code;
         ensure!(error == 0, "delete {}: {error}", topic.name);
         Ok(())
@@ -234,7 +290,7 @@ impl Connection {
 
     /// Appends a batch; the error code is the partition's.
     pub fn produce(&mut self, topic: &Topic, partition: i32, batch: &Bytes) -> Result<i16> {
-        let response = self.call(&produce_request(topic, partition, batch), PRODUCE_VERSION)?;
+        let response = self.call(&produce_request(topic, partition, batch), topic.produce_version)?;
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         Ok(partitions.next().context("the response lacks the partition")?.error_code)
     }

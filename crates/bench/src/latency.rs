@@ -1,137 +1,156 @@
-//! A thousand records a second, each in a request of its own: from the time a record is due to its
-//! acknowledgement, and to a consumer that waits for it with long polls.
+//! Sparse traffic: 1,000 records per second, each in its own request, while a consumer waits with long polls.
+//!
+//! Latencies count from a record's intended send time. Each leader has one producer connection and one consumer
+//! connection, and the consumer uses a fetch session, as clients do.
 
-use std::io::Write;
-use std::net::SocketAddr;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use ottla_protocol::api::fetch::FetchRequest;
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest};
 use ottla_record::{Batches, Codec};
 
-use crate::Options;
-use crate::connection::{
-    Connection, FETCH_VERSION, PRODUCE_VERSION, Topic, fetch_request, frame, produce_request,
-};
-use crate::payload::{self, Size};
+use crate::bench::Bench;
+use crate::cell::{BROKERS, Cell};
+use crate::cluster::Cluster;
+use crate::connection::{Connection, Topic, fetch_request};
+use crate::load::{Run, joined};
+use crate::payload::Size;
+use crate::percentiles::Percentiles;
+use crate::produce::Load;
+use crate::repeat::{least, settle};
+use crate::report::Target;
 
-const INTERVAL: Duration = Duration::from_millis(1);
+const RATE: f64 = 1000.0;
+const SECONDS: f64 = 5.0;
+/// Large enough that a slow acknowledgement does not delay the next record.
+const IN_FLIGHT: usize = 1000;
+/// How long the consumer waits for the next record.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What one way has taken, in microseconds.
-#[derive(Clone, Copy, Debug)]
-pub struct Percentiles {
-    pub p50: f64,
-    pub p99: f64,
-    pub p999: f64,
-    pub max: f64,
-}
-
-impl Percentiles {
-    pub fn of(mut samples: Vec<Duration>) -> Self {
-        samples.sort_unstable();
-        let at = |share: f64| {
-            let index = ((samples.len() as f64 * share) as usize).min(samples.len().saturating_sub(1));
-            samples.get(index).map_or(0.0, |sample| sample.as_secs_f64() * 1e6)
-        };
-        Self { p50: at(0.5), p99: at(0.99), p999: at(0.999), max: at(1.0) }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Latencies {
-    pub to_ack: Percentiles,
-    pub to_consumer: Percentiles,
-    /// The node's CPU time per record, produce and long poll together, in microseconds.
-    pub cpu_us: f64,
-}
-
-/// To the only partition of `topic`, which the node at `leader` leads; `cpu` is the time that all nodes have used.
-pub fn run(
-    leader: SocketAddr,
-    topic: &Topic,
-    options: &Options,
-    cpu: impl Fn() -> Result<Duration>,
-) -> Result<Latencies> {
-    let records = options.amount(10_000);
-    let (batch, _) = payload::batch(Size::OneRecord, Codec::None);
-    let request = frame(&produce_request(topic, 0, &batch), PRODUCE_VERSION)?.concat();
-
-    let consumer = Connection::open(leader)?;
-    let consumed = {
-        let topic = topic.clone();
-        std::thread::spawn(move || consume(consumer, &topic, records))
+pub fn cells(nodes: usize) -> Vec<Cell> {
+    let cell = |(name, partitions)| {
+        Cell::shared(name, BROKERS, nodes, move |bench, cluster| measure(bench, cluster, partitions))
     };
-    let producer = Connection::open(leader)?.into_stream();
-    let acks = Connection::of(producer.try_clone()?);
-    let acked = std::thread::spawn(move || await_acks(acks, records));
-
-    let before = cpu()?;
-    let start = Instant::now() + Duration::from_millis(20);
-    let mut stream = producer;
-    for n in 0..records {
-        wait_until(start + INTERVAL * n as u32);
-        stream.write_all(&request).context("send a record")?;
-    }
-    let acked = acked.join().ok().context("the ack thread panicked")??;
-    let consumed = consumed.join().ok().context("the consumer thread panicked")??;
-    let cpu = cpu()?.saturating_sub(before);
-
-    let since_due = |times: Vec<Instant>| {
-        let due = (0..).map(|n| start + INTERVAL * n);
-        times.into_iter().zip(due).map(|(at, due)| at.saturating_duration_since(due)).collect()
-    };
-    Ok(Latencies {
-        to_ack: Percentiles::of(since_due(acked)),
-        to_consumer: Percentiles::of(since_due(consumed)),
-        cpu_us: cpu.as_secs_f64() * 1e6 / records as f64,
-    })
+    [("latency", 1), ("latency-100p", 100)].map(cell).into()
 }
 
-/// Sleeps, and spins for the last stretch, which the timer would miss.
-fn wait_until(due: Instant) {
-    const SPIN: Duration = Duration::from_micros(70);
-    let now = Instant::now();
-    if due > now + SPIN {
-        // tidy: thread::sleep, as records are due at points in time.
-        std::thread::sleep(due - now - SPIN);
+fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32) -> Result<()> {
+    let load = Load::new(Size::OneRecord, partitions, Codec::None, bench.options);
+    let load = load.paced(RATE, bench.options.seconds(SECONDS));
+    let runs = settle(bench.options, |_| run(cluster, &load), |(acks, _)| acks.cpu_us_per_request())?;
+    let prefix = bench.cell.replace("latency", "1000/s").replace('-', " ");
+    let note =
+        |figure: &str, target, value| bench.note_as(&format!("{prefix} {figure}"), "us", target, value);
+    note("cpu per record", Target::OfKafka(0.18), least(&runs, |(acks, _)| acks.cpu_us_per_request()));
+    let p999_target = if bench.cell == "latency" { Target::OfKafka(0.4) } else { Target::None };
+    let (to_ack, to_consumer): (Vec<_>, Vec<_>) =
+        runs.iter().map(|(acks, reads)| (acks.latency, *reads)).unzip();
+    for (end, runs) in [("ack", to_ack), ("consumer", to_consumer)] {
+        note(&format!("to {end} p50"), Target::None, least(&runs, |run| run.p50));
+        note(&format!("to {end} p99"), Target::OfKafka(0.15), least(&runs, |run| run.p99));
+        note(&format!("to {end} p99.9"), p999_target, least(&runs, |run| run.p999));
+        note(&format!("to {end} max"), Target::None, least(&runs, |run| run.max));
     }
-    while Instant::now() < due {
-        std::hint::spin_loop();
-    }
+    Ok(())
 }
 
-fn await_acks(mut connection: Connection, records: usize) -> Result<Vec<Instant>> {
-    let mut times = Vec::with_capacity(records);
-    for _ in 0..records {
-        let response = connection.read_frame()?;
-        times.push(Instant::now());
-        crate::throughput::check_produced(response)?;
+/// Runs a paced load of single records. Returns the producer's run, whose CPU time includes the consumer's fetches, and
+/// the time until the consumer has a record.
+pub fn run(cluster: &mut Cluster, load: &Load) -> Result<(Run, Percentiles)> {
+    let topic = cluster.create(load.partitions, &[])?;
+    let scripts = Load { connections: 1, in_flight: IN_FLIGHT, ..load.clone() }.scripts(cluster, &topic)?;
+    let mut consumers = Vec::new();
+    for ((node, led), script) in cluster.leaders(&topic)?.into_iter().zip(&scripts) {
+        let consumer = Consumer::open(Connection::open(node.address)?, &topic, led)?;
+        consumers.push((consumer, script.requests, script.pace.context("the load has no rate")?));
     }
-    Ok(times)
+    let outcome = thread::scope(|scope| {
+        let threads =
+            consumers.into_iter().map(|(it, records, pace)| (scope.spawn(move || it.read(records)), pace));
+        let threads: Vec<_> = threads.collect();
+        let run = cluster.play(scripts, load.batch.len())?;
+        let mut delays = Vec::new();
+        for (thread, pace) in threads {
+            let delay =
+                |(record, at): (usize, Instant)| at.saturating_duration_since(run.begun + pace.due(record));
+            delays.extend(joined(thread)?.into_iter().map(delay));
+        }
+        anyhow::Ok((run, Percentiles::of(delays)))
+    })?;
+    cluster.delete(&topic)?;
+    Ok(outcome)
 }
 
-fn consume(mut connection: Connection, topic: &Topic, records: usize) -> Result<Vec<Instant>> {
-    let mut times = Vec::with_capacity(records);
-    while times.len() < records {
-        let request = fetch_request(topic, 0, times.len() as i64, 1 << 20);
-        let response = connection.call::<FetchRequest>(&request, FETCH_VERSION)?;
-        let now = Instant::now();
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        for partition in partitions {
-            ensure!(partition.error_code == 0, "fetch: {}", partition.error_code);
-            let bytes = partition.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
+/// A consumer of one leader's partitions, to which the producer sends in turn.
+struct Consumer {
+    connection: Connection,
+    version: i16,
+    /// The next request. In a session, it lists only the partitions whose offsets have changed.
+    request: FetchRequest,
+    /// All partitions, in the producer's order.
+    partitions: Vec<FetchPartition>,
+}
+
+impl Consumer {
+    /// Opens the fetch session.
+    fn open(connection: Connection, topic: &Topic, led: Vec<i32>) -> Result<Self> {
+        let mut request = fetch_request(topic, 0, 0, 1 << 20);
+        let first = request.topics[0].partitions.remove(0);
+        let partitions: Vec<_> =
+            led.into_iter().map(|partition| FetchPartition { partition, ..first.clone() }).collect();
+        request.topics[0].partitions.clone_from(&partitions);
+        let max_wait_ms = std::mem::take(&mut request.max_wait_ms);
+        request.session_epoch = 0;
+        let mut consumer = Self { connection, version: topic.fetch_version, request, partitions };
+        consumer.poll(&mut Vec::new())?;
+        consumer.request.max_wait_ms = max_wait_ms;
+        Ok(consumer)
+    }
+
+    /// Reads this many records. Returns each one's position in the producer's order, and its time of arrival.
+    fn read(mut self, records: usize) -> Result<Vec<(usize, Instant)>> {
+        let (begun, mut arrivals) = (Instant::now(), Vec::with_capacity(records));
+        while arrivals.len() < records {
+            self.poll(&mut arrivals)?;
+            let waited = arrivals.last().map_or(begun, |(_, at)| *at).elapsed();
+            ensure!(
+                waited < RECORD_TIMEOUT,
+                "the consumer received only {} of {records} records",
+                arrivals.len()
+            );
+        }
+        Ok(arrivals)
+    }
+
+    fn poll(&mut self, arrivals: &mut Vec<(usize, Instant)>) -> Result<()> {
+        let response = self.connection.call(&self.request, self.version)?;
+        let (now, count, mut changed) = (Instant::now(), self.partitions.len(), Vec::new());
+        ensure!(response.error_code == 0, "fetch: error {}", response.error_code);
+        for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            ensure!(data.error_code == 0, "fetch: error {}", data.error_code);
+            let Some(bytes) = data.records.as_ref().and_then(|it| it.to_bytes()).filter(|it| !it.is_empty())
+            else {
+                continue;
+            };
+            let index = self.partitions.binary_search_by_key(&data.partition_index, |it| it.partition);
+            let index = index.ok().context("the response has a partition that was not requested")?;
+            let next = &mut self.partitions[index].fetch_offset;
             for batch in Batches::new(bytes) {
                 let header = batch?.header;
-                ensure!(
-                    header.base_offset.0 <= times.len() as i64,
-                    "offsets are missing before {}",
-                    header.base_offset
+                ensure!(header.base_offset.0 <= *next, "offsets are missing before {}", header.base_offset);
+                arrivals.extend(
+                    (*next..header.next_offset().0).map(|offset| (offset as usize * count + index, now)),
                 );
-                while times.len() as i64 <= header.last_offset().0 {
-                    times.push(now);
-                }
+                *next = header.next_offset().0;
             }
+            changed.push(self.partitions[index].clone());
         }
+        // Session id 0 means that the broker has created no session.
+        let has_session = response.session_id != 0;
+        self.request.session_id = response.session_id;
+        self.request.session_epoch = if has_session { self.request.session_epoch + 1 } else { -1 };
+        self.request.topics[0].partitions = if has_session { changed } else { self.partitions.clone() };
+        Ok(())
     }
-    Ok(times)
 }

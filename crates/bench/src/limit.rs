@@ -69,7 +69,6 @@ mod tests {
     use std::path::PathBuf;
 
     use bytes::Bytes;
-    use ottla_model::Uuid;
     use ottla_record::{Codec, HEADER_BYTES, crc};
     use tempfile::TempDir;
 
@@ -125,7 +124,7 @@ mod tests {
     }
 
     fn topic() -> Topic {
-        Topic { name: String::new(), id: Uuid::default(), partitions: 100 }
+        Topic::unnamed(100)
     }
 
     fn produce_frame(partition: i32, batch: &Bytes) -> Vec<u8> {
@@ -145,7 +144,8 @@ mod tests {
                 stream.write_all(&pipelined.concat()).unwrap();
                 let mut connection = Connection::of(stream);
                 for _ in pipelined {
-                    crate::throughput::check_produced(connection.read_frame().unwrap()).unwrap();
+                    crate::connection::check_produced(connection.read_frame().unwrap(), PRODUCE_VERSION)
+                        .unwrap();
                 }
             }
             nodes.assert_stored(&frames);

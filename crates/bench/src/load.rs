@@ -1,23 +1,36 @@
 //! The load: prepared frames over blocking sockets, several in flight, a thread per connection.
+//!
+//! Without a pace, a connection sends a request as soon as it has room for one. With a pace, each request has an
+//! intended send time, and its latency counts from then, so a slow node cannot hide a delay by slowing the load.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::fd::AsFd;
-use std::thread::ScopedJoinHandle;
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::RecvFlags;
 
-use crate::connection::{Connection, Frame};
+use crate::connection::{Frame, check_produced};
+use crate::percentiles::Percentiles;
+
+/// Linux may delay a wake-up by this time, or by a small share of a long timeout.
+const TIMER_SLACK: Duration = Duration::from_micros(50);
 
 /// The stream of a load thread.
-pub trait Socket: Read + Write + Send + 'static {
+pub trait Socket: Read + Write + Send {
     /// Receives at most `buffer.len()` bytes whose content is not needed.
     fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.read(buffer)
     }
+
+    /// Returns whether there are bytes to read, after waiting at most `timeout` for them.
+    fn is_readable(&mut self, timeout: Duration) -> Result<bool>;
 }
 
 impl Socket for TcpStream {
@@ -25,55 +38,105 @@ impl Socket for TcpStream {
     fn skip(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         Ok(rustix::net::recv(self.as_fd(), buffer, RecvFlags::TRUNC)?.1)
     }
+
+    fn is_readable(&mut self, timeout: Duration) -> Result<bool> {
+        Ok(poll(&mut [PollFd::new(self, PollFlags::IN)], Some(&Timespec::try_from(timeout)?))? > 0)
+    }
 }
 
-/// What one connection does.
+/// The requests of one connection.
 pub struct Script {
-    pub address: SocketAddr,
-    /// Sent one after the other, and over again from the start.
-    pub frames: Vec<Frame>,
-    /// How many requests in all.
+    pub socket: Box<dyn Socket>,
+    /// Sent in a cycle that begins at `first_frame`.
+    pub frames: Arc<[Frame]>,
+    pub first_frame: usize,
     pub requests: usize,
     pub in_flight: usize,
-    /// Nothing is sent after this time.
-    pub until: Option<Instant>,
-    pub responses: Answers,
+    /// No request is sent after this time.
+    pub duration_max: Duration,
+    pub pace: Option<Pace>,
+    pub responses: Responses,
+}
+
+/// The intended send times of a connection's requests.
+#[derive(Clone, Copy)]
+pub struct Pace {
+    /// The time of the first request, from the start of the run.
+    pub delay: Duration,
+    pub interval: Duration,
+}
+
+impl Pace {
+    /// Returns the intended send time of a request, from the start of the run.
+    pub fn due(self, request: usize) -> Duration {
+        self.delay + self.interval.mul_f64(request as f64)
+    }
 }
 
 /// How responses are checked.
 #[derive(Clone, Copy)]
-pub enum Answers {
-    /// Read whole and given to the function.
-    Checked(fn(Bytes) -> Result<()>),
-    /// Of so many bytes each, or near: received but not copied out of the kernel.
-    Large { least_bytes: usize },
-    /// Read and forgotten.
-    Any,
+pub enum Responses {
+    /// Decoded, and checked for an error.
+    Produce { version: i16 },
+    /// Checked for their length, and not copied out of the kernel.
+    Large { bytes_min: usize },
 }
 
-/// Runs the scripts concurrently. Returns the number of responses, and the time from the first request to the last
-/// response.
-pub fn run(scripts: Vec<Script>) -> Result<(usize, Duration)> {
-    run_over(scripts, |script| Ok(Connection::open(script.address)?.into_stream()))
+/// The result of running scripts.
+#[derive(Clone, Copy, Debug)]
+pub struct Run {
+    pub begun: Instant,
+    /// The nodes' CPU time.
+    pub cpu: Duration,
+    pub wall: Duration,
+    pub bytes: usize,
+    pub requests: usize,
+    /// The time from sending a request, or from its intended send time, until its response.
+    pub latency: Percentiles,
 }
 
-/// As [`run`], over the streams that `open` returns.
-pub fn run_over<S: Socket>(
-    scripts: Vec<Script>,
-    open: impl Fn(&Script) -> Result<S>,
-) -> Result<(usize, Duration)> {
-    let connections = scripts.iter().map(open).collect::<Result<Vec<_>>>()?;
-    let begun = Instant::now();
-    let threads: Vec<_> = scripts
-        .into_iter()
-        .zip(connections)
-        .map(|(script, stream)| std::thread::spawn(move || play(&script, stream)))
-        .collect();
-    let mut answered = 0;
-    for thread in threads {
-        answered += thread.join().ok().context("a load thread panicked")??;
+impl Run {
+    pub fn cpu_per_gib(&self) -> f64 {
+        self.cpu.as_secs_f64() * f64::from(1 << 30) / self.bytes as f64
     }
-    Ok((answered, begun.elapsed()))
+
+    pub fn cpu_us_per_request(&self) -> f64 {
+        self.cpu.as_secs_f64() * 1e6 / self.requests as f64
+    }
+
+    pub fn mib_per_second(&self) -> f64 {
+        self.bytes as f64 / f64::from(1 << 20) / self.wall.as_secs_f64()
+    }
+
+    pub fn requests_per_second(&self) -> f64 {
+        self.requests as f64 / self.wall.as_secs_f64()
+    }
+
+    pub fn p99_ms(&self) -> f64 {
+        self.latency.p99 / 1e3
+    }
+}
+
+/// Runs the scripts concurrently. `cpu` returns the nodes' CPU time so far.
+pub fn run(mut scripts: Vec<Script>, bytes_each: usize, cpu: impl Fn() -> Result<Duration>) -> Result<Run> {
+    let start = &OnceLock::new();
+    thread::scope(|scope| {
+        let spawn = |script| scope.spawn(move || play(script, *start.wait()));
+        let threads: Vec<_> = scripts.iter_mut().map(spawn).collect();
+        let before = cpu();
+        let begun = *start.get_or_init(Instant::now);
+        let latencies = threads.into_iter().map(joined).collect::<Result<Vec<_>>>()?.concat();
+        let (wall, requests) = (begun.elapsed(), latencies.len());
+        let cpu = cpu()?.saturating_sub(before?);
+        Ok(Run {
+            begun,
+            cpu,
+            wall,
+            bytes: requests * bytes_each,
+            requests,
+            latency: Percentiles::of(latencies),
+        })
+    })
 }
 
 /// Waits for a load thread, and returns its result.
@@ -81,24 +144,39 @@ pub fn joined<T>(thread: ScopedJoinHandle<'_, Result<T>>) -> Result<T> {
     thread.join().ok().context("a load thread panicked")?
 }
 
-fn play(script: &Script, mut stream: impl Socket) -> Result<usize> {
-    let mut sent = 0;
-    let mut answered = 0;
-    let mut inbox = Inbox::new();
-    let mut frames = script.frames.iter().cycle();
-    let mut slices: Vec<IoSlice<'_>> = Vec::new();
+/// Returns the latency of each request.
+fn play(script: &mut Script, begun: Instant) -> Result<Vec<Duration>> {
+    let mut frames = script.frames.iter().cycle().skip(script.first_frame);
+    let (mut inbox, mut slices) = (Inbox::new(), Vec::new());
+    let (mut send_times, mut latencies) = (VecDeque::new(), Vec::new());
     loop {
-        let over = script.until.is_some_and(|until| Instant::now() >= until);
-        while !over && sent < script.requests && sent - answered < script.in_flight {
+        let now = begun.elapsed();
+        // The send time of the next request, if there is one and it has room.
+        let next = |in_flight: usize| {
+            let sent = latencies.len() + in_flight;
+            let is_left = sent < script.requests && (sent == 0 || now < script.duration_max);
+            (is_left && in_flight < script.in_flight).then(|| script.pace.map_or(now, |pace| pace.due(sent)))
+        };
+        while let Some(due) = next(send_times.len()).filter(|due| *due <= now) {
             slices.extend(frames.next().into_iter().flatten().map(|piece| IoSlice::new(piece)));
-            sent += 1;
+            send_times.push_back(due);
         }
-        write_all(&mut stream, &mut slices)?;
-        if answered == sent {
-            return Ok(answered);
+        write_all(&mut script.socket, &mut slices)?;
+        match next(send_times.len()) {
+            None if send_times.is_empty() => return Ok(latencies),
+            Some(due) if !script.socket.is_readable(timeout_until(begun + due))? => continue,
+            _ => {}
         }
-        answered += inbox.receive(&mut stream, script.responses)?;
+        let received = inbox.receive(&mut *script.socket, script.responses)?;
+        ensure!(received <= send_times.len(), "the node sent a response without a request");
+        let now = begun.elapsed();
+        latencies.extend(send_times.drain(..received).map(|sent| now - sent));
     }
+}
+
+/// Returns a timeout that expires no later than `due`.
+fn timeout_until(due: Instant) -> Duration {
+    due.saturating_duration_since(Instant::now() + TIMER_SLACK).mul_f64(0.99)
 }
 
 /// Writes all slices and clears the list.
@@ -123,15 +201,16 @@ pub struct Inbox {
 
 impl Inbox {
     pub fn new() -> Self {
-        Self { buffer: vec![0; 1 << 20], start: 0, end: 0 }
+        Self { buffer: vec![0; 16 << 10], start: 0, end: 0 }
     }
 
     /// Waits for at least one complete response, and returns how many arrived.
-    pub fn receive(&mut self, stream: &mut impl Socket, responses: Answers) -> Result<usize> {
-        if let Answers::Large { least_bytes } = responses {
-            return discard(stream, least_bytes, &mut self.buffer).map(|()| 1);
+    pub fn receive(&mut self, stream: &mut dyn Socket, responses: Responses) -> Result<usize> {
+        if let Responses::Large { bytes_min } = responses {
+            self.buffer.resize(1 << 20, 0);
+            return discard(stream, bytes_min, &mut self.buffer).map(|()| 1);
         }
-        let mut whole = 0;
+        let mut complete = 0;
         loop {
             while let Some((length, rest)) = self.buffer[self.start..self.end].split_first_chunk::<4>() {
                 let length = u32::from_be_bytes(*length) as usize;
@@ -139,14 +218,14 @@ impl Inbox {
                     ensure!(length + 4 <= self.buffer.len(), "unexpected response of {length} bytes");
                     break;
                 }
-                if let Answers::Checked(check) = responses {
-                    check(Bytes::copy_from_slice(&rest[..length]))?;
+                if let Responses::Produce { version } = responses {
+                    check_produced(Bytes::copy_from_slice(&rest[..length]), version)?;
                 }
                 self.start += 4 + length;
-                whole += 1;
+                complete += 1;
             }
-            if whole > 0 {
-                return Ok(whole);
+            if complete > 0 {
+                return Ok(complete);
             }
             self.buffer.copy_within(self.start..self.end, 0);
             self.end -= self.start;
@@ -159,14 +238,11 @@ impl Inbox {
 }
 
 /// Receives one response and checks only its length.
-fn discard(stream: &mut impl Socket, least_bytes: usize, buffer: &mut [u8]) -> Result<()> {
+fn discard(stream: &mut dyn Socket, bytes_min: usize, buffer: &mut [u8]) -> Result<()> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).context("receive a response")?;
     let length = u32::from_be_bytes(length) as usize;
-    ensure!(
-        length >= least_bytes,
-        "the response has {length} bytes, but at least {least_bytes} were expected"
-    );
+    ensure!(length >= bytes_min, "the response has {length} bytes, but at least {bytes_min} were expected");
     let mut rest = length;
     while rest > 0 {
         let want = rest.min(buffer.len());
@@ -175,4 +251,63 @@ fn discard(stream: &mut impl Socket, least_bytes: usize, buffer: &mut [u8]) -> R
         rest -= received;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node that responds to each one-byte request with an empty frame.
+    #[derive(Default)]
+    struct Echo {
+        unread: usize,
+    }
+
+    impl Write for Echo {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.unread += 4 * bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    impl Read for Echo {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let length = buffer.len().min(self.unread);
+            buffer[..length].fill(0);
+            self.unread -= length;
+            Ok(length)
+        }
+    }
+
+    impl Socket for Echo {
+        fn is_readable(&mut self, _: Duration) -> Result<bool> {
+            Ok(self.unread > 0)
+        }
+    }
+
+    #[test]
+    fn paced_latency_counts_from_the_intended_send_time() {
+        let second = Duration::from_secs(1);
+        let mut script = Script {
+            socket: Box::new(Echo::default()),
+            frames: [vec![Bytes::from_static(b"x")]].into(),
+            first_frame: 0,
+            requests: 3,
+            in_flight: 1,
+            duration_max: Duration::MAX,
+            pace: Some(Pace { delay: second, interval: 2 * second }),
+            responses: Responses::Large { bytes_min: 0 },
+        };
+        // The requests were due 9, 7 and 5 seconds ago.
+        let latencies = play(&mut script, Instant::now() - 10 * second).unwrap();
+        assert_eq!(latencies.len(), 3);
+        assert!(
+            latencies.iter().zip([9, 7, 5]).all(|(latency, late)| *latency >= late * second),
+            "{latencies:?}"
+        );
+    }
 }

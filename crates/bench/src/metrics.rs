@@ -2,7 +2,6 @@
 //! memory of an idle node that is scraped. Only Ottla is measured.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -12,58 +11,70 @@ use ottla_protocol::api::offset_commit::{
 };
 use ottla_record::Codec;
 
+use crate::bench::Bench;
+use crate::cell::{Cell, OTTLA};
+use crate::cluster::Cluster;
 use crate::payload::Size;
-use crate::report::{Report, Target};
-use crate::subject::{Implementation, Subject, free_ports};
-use crate::throughput::{self, Load};
-use crate::{Options, cells, topic_changes};
-
-pub const CELLS: [&str; 3] = ["metrics-produce", "metrics-scrape", "metrics-idle"];
+use crate::produce::Load;
+use crate::report::Target;
+use crate::subject::{Subject, free_ports};
+use crate::{launch, topic_changes};
 
 const PARTITIONS: usize = 10_000;
 const SCRAPES: usize = 12;
 
-pub fn run(home: &Path, ottla: &Path, options: &Options, report: &mut Report) -> Result<()> {
-    let mut note =
-        |name: &str, unit, target, value| report.note(Implementation::Ottla, name, unit, target, value);
-    let start = |name: &str, has_listener: bool| -> Result<(Subject, SocketAddr)> {
-        let (ports, [http, _]) = (free_ports()?, free_ports()?);
-        let configs = if has_listener { format!("http.listener={http}\n") } else { String::new() };
-        let mut subject =
-            Subject::standalone(Implementation::Ottla, home.join(name), ottla, ports, &configs, &[])?;
-        subject.start_ready()?;
-        Ok((subject, http))
-    };
-    if options.wants(CELLS[0]) {
-        let mut subjects = [start("metrics-off", false)?.0, start("metrics-on", true)?.0];
-        for size in [Size::OneRecord, Size::Usual] {
-            let load = Load { size, partitions: 100, codec: Codec::None };
-            let [without, with] = produce_cpu(&mut subjects, load, options)?;
-            let name = format!("produce-{} cpu, with / without metrics", load.name());
-            note(&name, "ratio", Target::Value(1.02), with / without);
+pub fn cells() -> Vec<Cell> {
+    vec![
+        Cell::alone("metrics-produce", OTTLA, produce),
+        Cell::alone("metrics-scrape", OTTLA, scrape_cost),
+        Cell::alone("metrics-idle", OTTLA, idle_memory),
+    ]
+}
+
+/// Starts a node with an HTTP listener, and returns it with that address.
+fn start(bench: &Bench<'_>) -> Result<(Cluster, SocketAddr)> {
+    let [http, _] = free_ports()?;
+    Ok((Cluster::of(vec![launch::single(bench, &format!("http.listener={http}\n"))?])?, http))
+}
+
+fn produce(bench: &Bench<'_>) -> Result<()> {
+    let mut clusters = [Cluster::start(bench, 1)?, start(bench)?.0];
+    for size in [Size::OneRecord, Size::Usual] {
+        let (load, mut least) = (Load::new(size, 100, Codec::None, bench.options), [f64::MAX; 2]);
+        // The nodes take turns, so that a change in the machine's speed affects both.
+        for _ in 0..bench.options.amount(3) * bench.options.runs {
+            for (cluster, least) in clusters.iter_mut().zip(&mut least) {
+                *least = least.min(load.run(cluster)?.cpu.as_secs_f64());
+            }
         }
+        let name = format!("produce-{}-100p-none cpu, with / without metrics", size.name());
+        bench.note_as(&name, "ratio", Target::Value(1.02), least[1] / least[0]);
     }
-    if options.wants(CELLS[1]) {
-        let (mut subject, http) = start(CELLS[1], true)?;
-        fill(&mut subject)?;
-        let scrapes = options.amount(SCRAPES);
-        let page = scrape(http)?;
-        let lags = page.matches("\nkafka_consumergroup_lag{").count();
-        ensure!(lags == PARTITIONS, "the page has the lag of {lags} partitions");
-        let cpu = subject.cpu_during(|| (0..scrapes).try_for_each(|_| scrape(http).map(drop)))?;
-        let name = "scrape of 10,000 partitions with lag";
-        note(name, "ms cpu", Target::Value(100.0), cpu.as_secs_f64() * 1e3 / scrapes as f64);
-        note(&format!("{name}, size"), "MiB", Target::None, page.len() as f64 / f64::from(1 << 20));
+    Ok(())
+}
+
+fn scrape_cost(bench: &Bench<'_>) -> Result<()> {
+    let (mut cluster, http) = start(bench)?;
+    let (subject, scrapes) = (&mut cluster.nodes[0], bench.options.amount(SCRAPES));
+    fill(subject)?;
+    let page = scrape(http)?;
+    let lags = page.matches("\nkafka_consumergroup_lag{").count();
+    ensure!(lags == PARTITIONS, "the page has the lag of {lags} partitions");
+    let cpu = subject.cpu_during(|| (0..scrapes).try_for_each(|_| scrape(http).map(drop)))?;
+    let name = "scrape of 10,000 partitions with lag";
+    bench.note_as(name, "ms cpu", Target::Value(100.0), cpu.as_secs_f64() * 1e3 / scrapes as f64);
+    bench.note_as(&format!("{name}, size"), "MiB", Target::None, page.len() as f64 / f64::from(1 << 20));
+    Ok(())
+}
+
+fn idle_memory(bench: &Bench<'_>) -> Result<()> {
+    let (cluster, http) = start(bench)?;
+    for _ in 0..bench.options.amount(SCRAPES) {
+        scrape(http)?;
+        // tidy: thread::sleep, because scrapes come at intervals.
+        std::thread::sleep(Duration::from_secs(1));
     }
-    if options.wants(CELLS[2]) {
-        let (subject, http) = start(CELLS[2], true)?;
-        for _ in 0..options.amount(SCRAPES) {
-            scrape(http)?;
-            // tidy: thread::sleep, because scrapes come at intervals.
-            std::thread::sleep(Duration::from_secs(1));
-        }
-        note("memory idle, scraped", "MiB", Target::Value(20.0), subject.memory_mib("VmRSS")?);
-    }
+    bench.note_as("memory idle, scraped", "MiB", Target::Value(20.0), cluster.nodes[0].memory_mib("VmRSS")?);
     Ok(())
 }
 
@@ -71,20 +82,6 @@ fn scrape(http: SocketAddr) -> Result<String> {
     let (status, page) = prometheus::get(http, "/metrics")?;
     ensure!(status == 200, "a scrape has status {status}: {page}");
     Ok(page)
-}
-
-/// Returns the least CPU time of each subject. They take turns, so that a change in the machine's speed affects both.
-fn produce_cpu(subjects: &mut [Subject; 2], load: Load, options: &Options) -> Result<[f64; 2]> {
-    let mut least = [f64::MAX; 2];
-    for round in 0..options.amount(4) * options.runs {
-        for (subject, least) in subjects.iter_mut().zip(&mut least) {
-            let (run, produced) =
-                throughput::produce(subject, load, &format!("{}-{round}", load.name()), options)?;
-            *least = least.min(run.cpu.as_secs_f64());
-            cells::delete(subject, &produced.topic)?;
-        }
-    }
-    Ok(least)
 }
 
 /// Creates topics of one partition, which is the most expensive shape, and commits an offset for each.

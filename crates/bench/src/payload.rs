@@ -10,26 +10,19 @@ use ottla_record::{BatchBuilder, Codec, Compression};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Size {
     Large,
+    /// Eight records of 100 KiB.
+    LargeRecords,
     Usual,
     OneRecord,
 }
 
 impl Size {
-    pub const ALL: [Self; 3] = [Self::Large, Self::Usual, Self::OneRecord];
-
     pub fn name(self) -> &'static str {
         match self {
             Self::Large => "960k",
+            Self::LargeRecords => "800k",
             Self::Usual => "16k",
             Self::OneRecord => "1rec",
-        }
-    }
-
-    fn bytes(self) -> usize {
-        match self {
-            Self::Large => 960 << 10,
-            Self::Usual => 16 << 10,
-            Self::OneRecord => 0,
         }
     }
 }
@@ -39,22 +32,26 @@ pub fn now() -> Millis {
     Millis(since_epoch.as_millis() as i64)
 }
 
-/// A batch as a producer sends it, as near below the size as whole records allow, and how many records it has.
-pub fn batch(size: Size, codec: Codec) -> (Bytes, i64) {
+/// Builds a batch that is as close below the size as complete records allow.
+pub fn batch(size: Size, codec: Codec) -> Bytes {
+    let bytes = match size {
+        Size::OneRecord => return build(1, codec),
+        Size::LargeRecords => return build_with_values(8, 100 << 10, codec),
+        Size::Large => 960 << 10,
+        Size::Usual => 16 << 10,
+    };
     let mut records = 1;
     let mut best = build(records, codec);
-    if size != Size::OneRecord {
-        // Compressed sizes are nearly proportional: aim, then step back.
-        for _ in 0..6 {
-            records = (records * size.bytes() / best.len()).max(1);
-            best = build(records, codec);
-        }
-        while best.len() > size.bytes() {
-            records -= 1 + records / 1000;
-            best = build(records, codec);
-        }
+    // The compressed size is nearly proportional to the number of records.
+    for _ in 0..6 {
+        records = (records * bytes / best.len()).max(1);
+        best = build(records, codec);
     }
-    (best, records as i64)
+    while best.len() > bytes {
+        records -= 1 + records / 1000;
+        best = build(records, codec);
+    }
+    best
 }
 
 /// Builds a batch with this many records.
@@ -64,17 +61,27 @@ pub fn build(records: usize, codec: Codec) -> Bytes {
 
 /// Builds a batch with this many records, whose values have `value_bytes` each.
 pub fn build_with_values(records: usize, value_bytes: usize, codec: Codec) -> Bytes {
+    build_records(None, records, value_bytes, codec)
+}
+
+/// Builds an uncompressed batch whose keys are consecutive numbers.
+pub fn build_with_keys(first_key: u64, records: usize) -> Bytes {
+    build_records(Some(first_key), records, 100, Codec::None)
+}
+
+fn build_records(first_key: Option<u64>, records: usize, value_bytes: usize, codec: Codec) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     let timestamp = now();
     let mut state = 1u64;
     let mut value = vec![0; value_bytes];
-    for _ in 0..records {
+    for record in 0..records as u64 {
         for pair in value.chunks_exact_mut(2) {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             pair[0] = b'a' + (state >> 60) as u8;
             pair[1] = b'0' + (state >> 58) as u8 % 4;
         }
-        builder.append(timestamp, None, Some(&value[..]));
+        let key = first_key.map(|first| (first + record).to_be_bytes());
+        builder.append(timestamp, key.as_ref().map(|key| &key[..]), Some(&value[..]));
     }
     builder.build()
 }

@@ -1,170 +1,210 @@
-//! The table of results: one row per figure, one column per subject, and the relevant ratios.
+//! The figures of a run, and the files that store and show them.
 
-use std::collections::HashMap;
+mod chart;
+mod figure;
+mod tables;
 
-use anyhow::Result;
-use serde_json::json;
+use std::fs::{self, File};
+use std::path::Path;
 
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use self::figure::Figure;
+pub use self::figure::Target;
+use crate::Options;
 use crate::subject::Implementation;
-
-/// What is to be reached.
-#[derive(Clone, Copy, Debug)]
-pub enum Target {
-    None,
-    /// Ottla by Apache Kafka, at most.
-    OfKafka(f64),
-    /// Ottla by the limit program, at most.
-    OfLimit(f64),
-    /// At most.
-    Value(f64),
-}
 
 #[derive(Default)]
 pub struct Report {
+    /// In the order in which they were first noted.
     figures: Vec<Figure>,
-    failures: Vec<String>,
-}
-
-struct Figure {
-    name: String,
-    unit: &'static str,
-    target: Target,
-    values: HashMap<Implementation, f64>,
+    /// The figures of `--baseline`.
+    baseline: Vec<Figure>,
+    /// The cell that is being measured.
+    cell: String,
 }
 
 impl Report {
-    /// Notes a figure; lines appear in the order in which they are first noted.
+    /// Creates a report that takes the values of unmeasured subjects from the file of an earlier run.
+    pub fn new(baseline: Option<&Path>) -> Result<Self> {
+        Ok(Self { baseline: baseline.map(read).transpose()?.unwrap_or_default(), ..Self::default() })
+    }
+
+    /// Loads the figures of an earlier run instead of measuring them.
+    pub fn load(&mut self, file: &Path) -> Result<()> {
+        self.figures = read(file)?;
+        Ok(())
+    }
+
+    /// Sets the cell to which new figures belong.
+    pub fn begin_cell(&mut self, cell: &str) {
+        cell.clone_into(&mut self.cell);
+    }
+
+    /// Notes a subject's value of a figure. A value that is not finite counts as not measured.
     pub fn note(
         &mut self,
         implementation: Implementation,
         name: &str,
-        unit: &'static str,
+        unit: &str,
         target: Target,
         value: f64,
     ) {
-        eprintln!("  {:5} {name}: {value:.3} {unit}", implementation.name());
-        let at = self.figures.iter().position(|figure| figure.name == name);
-        let at = at.unwrap_or_else(|| {
-            self.figures.push(Figure { name: name.to_owned(), unit, target, values: HashMap::new() });
-            self.figures.len() - 1
-        });
-        self.figures[at].values.insert(implementation, value);
+        self.note_in(implementation.name(), name, unit, target, value);
     }
 
-    /// Notes what did not come to its end; what was measured before stays.
-    pub fn note_failure(&mut self, implementation: Implementation, outcome: Result<()>) {
-        if let Err(error) = outcome {
-            let failure = format!("{}: {error:#}", implementation.name());
-            eprintln!("  {failure}");
-            self.failures.push(failure);
+    /// Notes a value in one of [`figure::COLUMNS`].
+    pub fn note_in(&mut self, column: &'static str, name: &str, unit: &str, target: Target, value: f64) {
+        let index = self.figures.iter().position(|figure| figure.name == name).unwrap_or_else(|| {
+            let (cell, name, unit) = (self.cell.clone(), name.to_owned(), unit.to_owned());
+            self.figures.push(Figure { cell, name, unit, target, values: Default::default() });
+            self.figures.len() - 1
+        });
+        if value.is_finite() {
+            eprintln!("  {column:5} {name}: {value:.3} {unit}");
+            self.figures[index].values.insert(column, value);
         }
     }
 
-    pub fn failures(&self) -> &[String] {
-        &self.failures
-    }
-
-    /// What was noted of a subject.
+    /// Returns a subject's value from this run, or else from the baseline.
     pub fn value(&self, implementation: Implementation, name: &str) -> Option<f64> {
-        self.figures.iter().find(|figure| figure.name == name)?.values.get(&implementation).copied()
+        let mut figures = self.figures.iter().chain(&self.baseline).filter(|figure| figure.name == name);
+        figures.find_map(|figure| figure.value(implementation.name()))
     }
 
-    /// Fills in what was not measured now from an earlier run's [`Self::to_json`]. Ratios are then between runs.
-    pub fn fill_from(&mut self, json: &str) -> Result<()> {
-        let earlier: serde_json::Value = serde_json::from_str(json)?;
-        for figure in &mut self.figures {
-            let same = |earlier: &&serde_json::Value| earlier["figure"] == figure.name.as_str();
-            let Some(earlier) = earlier.as_array().into_iter().flatten().find(same) else { continue };
-            for implementation in Implementation::ALL {
-                if let Some(value) = earlier[implementation.name()].as_f64() {
-                    figure.values.entry(implementation).or_insert(value);
-                }
+    pub fn has_figures_of(&self, implementation: Implementation) -> bool {
+        self.figures.iter().any(|figure| figure.value(implementation.name()).is_some())
+    }
+
+    /// Returns the figures, with the baseline's values where this run has none.
+    fn merged(&self) -> Vec<Figure> {
+        let mut figures = self.figures.clone();
+        for figure in &mut figures {
+            let Some(earlier) = self.baseline.iter().find(|earlier| earlier.name == figure.name) else {
+                continue;
+            };
+            for (column, value) in &earlier.values {
+                figure.values.entry(column).or_insert(*value);
+            }
+        }
+        figures
+    }
+
+    pub fn to_text(&self) -> String {
+        tables::text(&self.merged())
+    }
+
+    /// Saves the figures so far, so that they survive an interrupted run. A pipe or terminal gets only the final ones.
+    pub fn save_progress(&self, options: &Options) -> Result<()> {
+        let file = options.json.as_ref().filter(|file| file.symlink_metadata().is_ok_and(|it| it.is_file()));
+        file.map_or(Ok(()), |file| write(file, &to_json(&self.merged())))
+    }
+
+    /// Writes the files that the options name.
+    pub fn write_outputs(&self, options: &Options) -> Result<()> {
+        let figures = self.merged();
+        if let Some(file) = &options.json {
+            write(file, &to_json(&figures))?;
+        }
+        if let Some(file) = &options.markdown {
+            write(file, &tables::markdown(&figures))?;
+        }
+        if let Some(dir) = &options.charts {
+            for (name, svg) in chart::draw_all(&figures) {
+                write(&dir.join(format!("{name}.svg")), &svg)?;
             }
         }
         Ok(())
     }
+}
 
-    pub fn print(&self) {
-        if self.figures.is_empty() {
-            return;
-        }
-        println!(
-            "{:40} {:8} {:>10} {:>10} {:>10} {:>8} {:>8}  target",
-            "figure", "unit", "kafka", "ottla", "limit", "/kafka", "/limit"
+/// Fails before the measurement if an output cannot be written. Existing files keep their content.
+pub fn check_outputs(options: &Options) -> Result<()> {
+    if let Some(dir) = &options.charts {
+        fs::create_dir_all(dir).with_context(|| format!("create {}", dir.display()))?;
+    }
+    for file in options.json.iter().chain(&options.markdown) {
+        File::options()
+            .create(true)
+            .append(true)
+            .open(file)
+            .with_context(|| format!("write {}", file.display()))?;
+    }
+    Ok(())
+}
+
+fn to_json(figures: &[Figure]) -> String {
+    format!("{:#}\n", Value::from_iter(figures.iter().map(Figure::to_json)))
+}
+
+fn read(file: &Path) -> Result<Vec<Figure>> {
+    let parse = || -> Result<_> {
+        let rows: Vec<Value> = serde_json::from_str(&fs::read_to_string(file)?)?;
+        rows.iter().map(Figure::from_json).collect()
+    };
+    parse().with_context(|| format!("read the figures in {}", file.display()))
+}
+
+fn write(file: &Path, text: &str) -> Result<()> {
+    fs::write(file, text).with_context(|| format!("write {}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subject::Implementation::{Kafka, Limit, Ottla};
+
+    fn example() -> Report {
+        let mut report = Report::default();
+        let mut note = |cell: &str, figure: &str, target, values: &[(Implementation, f64)]| {
+            report.begin_cell(cell);
+            for (implementation, value) in values {
+                report.note(*implementation, format!("{cell} {figure}").trim(), "s/GiB", target, *value);
+            }
+        };
+        note("produce-a", "", Target::OfLimit(1.2), &[(Kafka, 8.0), (Ottla, 1.1), (Limit, 1.0)]);
+        note("produce-b", "", Target::OfLimit(1.2), &[(Kafka, 8.0), (Ottla, 1.8), (Limit, 1.0)]);
+        note("sync", "rate", Target::AtLeastOfKafka(5.0), &[(Kafka, 1000.0), (Ottla, 2000.0)]);
+        note("cold", "a<b", Target::OfKafka(0.5), &[(Kafka, f64::NAN), (Ottla, 3.0)]);
+        report
+    }
+
+    #[test]
+    fn targets_are_sorted_by_their_distance() {
+        let markdown = tables::markdown(&example().merged());
+        let rows: Vec<&str> = markdown.lines().skip(4).take(4).collect();
+        let expected = [
+            "| sync | rate | 2,000 s/GiB | 2.00 | at least 5 of Kafka | 2.50 | MISSED |",
+            "| produce-b | cpu | 1.80 s/GiB | 1.80 | at most 1.2 of the limit | 1.50 | MISSED |",
+            "| produce-a | cpu | 1.10 s/GiB | 1.10 | at most 1.2 of the limit | 0.917 | met |",
+            "| cold | a<b | 3.00 s/GiB | - | at most 0.5 of Kafka | - | not measured |",
+        ];
+        assert_eq!(rows, expected);
+    }
+
+    #[test]
+    fn saved_figures_give_the_same_tables_and_charts() {
+        let (file, figures) = (tempfile::NamedTempFile::new().unwrap(), example().merged());
+        write(file.path(), &to_json(&figures)).unwrap();
+        let loaded = read(file.path()).unwrap();
+        assert_eq!(tables::markdown(&loaded), tables::markdown(&figures));
+        assert_eq!(chart::draw_all(&loaded), chart::draw_all(&figures));
+        assert_eq!(chart::draw_all(&loaded).len(), 1);
+    }
+
+    #[test]
+    fn baseline_without_cells_or_targets_fills_only_missing_values() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let json = r#"[{"figure": "a", "unit": "ms", "kafka": 8.0, "ottla": 4.0, "limit": null}]"#;
+        write(file.path(), json).unwrap();
+        let mut report = Report::new(Some(file.path())).unwrap();
+        report.note(Ottla, "a", "ms", Target::None, 2.0);
+        assert_eq!(report.value(Kafka, "a"), Some(8.0));
+        let row = report.merged()[0].to_json();
+        assert_eq!(
+            [&row["ottla"], &row["ottla_by_kafka"], &row["limit"]],
+            [&2.0.into(), &0.25.into(), &Value::Null]
         );
-        for figure in &self.figures {
-            let cell = |implementation| {
-                figure.values.get(&implementation).map_or_else(|| "-".to_owned(), |value| short(*value))
-            };
-            let ratio = |to| {
-                let ratio = figure.ratio(to);
-                ratio.map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.3}"))
-            };
-            println!(
-                "{:40} {:8} {:>10} {:>10} {:>10} {:>8} {:>8}  {}",
-                figure.name,
-                figure.unit,
-                cell(Implementation::Kafka),
-                cell(Implementation::Ottla),
-                cell(Implementation::Limit),
-                ratio(Implementation::Kafka),
-                ratio(Implementation::Limit),
-                figure.verdict()
-            );
-        }
-    }
-
-    /// All figures, and `others` after them.
-    pub fn to_json(&self, others: Vec<serde_json::Value>) -> String {
-        let figures: Vec<_> = self
-            .figures
-            .iter()
-            .map(|figure| {
-                let value = |implementation| figure.values.get(&implementation);
-                json!({
-                    "figure": figure.name,
-                    "unit": figure.unit,
-                    "kafka": value(Implementation::Kafka),
-                    "ottla": value(Implementation::Ottla),
-                    "limit": value(Implementation::Limit),
-                    "ottla_by_kafka": figure.ratio(Implementation::Kafka),
-                    "ottla_by_limit": figure.ratio(Implementation::Limit),
-                })
-            })
-            .chain(others)
-            .collect();
-        format!("{:#}\n", json!(figures))
-    }
-}
-
-impl Figure {
-    fn ratio(&self, to: Implementation) -> Option<f64> {
-        let ottla = self.values.get(&Implementation::Ottla)?;
-        self.values.get(&to).filter(|value| **value > 0.0).map(|value| ottla / value)
-    }
-
-    fn verdict(&self) -> String {
-        let (value, most, of) = match self.target {
-            Target::None => return String::new(),
-            Target::OfKafka(most) => (self.ratio(Implementation::Kafka), most, " of kafka"),
-            Target::OfLimit(most) => (self.ratio(Implementation::Limit), most, " of the limit"),
-            Target::Value(most) => (self.values.get(&Implementation::Ottla).copied(), most, ""),
-        };
-        let mark = match value {
-            None => "?",
-            Some(value) if value <= most => "reached",
-            Some(_) => "MISSED",
-        };
-        format!("<= {most}{of}: {mark}")
-    }
-}
-
-fn short(value: f64) -> String {
-    if value >= 1000.0 {
-        format!("{value:.0}")
-    } else if value >= 10.0 {
-        format!("{value:.1}")
-    } else {
-        format!("{value:.3}")
     }
 }

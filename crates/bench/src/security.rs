@@ -4,9 +4,8 @@
 //! protocol version and cipher.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use ottla_auth::acl::{Operation, PatternType, PermissionType, ResourceType};
 use ottla_login::{ClientLogin, ClientStep, SystemProperties};
 use ottla_protocol::api::alter_client_quotas::{
@@ -20,93 +19,70 @@ use ottla_record::Codec;
 use ottla_tls::CertificateAuthority;
 use tokio::runtime::Runtime;
 
-use crate::Options;
-use crate::cells::{delete, least, settle};
+use crate::bench::Bench;
+use crate::cell::{Cell, KAFKA_AND_OTTLA};
+use crate::cluster::{Cluster, TOPIC_PREFIX};
 use crate::connection::Connection;
 use crate::payload::Size;
-use crate::report::{Report, Target};
-use crate::subject::{Implementation, Subject, free_ports};
-use crate::throughput::{self, Load, Run};
+use crate::produce::Load;
+use crate::repeat::{least, settle};
+use crate::report::Target;
+use crate::subject::{Subject, free_ports};
+use crate::throughput::{self, Figures};
 use crate::tls::TlsPort;
+use crate::{launch, warm_up};
 
-pub const CELLS: [&str; 3] = [RECORDS, LOGIN, ACLS];
-const RECORDS: &str = "security-tls-16k";
-const LOGIN: &str = "security-login";
-const ACLS: &str = "security-acls-quota";
-
-/// The load of `produce-16k-1p-none`.
-const LOAD: Load = Load { size: Size::Usual, partitions: 1, codec: Codec::None };
 const ACL_COUNT: usize = 10_000;
 const MECHANISM: &str = "SCRAM-SHA-256";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
-pub fn run(
-    implementation: Implementation,
-    home: &Path,
-    ottla: &Path,
-    options: &Options,
-    report: &mut Report,
-) -> Result<()> {
-    if implementation == Implementation::Limit {
-        return Ok(());
-    }
-    let home = |name: &str| home.join(format!("{}-{name}", implementation.name()));
-    let mut note = |cell, figure, unit, target, value| {
-        report.note(implementation, &format!("{cell} {figure}"), unit, target, value);
-    };
-    if options.wants(RECORDS) || options.wants(LOGIN) {
-        let (mut subject, sasl) = start_with_tls(implementation, home("tls"), ottla)?;
-        if options.wants(RECORDS) {
-            let runs = settle(
-                options,
-                |n| produce_and_fetch(&mut subject, n, options),
-                |(a, b)| a.cpu_per_gib() + b.cpu_per_gib(),
-            )?;
-            note(
-                RECORDS,
-                "produce cpu",
-                "s/GiB",
-                Target::OfKafka(0.25),
-                least(&runs, |run| run.0.cpu_per_gib()),
-            );
-            note(
-                RECORDS,
-                "fetch cpu",
-                "s/GiB",
-                Target::OfKafka(0.4),
-                least(&runs, |run| run.1.cpu_per_gib()),
-            );
-        }
-        if options.wants(LOGIN) {
-            let runs = settle(options, |_| logins(&subject, &sasl, options.amount(1000)), |us| *us)?;
-            note(LOGIN, "cpu", "us/login", Target::OfKafka(0.25), least(&runs, |us| *us));
-        }
-    }
-    if options.wants(ACLS) {
-        let mut plain = Subject::formatted(implementation, home("plain"), ottla)?;
-        plain.start_ready()?;
-        let mut guarded = start_with_acls_and_quota(implementation, home("acls"), ottla)?;
-        let produce = |subject: &mut Subject, n| {
-            let (run, produced) = throughput::produce(subject, LOAD, &format!("team-1.run-{n}"), options)?;
-            delete(subject, &produced.topic)?;
-            anyhow::Ok(run.cpu_per_gib())
-        };
-        // The two nodes alternate, so that both meet the same noise.
-        let runs =
-            settle(options, |n| Ok((produce(&mut plain, n)?, produce(&mut guarded, n)?)), |(a, b)| a + b)?;
-        let (without, with) = (least(&runs, |run| run.0), least(&runs, |run| run.1));
-        note(ACLS, "produce cpu", "s/GiB", Target::None, with);
-        note(ACLS, "produce cpu without", "s/GiB", Target::None, without);
-        note(ACLS, "with by without", "ratio", Target::Value(1.05), with / without);
-    }
+pub fn cells() -> Vec<Cell> {
+    vec![
+        Cell::alone("security-tls-16k", KAFKA_AND_OTTLA, records),
+        Cell::alone("security-login", KAFKA_AND_OTTLA, login),
+        Cell::alone("security-acls-quota", KAFKA_AND_OTTLA, acls_and_quota),
+    ]
+}
+
+/// Returns the load of `produce-16k-1p-none`.
+fn load(bench: &Bench<'_>) -> Load {
+    Load::new(Size::Usual, 1, Codec::None, bench.options)
+}
+
+fn records(bench: &Bench<'_>) -> Result<()> {
+    let (mut cluster, _) = start_with_tls(bench)?;
+    warm_up::run(bench, &mut cluster)?;
+    let figures = |prefix, cpu_max| Figures { prefix, ..Figures::of_cell(Target::OfKafka(cpu_max)) };
+    throughput::produce(bench, &mut cluster, &load(bench), figures("produce", 0.25))?;
+    throughput::fetch(bench, &mut cluster, &load(bench), figures("fetch", 0.4))
+}
+
+fn login(bench: &Bench<'_>) -> Result<()> {
+    let (cluster, sasl) = start_with_tls(bench)?;
+    let runs =
+        settle(bench.options, |_| logins(&cluster.nodes[0], &sasl, bench.options.amount(1000)), |us| *us)?;
+    bench.note("cpu", "us/login", Target::OfKafka(0.25), least(&runs, |us| *us));
+    Ok(())
+}
+
+fn acls_and_quota(bench: &Bench<'_>) -> Result<()> {
+    let (mut plain, mut guarded, load) =
+        (Cluster::start(bench, 1)?, start_with_acls_and_quota(bench)?, load(bench));
+    // The two nodes alternate, so that both meet the same noise.
+    let both = |_| Ok((load.run(&mut plain)?, load.run(&mut guarded)?));
+    let runs = settle(bench.options, both, |(plain, guarded)| plain.cpu_per_gib() + guarded.cpu_per_gib())?;
+    let (without, with) = (least(&runs, |run| run.0.cpu_per_gib()), least(&runs, |run| run.1.cpu_per_gib()));
+    bench.note("produce cpu", "s/GiB", Target::None, with);
+    bench.note("produce p99", "ms", Target::None, least(&runs, |run| run.1.p99_ms()));
+    bench.note("produce cpu without", "s/GiB", Target::None, without);
+    bench.note("with by without", "ratio", Target::Value(1.05), with / without);
     Ok(())
 }
 
 /// Starts a node whose loads use an SSL listener, and returns it with its SASL_SSL listener.
-fn start_with_tls(implementation: Implementation, home: PathBuf, ottla: &Path) -> Result<(Subject, TlsPort)> {
+fn start_with_tls(bench: &Bench<'_>) -> Result<(Cluster, TlsPort)> {
     let authority = CertificateAuthority::generate("benchmark")?;
-    let store = home.join("node.pem");
-    fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
+    let store = bench.home.join("node.pem");
     fs::write(&store, authority.issue("localhost", &["localhost"])?.key_store_pem().expose())?;
     let ([plain, controller], [ssl, sasl]) = (free_ports()?, free_ports()?);
     let listeners = format!("PLAINTEXT://{plain},CONTROLLER://{controller},SSL://{ssl},SASL_SSL://{sasl}");
@@ -121,24 +97,9 @@ fn start_with_tls(implementation: Implementation, home: PathBuf, ottla: &Path) -
         store.display()
     );
     let user = format!("{MECHANISM}=[name=bench,password=bench-secret]");
-    let mut subject = Subject::standalone(
-        implementation,
-        home,
-        ottla,
-        [plain, controller],
-        &configs,
-        &["--add-scram", &user],
-    )?;
+    let mut subject = launch::single_on(bench, [plain, controller], &configs, &["--add-scram", &user])?;
     subject.tls = Some(TlsPort::new(ssl, authority.certificate_pem())?);
-    subject.start_ready()?;
-    Ok((subject, TlsPort::new(sasl, authority.certificate_pem())?))
-}
-
-fn produce_and_fetch(subject: &mut Subject, run: usize, options: &Options) -> Result<(Run, Run)> {
-    let (produce, produced) = throughput::produce(subject, LOAD, &format!("tls-{run}"), options)?;
-    let fetch = throughput::fetch(subject, LOAD, &produced, options.quick)?;
-    delete(subject, &produced.topic)?;
-    Ok((produce, fetch))
+    Ok((Cluster::of(vec![subject])?, TlsPort::new(sasl, authority.certificate_pem())?))
 }
 
 /// Returns the node's CPU time in microseconds for one connection: TLS, ApiVersions, SCRAM and the close.
@@ -170,16 +131,18 @@ fn log_in(port: &TlsPort, login: &ClientLogin, runtime: &Runtime) -> Result<()> 
 
 /// Starts a node on which one prefixed ACL among many allows the load, and a default quota that is never reached
 /// measures it.
-fn start_with_acls_and_quota(implementation: Implementation, home: PathBuf, ottla: &Path) -> Result<Subject> {
+fn start_with_acls_and_quota(bench: &Bench<'_>) -> Result<Cluster> {
     let configs = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
                    allow.everyone.if.no.acl.found=true\n";
-    let mut subject = Subject::standalone(implementation, home, ottla, free_ports()?, configs, &[])?;
-    subject.start_ready()?;
-    let mut connection = subject.connect()?;
+    let cluster = Cluster::of(vec![launch::single(bench, configs)?])?;
+    let mut connection = cluster.connect()?;
     // Each of 1,000 teams has a prefix and a topic, each with five principals.
     let acl = |n: usize| AclCreation {
         resource_type: ResourceType::Topic.id(),
-        resource_name: format!("team-{}.{}", n / 10, ["", "orders"][n % 2]).into(),
+        resource_name: match n {
+            10 => TOPIC_PREFIX.into(),
+            _ => format!("team-{}.{}", n / 10, ["", "orders"][n % 2]).into(),
+        },
         resource_pattern_type: [PatternType::Prefixed, PatternType::Literal][n % 2].id(),
         principal: if n == 10 { "User:ANONYMOUS".into() } else { format!("User:service-{n}").into() },
         host: "*".into(),
@@ -199,5 +162,5 @@ fn start_with_acls_and_quota(implementation: Implementation, home: PathBuf, ottl
     let altered =
         connection.call(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false }, 1)?;
     ensure!(altered.entries.iter().all(|entry| entry.error_code == 0), "AlterClientQuotas: {altered:?}");
-    Ok(subject)
+    Ok(cluster)
 }

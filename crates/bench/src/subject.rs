@@ -1,326 +1,290 @@
-//! What is measured: a process with a data directory, and what /proc says about it.
+//! One node under measurement: its processes and its directory.
 
-use std::collections::HashMap;
-use std::ffi::OsString;
-use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Child;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use std::{fmt, fs};
 
-use anyhow::{Context, Result, bail, ensure};
-use ottla_e2e::{artifacts, process};
-use rustix::process::Signal;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use ottla_e2e::process;
+use ottla_protocol::api::api_versions::ApiVersionsRequest;
+use ottla_protocol::api::metadata::MetadataRequest;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::connection::Connection;
+use crate::load::Socket;
+use crate::process_tree::ProcessTree;
 use crate::tls::TlsPort;
+use crate::wait;
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const STOP_TIMEOUT: Timespec = Timespec { tv_sec: 60, tv_nsec: 0 };
+const LOG_FILE: &str = "node.log";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Implementation {
     Kafka,
     Ottla,
     Limit,
+    /// The broker of `--peer`.
+    Peer,
 }
 
 impl Implementation {
-    pub const ALL: [Self; 3] = [Self::Kafka, Self::Ottla, Self::Limit];
-
     pub fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
             Self::Ottla => "ottla",
             Self::Limit => "limit",
+            Self::Peer => "peer",
         }
     }
 }
 
-pub const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
+/// The context of an error that occurred while waiting for a node to start.
+#[derive(Debug)]
+pub struct StartFailure;
 
-/// JVM options as Apache's start scripts ship them.
-const JVM: [&str; 9] = [
-    "-Xmx1G",
-    "-Xms1G",
-    "-server",
-    "-XX:+UseG1GC",
-    "-XX:MaxGCPauseMillis=20",
-    "-XX:InitiatingHeapOccupancyPercent=35",
-    "-XX:+ExplicitGCInvokesConcurrent",
-    "-XX:MaxInlineLevel=15",
-    "-Djava.awt.headless=true",
-];
+impl fmt::Display for StartFailure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the node did not start")
+    }
+}
 
-/// A node of one implementation. It is killed on drop.
+/// A node of one implementation. Dropping it kills its processes and deletes its directory.
 pub struct Subject {
     pub implementation: Implementation,
     pub address: SocketAddr,
     /// If set, measured loads use this listener instead of `address`.
     pub tls: Option<TlsPort>,
     home: PathBuf,
-    binary: PathBuf,
-    /// Of the limit program.
-    arguments: Vec<String>,
+    /// The program and its arguments.
+    command: Vec<String>,
+    start_timeout: Duration,
     child: Option<Child>,
 }
 
 impl Subject {
-    /// Formats a directory; nothing runs yet.
-    pub fn formatted(implementation: Implementation, home: PathBuf, ottla: &Path) -> Result<Self> {
-        Self::standalone(implementation, home, ottla, free_ports()?, "", &[])
-    }
-
-    /// Formats a directory for a single node. `configs` override the usual ones, and `format` are further options.
-    pub fn standalone(
+    /// Creates the directory of a node that `command` starts on `address`.
+    pub fn new(
         implementation: Implementation,
         home: PathBuf,
-        ottla: &Path,
-        ports: [SocketAddr; 2],
-        configs: &str,
-        format: &[&str],
+        address: SocketAddr,
+        command: Vec<String>,
     ) -> Result<Self> {
-        let properties = properties(1, ports, &ports[1].to_string(), &home)
-            + "offsets.topic.replication.factor=1\n\
-               transaction.state.log.replication.factor=1\n\
-               transaction.state.log.min.isr=1\n"
-            + configs;
-        let format = [&["--standalone"], format].concat();
-        Self::with_properties(implementation, home, ottla, ports[0], &properties, &format)
-    }
-
-    /// Makes a directory for a limit program, which these arguments have listen on `address`.
-    pub fn limit(home: PathBuf, address: SocketAddr, arguments: Vec<String>) -> Result<Self> {
         fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
         Ok(Self {
-            implementation: Implementation::Limit,
-            address,
-            tls: None,
-            home,
-            binary: std::env::current_exe()?,
-            arguments,
-            child: None,
-        })
-    }
-
-    /// Formats a directory for a node that has these configs and listens on `address`.
-    pub fn with_properties(
-        implementation: Implementation,
-        home: PathBuf,
-        ottla: &Path,
-        address: SocketAddr,
-        properties: &str,
-        format: &[&str],
-    ) -> Result<Self> {
-        fs::create_dir_all(home.join("data")).with_context(|| format!("create {}", home.display()))?;
-        fs::write(home.join("server.properties"), properties).context("write server.properties")?;
-        let subject = Self {
             implementation,
             address,
             tls: None,
             home,
-            binary: ottla.to_owned(),
-            arguments: Vec::new(),
+            command,
+            start_timeout: START_TIMEOUT,
             child: None,
-        };
-        let file = subject.home.join("server.properties").display().to_string();
-        let arguments = [&["format", "-t", CLUSTER_ID, "-c", &file], format].concat();
-        let mut command = match implementation {
-            Implementation::Limit => bail!("the limit program has no configs"),
-            Implementation::Kafka => {
-                let mut java = process::bound("java");
-                java.args(["-cp", &artifacts::jars("broker")?, "kafka.tools.StorageTool"]);
-                java
-            }
-            Implementation::Ottla => process::bound(&subject.binary.display().to_string()),
-        };
-        command.args(arguments);
-        let output = process::output(command, Duration::from_secs(60))?;
-        ensure!(
-            output.status.success(),
-            "format for {}: {}{}",
-            implementation.name(),
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(subject)
+        })
     }
 
-    /// Executes the program; returns at once.
+    /// Creates the directory of a limit program, which is this executable with these arguments.
+    pub fn limit(home: PathBuf, address: SocketAddr, arguments: Vec<String>) -> Result<Self> {
+        let program = std::env::current_exe()?.display().to_string();
+        Self::new(Implementation::Limit, home, address, [vec![program], arguments].concat())
+    }
+
+    pub fn home(&self) -> &Path {
+        &self.home
+    }
+
+    /// Runs the command, without waiting for the node.
     pub fn start(&mut self) -> Result<()> {
-        ensure!(self.child.is_none(), "{} runs already", self.implementation.name());
-        let log_file = self.home.join("node.log");
-        let log = File::options().create(true).append(true).open(log_file).context("open the node's log")?;
-        let properties = self.home.join("server.properties");
-        let mut command = match self.implementation {
-            Implementation::Kafka => {
-                let mut java = process::bound("java");
-                java.args(JVM);
-                java.arg(format!("-Dlog4j2.configurationFile={}", ottla_e2e::tools::log4j_file()?.display()));
-                java.args(["-cp", &artifacts::jars("broker")?, "kafka.Kafka"]).arg(properties);
-                java
-            }
-            Implementation::Ottla => {
-                let mut ottla = process::bound(&self.binary.display().to_string());
-                ottla.arg("server").arg(properties);
-                ottla
-            }
-            Implementation::Limit => {
-                let mut limit = process::bound(&self.binary.display().to_string());
-                limit.args(&self.arguments);
-                limit
-            }
-        };
-        command.current_dir(&self.home).stdin(std::process::Stdio::null());
-        command.stdout(log.try_clone().context("share the node's log")?).stderr(log);
-        self.child = Some(process::spawn(command)?);
+        ensure!(self.child.is_none(), "{} is already running", self.implementation.name());
+        let mut command = process::bound(&self.command[0]);
+        command.args(&self.command[1..]);
+        // A peer's command may contain relative paths.
+        if self.implementation != Implementation::Peer {
+            command.current_dir(&self.home);
+        }
+        self.child = Some(process::spawn_logged(command, &self.home.join(LOG_FILE))?);
         Ok(())
     }
 
-    /// A connection, as soon as there is one to be had.
+    /// Connects as soon as the node listens.
     pub fn connect(&mut self) -> Result<Connection> {
-        let begun = Instant::now();
-        loop {
-            if let Ok(connection) = Connection::open(self.address) {
-                return Ok(connection);
-            }
-            self.check_alive()?;
-            ensure!(
-                begun.elapsed() < Duration::from_secs(120),
-                "{} does not listen",
-                self.implementation.name()
-            );
-            // tidy: thread::sleep, because another process sends no notification when it is up.
-            std::thread::sleep(Duration::from_micros(200));
+        let mut connection = None;
+        self.await_start("listens", |address| {
+            connection = Connection::open(address).ok();
+            connection.is_some()
+        })?;
+        connection.context("no connection was opened")
+    }
+
+    /// Waits until the node's metadata lists this many brokers.
+    pub fn await_brokers(&mut self, brokers: usize) -> Result<()> {
+        self.connect()?;
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        self.await_start("lists all brokers in a Metadata response", |address| {
+            let response = Connection::open(address).and_then(|mut it| it.call_up_to(&request, 12));
+            response.is_ok_and(|response| response.brokers.len() == brokers)
+        })
+    }
+
+    fn await_start(&mut self, event: &str, mut is_done: impl FnMut(SocketAddr) -> bool) -> Result<()> {
+        let event = format!("{} on {} {event}", self.implementation.name(), self.address);
+        let outcome =
+            wait::until(&event, self.start_timeout, || self.check_alive().map(|()| is_done(self.address)));
+        match outcome {
+            Err(error) if self.is_running() => Err(anyhow!("{error:#}; {}", self.log_tail())),
+            outcome => outcome,
         }
+        .context(StartFailure)
+    }
+
+    /// Opens a connection for a measured load. A broker has accepted it when this returns.
+    pub fn socket(&self) -> Result<Box<dyn Socket>> {
+        let mut socket: Box<dyn Socket> = match &self.tls {
+            Some(port) => Box::new(port.connect()?),
+            None => Box::new(Connection::open(self.address)?.into_stream()),
+        };
+        if self.implementation != Implementation::Limit {
+            Connection::of(&mut socket).call(&ApiVersionsRequest::default(), 0)?;
+        }
+        Ok(socket)
     }
 
     pub fn is_running(&self) -> bool {
         self.child.is_some()
     }
 
-    fn check_alive(&mut self) -> Result<()> {
-        if let Some(status) = self.child.as_mut().context("the node does not run")?.try_wait()? {
-            let log = fs::read_to_string(self.home.join("node.log")).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let tail = lines[lines.len().saturating_sub(20)..].join("\n");
-            bail!("{} ended with {status}; its log:\n{tail}", self.implementation.name());
-        }
-        Ok(())
+    /// Fails with the end of the node's log if its command has exited.
+    pub fn check_alive(&mut self) -> Result<()> {
+        let Some(status) = self.child.as_mut().context("the node is not running")?.try_wait()? else {
+            return Ok(());
+        };
+        self.child = None;
+        let hint = if status.success() { ", but it must stay in the foreground" } else { "" };
+        bail!("the command of {} ended with {status}{hint}; {}", self.implementation.name(), self.log_tail())
     }
 
-    /// Starts and waits until the node takes requests.
-    pub fn start_ready(&mut self) -> Result<()> {
-        self.start()?;
-        if self.implementation == Implementation::Limit {
-            self.connect()?;
-            return Ok(());
-        }
-        let begun = Instant::now();
-        loop {
-            let mut connection = self.connect()?;
-            let request = ottla_protocol::api::metadata::MetadataRequest::default();
-            if connection.call(&request, 12).is_ok_and(|response| response.brokers.len() == 1) {
-                return Ok(());
-            }
-            self.check_alive()?;
-            ensure!(
-                begun.elapsed() < Duration::from_secs(120),
-                "{} is not ready",
-                self.implementation.name()
-            );
-            std::thread::sleep(Duration::from_millis(10));
+    fn log_tail(&self) -> String {
+        let log = fs::read(self.home.join(LOG_FILE)).unwrap_or_default();
+        let log = String::from_utf8_lossy(&log);
+        let lines: Vec<&str> = log.lines().collect();
+        match &lines[lines.len().saturating_sub(20)..] {
+            [] => "it printed nothing".to_owned(),
+            tail => format!("its output ends with:\n{}", tail.join("\n")),
         }
     }
 
     pub fn stop(&mut self) -> Result<()> {
-        let mut child = self.child.take().context("the node does not run")?;
-        process::signal(child.id(), Signal::TERM)?;
-        if process::wait(&mut child, Duration::from_secs(60))?.is_none() {
-            child.kill()?;
-            child.wait()?;
-            bail!("{} did not stop within 60 s", self.implementation.name());
-        }
-        Ok(())
+        self.end(Signal::TERM)
     }
 
     pub fn kill(&mut self) -> Result<()> {
-        let mut child = self.child.take().context("the node does not run")?;
-        child.kill()?;
-        child.wait()?;
+        self.end(Signal::KILL)
+    }
+
+    /// Signals all of the node's processes, and waits until they have exited.
+    fn end(&mut self, signal: Signal) -> Result<()> {
+        // A process may exit after it was listed.
+        let open = |pid: u32| pidfd_open(Pid::from_raw(pid as i32)?, PidfdFlags::empty()).ok();
+        let processes: Vec<_> = self.processes()?.pids()?.into_iter().filter_map(open).collect();
+        let send = |signal| processes.iter().for_each(|process| _ = pidfd_send_signal(process, signal));
+        let exits = |process| poll(&mut [PollFd::new(process, PollFlags::IN)], Some(&STOP_TIMEOUT)) == Ok(1);
+        send(signal);
+        let has_stopped = processes.iter().all(exits);
+        send(Signal::KILL);
+        self.child.take().map_or(Ok(()), |mut child| child.kill().and_then(|()| child.wait().map(drop)))?;
+        ensure!(has_stopped, "{} did not stop within {} s", self.implementation.name(), STOP_TIMEOUT.tv_sec);
         Ok(())
     }
 
-    /// User and system CPU time of the process so far.
+    pub fn processes(&self) -> Result<ProcessTree> {
+        Ok(ProcessTree::of(self.child.as_ref().context("the node is not running")?.id()))
+    }
+
+    /// See [`ProcessTree::cpu`].
     pub fn cpu(&self) -> Result<Duration> {
-        let text = fs::read_to_string(format!("/proc/{}/stat", self.pid()?)).context("read stat")?;
-        // The name in parentheses may hold anything; fields 14 and 15 of the whole are 12 and 13 behind it.
-        let fields: Vec<&str> = text.rsplit_once(')').context("parse stat")?.1.split_whitespace().collect();
-        let ticks = fields[11].parse::<u64>()? + fields[12].parse::<u64>()?;
-        Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+        self.processes()?.cpu()
     }
 
-    /// Returns the CPU time that the process uses while `work` runs. Unlike [`Self::cpu`], this is not rounded to clock
-    /// ticks, but it omits threads that exit in the meantime.
+    /// See [`ProcessTree::cpu_during`].
     pub fn cpu_during(&self, work: impl FnOnce() -> Result<()>) -> Result<Duration> {
-        let before = self.thread_cpu_ns()?;
-        work()?;
-        let used =
-            |(thread, ns): (OsString, u64)| ns.saturating_sub(before.get(&thread).copied().unwrap_or(0));
-        Ok(Duration::from_nanos(self.thread_cpu_ns()?.into_iter().map(used).sum()))
+        self.processes()?.cpu_during(work)
     }
 
-    /// Returns the CPU time of each thread so far, by thread id.
-    fn thread_cpu_ns(&self) -> Result<HashMap<OsString, u64>> {
-        let mut threads = HashMap::new();
-        for entry in fs::read_dir(format!("/proc/{}/task", self.pid()?)).context("list the node's threads")? {
-            let entry = entry?;
-            // A thread may exit after it was listed.
-            let Ok(text) = fs::read_to_string(entry.path().join("schedstat")) else { continue };
-            let ns = text.split_whitespace().next().context("parse schedstat")?.parse()?;
-            threads.insert(entry.file_name(), ns);
-        }
-        ensure!(!threads.is_empty(), "this kernel has no /proc/PID/task/TID/schedstat");
-        Ok(threads)
-    }
-
-    /// A field of /proc/…/status in MiB, such as `VmRSS` or `VmHWM`.
+    /// See [`ProcessTree::memory_mib`].
     pub fn memory_mib(&self, field: &str) -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{}/status", self.pid()?)).context("read status")?;
-        let line = text.lines().find(|line| line.starts_with(field)).context("find the field")?;
-        let kib: f64 = line.split_whitespace().nth(1).context("read the field")?.parse()?;
-        Ok(kib / 1024.0)
-    }
-
-    fn pid(&self) -> Result<u32> {
-        Ok(self.child.as_ref().context("the node does not run")?.id())
+        self.processes()?.memory_mib(field)
     }
 }
 
 impl Drop for Subject {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let _ = self.kill();
         let _ = fs::remove_dir_all(&self.home);
     }
-}
-
-/// Returns the configs of a combined node that listens for clients on the first port and for controllers on the second.
-pub fn properties(id: i32, [address, controller]: [SocketAddr; 2], controllers: &str, home: &Path) -> String {
-    format!(
-        "process.roles=broker,controller\n\
-         node.id={id}\n\
-         controller.quorum.bootstrap.servers={controllers}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
-         advertised.listeners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
-         controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-         log.dirs={}\n",
-        home.join("data").display()
-    )
 }
 
 pub fn free_ports() -> Result<[SocketAddr; 2]> {
     let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a free port");
     let (one, other) = (bind()?, bind()?);
     Ok([one.local_addr()?, other.local_addr()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn started(dir: &tempfile::TempDir, script: &str) -> Subject {
+        let command = ["sh", "-c", script].map(str::to_owned).to_vec();
+        let address = free_ports().unwrap()[0];
+        let mut subject =
+            Subject::new(Implementation::Peer, dir.path().join("peer"), address, command).unwrap();
+        subject.start().unwrap();
+        subject
+    }
+
+    fn start_error(subject: &mut Subject) -> String {
+        let error = subject.await_brokers(1).unwrap_err();
+        assert!(error.is::<StartFailure>());
+        format!("{error:#}")
+    }
+
+    #[test]
+    fn exit_is_reported_with_status_and_output() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = start_error(&mut started(&dir, "echo unknown option >&2; exit 3"));
+        assert!(
+            error.ends_with("ended with exit status: 3; its output ends with:\nunknown option"),
+            "{error}"
+        );
+        let error = start_error(&mut started(&dir, "true"));
+        assert!(error.ends_with("it must stay in the foreground; it printed nothing"), "{error}");
+    }
+
+    #[test]
+    fn node_that_never_listens_is_reported_with_its_address() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut subject = started(&dir, "tail -f /dev/null");
+        subject.start_timeout = Duration::ZERO;
+        let error = start_error(&mut subject);
+        assert!(error.contains(&format!("waiting until peer on {} listens", subject.address)), "{error}");
+    }
+
+    #[test]
+    fn descendants_are_measured_and_stopped() {
+        let dir = tempfile::tempdir().unwrap();
+        // The grandchild holds 32 MiB in a variable, and uses CPU time for as long as it runs.
+        let mut subject = started(&dir, "( (x=$(yes | head -c 33554432); while :; do :; done); : ); :");
+        let is_counted =
+            || Ok(subject.memory_mib("VmRSS")? > 32.0 && subject.cpu()? > Duration::from_millis(200));
+        wait::until("the grandchild is counted", START_TIMEOUT, is_counted).unwrap();
+        let pids = subject.processes().unwrap().pids().unwrap();
+        subject.stop().unwrap();
+        // The command line of a process that has exited is empty, even before it is reaped.
+        let is_running =
+            |pid: &u32| fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());
+        assert!(pids.len() >= 3 && !pids.iter().any(is_running), "{pids:?}");
+    }
 }

@@ -1,226 +1,179 @@
-//! Produce and fetch at full speed: CPU of the node per GiB or per request, and MiB/s.
+//! The produce and fetch cells: CPU time, rate and latency at full speed, and latency at Apache Kafka's best rate.
 
-use std::slice;
-use std::time::Duration;
+use anyhow::Result;
+use ottla_record::Codec;
 
-use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use ottla_protocol::api::fetch::FetchRequest;
-use ottla_protocol::api::produce::ProduceRequest;
-use ottla_protocol::decode_response;
-use ottla_record::{Batches, Codec};
+use crate::bench::Bench;
+use crate::cell::{ALL, Cell};
+use crate::cluster::Cluster;
+use crate::disk;
+use crate::fetch::Fetches;
+use crate::limit::Variant;
+use crate::load::Run;
+use crate::payload::Size;
+use crate::produce::Load;
+use crate::repeat::{least, most, settle};
+use crate::report::Target;
+use crate::subject::Implementation;
 
-use crate::Options;
-use crate::connection::{self, FETCH_VERSION, Frame, PRODUCE_VERSION, Topic, fetch_request, produce_request};
-use crate::limit;
-use crate::load::{self, Answers, Script};
-use crate::payload::{self, Size};
-use crate::subject::{Implementation, Subject};
+/// The suffix of the figure that is measured at Apache Kafka's best rate.
+pub const PACED_P99: &str = "p99 at Kafka's rate";
+pub const P99_TARGET: Target = Target::OfKafka(0.5);
+const PACED_SECONDS: f64 = 2.0;
+/// Ends a run at full speed before its last request. With replication, Apache Kafka would take half a minute.
+const RUN_SECONDS_MAX: f64 = 4.0;
+/// Small topics are read several times, so that the CPU time is large enough to measure.
+const FETCHED_MIB: usize = 2 << 10;
 
-pub const CONNECTIONS: usize = 4;
-
-/// One kind of load.
-#[derive(Clone, Copy, Debug)]
-pub struct Load {
-    pub size: Size,
-    pub partitions: i32,
-    pub codec: Codec,
-}
-
-impl Load {
-    pub fn all() -> Vec<Self> {
-        let mut all = Vec::new();
-        for codec in [Codec::None, Codec::Lz4] {
-            for size in Size::ALL {
-                for partitions in [1, 100] {
-                    if size != Size::OneRecord || codec == Codec::None {
-                        all.push(Self { size, partitions, codec });
-                    }
-                }
+pub fn single_node_cells() -> Vec<Cell> {
+    let mut cells = Vec::new();
+    for codec in [Codec::None, Codec::Lz4, Codec::Zstd] {
+        let sizes =
+            [Size::Large, Size::Usual].into_iter().chain((codec == Codec::None).then_some(Size::OneRecord));
+        for (size, partitions) in sizes.flat_map(|size| [(size, 1), (size, 100)]) {
+            let name = format!("{}-{partitions}p-{codec}", size.name());
+            let load = move |bench: &Bench<'_>| Load::new(size, partitions, codec, bench.options);
+            // The limit program decompresses compressed batches.
+            let cpu = if size == Size::OneRecord { Target::OfKafka(0.27) } else { Target::OfLimit(1.2) };
+            cells.push(Cell::shared(&format!("produce-{name}"), ALL, 1, move |bench, cluster| {
+                produce(bench, cluster, &load(bench), Figures::of_cell(cpu)).map(drop)
+            }));
+            // A fetch does not depend on the codec, so one codec is enough.
+            if codec == Codec::Zstd {
+                continue;
             }
-        }
-        all
-    }
-
-    /// Such as `16k-100p-lz4`.
-    pub fn name(&self) -> String {
-        format!("{}-{}p-{}", self.size.name(), self.partitions, self.codec)
-    }
-
-    pub fn requests(&self, options: &Options) -> usize {
-        match self.size {
-            Size::Large => options.amount(1092),
-            Size::Usual => options.amount(40_000),
-            Size::OneRecord => options.amount(120_000),
+            cells.push(Cell::shared(&format!("fetch-{name}"), ALL, 1, move |bench, cluster| {
+                fetch(bench, cluster, &load(bench), Figures::of_cell(Target::OfLimit(1.1)))
+            }));
         }
     }
-
-    pub fn in_flight(&self) -> usize {
-        match self.size {
-            Size::Large => 2,
-            Size::Usual => 5,
-            Size::OneRecord => 8,
-        }
-    }
+    cells.push(Cell { disk_mib: 12 << 10, ..Cell::shared("produce-800k-10p-12gib", ALL, 1, sustained) });
+    cells
 }
 
-/// What a run has shown.
-#[derive(Clone, Copy, Debug)]
-pub struct Run {
-    pub cpu: Duration,
-    pub wall: Duration,
-    pub bytes: u64,
-    pub requests: u64,
-}
-
-impl Run {
-    pub fn cpu_per_gib(&self) -> f64 {
-        self.cpu.as_secs_f64() * (1u64 << 30) as f64 / self.bytes as f64
-    }
-
-    pub fn cpu_us_per_request(&self) -> f64 {
-        self.cpu.as_secs_f64() * 1e6 / self.requests as f64
-    }
-
-    pub fn mib_per_second(&self) -> f64 {
-        self.bytes as f64 / (1u64 << 20) as f64 / self.wall.as_secs_f64()
-    }
-
-    pub fn requests_per_second(&self) -> f64 {
-        self.requests as f64 / self.wall.as_secs_f64()
-    }
-}
-
-/// Runs the scripts and measures the CPU time that these nodes use meanwhile.
-pub fn measured(nodes: &[Subject], scripts: Vec<Script>, bytes_each: usize) -> Result<Run> {
-    let cpu = || nodes.iter().map(Subject::cpu).sum::<Result<Duration>>();
-    let before = cpu()?;
-    let (requests, wall) = match &nodes[0].tls {
-        Some(port) => load::run_over(scripts, |_| port.connect())?,
-        None => load::run(scripts)?,
+pub fn replicated_cells() -> Vec<Cell> {
+    let cell = |(size, partitions): (Size, i32)| {
+        let name = format!("produce-{}-{partitions}p-none", size.name());
+        Cell::shared(&name.clone(), ALL, 3, move |bench, cluster| {
+            let load = Load::new(size, partitions, Codec::None, bench.options);
+            let runs = produce(bench, cluster, &load, Figures::of_cell(Target::OfLimit(1.25)))?;
+            if let Some(single) = bench.value(bench.implementation, &name) {
+                bench.note("by one node's", "ratio", Target::None, least(&runs, Run::cpu_per_gib) / single);
+            }
+            Ok(())
+        })
     };
-    let cpu = cpu()?.saturating_sub(before);
-    Ok(Run { cpu, wall, bytes: (requests * bytes_each) as u64, requests: requests as u64 })
+    [(Size::Large, 1), (Size::Large, 100), (Size::Usual, 1), (Size::Usual, 100)].map(cell).into()
 }
 
-/// A topic with what a produce run has put into it.
-pub struct Produced {
-    pub topic: Topic,
-    batch_bytes: usize,
-    batch_records: i64,
-    per_partition: usize,
+/// The names and targets of a load's figures.
+#[derive(Clone, Copy)]
+pub struct Figures {
+    /// The start of each name, in a cell that has several loads.
+    pub prefix: &'static str,
+    pub cpu: Target,
+    /// Applies to produce loads. A fetch load must always reach Apache Kafka's rate.
+    pub rate: Target,
 }
 
-/// Appends to a fresh topic.
-pub fn produce(subject: &mut Subject, load: Load, name: &str, options: &Options) -> Result<(Run, Produced)> {
-    let (batch, records) = payload::batch(load.size, load.codec);
-    let topic = match subject.implementation {
-        Implementation::Limit => {
-            Topic { name: name.to_owned(), id: ottla_model::Uuid::default(), partitions: load.partitions }
-        }
-        _ => {
-            let configs = [("file.delete.delay.ms", "1000")];
-            subject.connect()?.create_topic(name, load.partitions, &configs)?
-        }
+impl Figures {
+    pub fn of_cell(cpu: Target) -> Self {
+        Self { prefix: "", cpu, rate: Target::None }
+    }
+
+    fn name(self, figure: &str) -> String {
+        // The main figure of a cell has the cell's name.
+        if (self.prefix, figure) == ("", "cpu") { String::new() } else { format!("{} {figure}", self.prefix) }
+    }
+}
+
+/// The unit of a figure, and the function that computes it.
+type Metric = (&'static str, fn(&Run) -> f64);
+
+/// Returns the CPU and rate metrics: per request for single records, and otherwise per byte.
+fn metrics(size: Size) -> (Metric, Metric) {
+    match size {
+        Size::OneRecord => (("us/req", Run::cpu_us_per_request), ("req/s", Run::requests_per_second)),
+        _ => (("s/GiB", Run::cpu_per_gib), ("MiB/s", Run::mib_per_second)),
+    }
+}
+
+/// Measures a load at full speed and at Apache Kafka's best rate. Returns the runs at full speed.
+pub fn produce(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: Figures) -> Result<Vec<Run>> {
+    let options = bench.options;
+    let load =
+        &Load { duration_max: load.duration_max.min(options.seconds(RUN_SECONDS_MAX)), ..load.clone() };
+    let runs =
+        cheapest(bench, cluster, load, |cluster| settle(options, |_| load.run(cluster), Run::cpu_per_gib))?;
+    if let Some(rate) = note_full_speed(bench, load, figures, &runs) {
+        let paced = load.paced(rate, options.seconds(PACED_SECONDS));
+        let runs = (0..options.runs.max(1)).map(|_| paced.run(cluster)).collect::<Result<Vec<_>>>()?;
+        bench.note(&figures.name(PACED_P99), "ms", P99_TARGET, least(&runs, Run::p99_ms));
+    }
+    Ok(runs)
+}
+
+/// Writes so much that the kernel's write-back sets the rate. A run is long enough to need no repetition.
+fn sustained(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
+    let load = Load::new(Size::LargeRecords, 10, Codec::None, bench.options);
+    let run = |load: &Load, cluster: &mut Cluster| {
+        disk::ensure_room(bench.home, load.requests * load.batch.len(), bench.cell)?;
+        load.run(cluster)
     };
-    let requests = load.requests(options) / CONNECTIONS;
-    let mut scripts = Vec::new();
-    for connection in 0..CONNECTIONS {
-        scripts.push(Script {
-            address: subject.address,
-            frames: produce_frames(&topic, &batch, connection)?,
-            requests,
-            in_flight: load.in_flight(),
-            until: None,
-            responses: answers_of(subject.implementation),
-        });
+    let runs = cheapest(bench, cluster, &load, |cluster| Ok(vec![run(&load, cluster)?]))?;
+    if let Some(rate) = note_full_speed(bench, &load, Figures::of_cell(Target::OfKafka(0.25)), &runs) {
+        bench.note(PACED_P99, "ms", P99_TARGET, run(&Load { rate: Some(rate), ..load }, cluster)?.p99_ms());
     }
-    let run = measured(slice::from_ref(subject), scripts, batch.len())?;
-    let per_partition = requests * CONNECTIONS / load.partitions as usize;
-    let produced = Produced { topic, batch_bytes: batch.len(), batch_records: records, per_partition };
-    Ok((run, produced))
-}
-
-/// A frame for every partition, starting where the other connections do not.
-pub fn produce_frames(topic: &Topic, batch: &Bytes, connection: usize) -> Result<Vec<Frame>> {
-    let partitions = topic.partitions;
-    let shift = connection as i32 * partitions / CONNECTIONS as i32;
-    let frame =
-        |n| connection::frame(&produce_request(topic, (n + shift) % partitions, batch), PRODUCE_VERSION);
-    (0..partitions).map(frame).collect()
-}
-
-pub fn answers_of(implementation: Implementation) -> Answers {
-    match implementation {
-        Implementation::Limit => Answers::Any,
-        _ => Answers::Checked(check_produced),
-    }
-}
-
-pub fn check_produced(response: Bytes) -> Result<()> {
-    let (_, response) = decode_response::<ProduceRequest>(response, PRODUCE_VERSION)?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let partition = partitions.next().context("the response lacks the partition")?;
-    ensure!(partition.error_code == 0, "produce: {} {:?}", partition.error_code, partition.error_message);
     Ok(())
 }
 
-/// Reads all of it again, about 1 MiB at a time.
-pub fn fetch(subject: &mut Subject, load: Load, produced: &Produced, quick: bool) -> Result<Run> {
-    let batches = ((1 << 20) / produced.batch_bytes).clamp(1, produced.per_partition);
-    let bytes = batches * produced.batch_bytes;
-    let fetches = (produced.per_partition / batches).max(1);
-    let mut frames = Vec::new();
-    for n in 0..fetches {
-        for partition in 0..load.partitions {
-            frames.push(match subject.implementation {
-                Implementation::Limit => limit::fetch_frame((frames.len() * bytes) as u64, bytes as u32),
-                _ => {
-                    let offset = (n * batches) as i64 * produced.batch_records;
-                    let request = fetch_request(&produced.topic, partition, offset, bytes as i32);
-                    connection::frame(&request, FETCH_VERSION)?
-                }
-            });
+/// Calls `measure` once for a broker. For the limit program, calls it for each variant and returns the cheaper one's
+/// runs.
+pub fn cheapest(
+    bench: &Bench<'_>,
+    cluster: &mut Cluster,
+    load: &Load,
+    measure: impl Fn(&mut Cluster) -> Result<Vec<Run>>,
+) -> Result<Vec<Run>> {
+    let ((unit, cpu), _) = metrics(load.size);
+    let mut best = Vec::new();
+    for variant in Variant::ALL {
+        let Some(limit) = &mut cluster.limit else { return measure(cluster) };
+        limit.variant = variant;
+        let runs = measure(cluster)?;
+        bench.note(&format!("{} limit", variant.name()), unit, Target::None, least(&runs, cpu));
+        if least(&runs, cpu) < least(&best, cpu) {
+            best = runs;
         }
     }
-    if subject.implementation != Implementation::Limit {
-        check_fetch(subject, produced, load.partitions - 1, bytes)?;
-    }
-    // Once over each range; small data several times over, so that there is something to measure (2 GiB).
-    let total = frames.len().max(if quick { 256 << 20 } else { 2 << 30 } / bytes);
-    let mut scripts = Vec::new();
-    for connection in 0..CONNECTIONS {
-        let mine: Vec<Frame> = frames.iter().skip(connection).step_by(CONNECTIONS).cloned().collect();
-        if mine.is_empty() {
-            continue;
-        }
-        scripts.push(Script {
-            address: subject.address,
-            requests: total / CONNECTIONS,
-            frames: mine,
-            in_flight: 2,
-            until: None,
-            responses: Answers::Large { least_bytes: bytes },
-        });
-    }
-    measured(slice::from_ref(subject), scripts, bytes)
+    Ok(best)
 }
 
-/// One response is decoded and checked. The others only have to be equally long.
-fn check_fetch(subject: &mut Subject, produced: &Produced, partition: i32, bytes: usize) -> Result<()> {
-    let request = fetch_request(&produced.topic, partition, 0, bytes as i32);
-    let response = subject.connect()?.call::<FetchRequest>(&request, FETCH_VERSION)?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let partition = partitions.next().context("the response lacks the partition")?;
-    ensure!(partition.error_code == 0 && response.error_code == 0, "fetch: {}", partition.error_code);
-    let records = partition.records.as_ref().and_then(|records| records.to_bytes()).unwrap_or_default();
-    ensure!(records.len() == bytes, "fetched {} bytes, but requested {bytes}", records.len());
-    let mut next = 0;
-    for batch in Batches::new(records) {
-        let batch = batch?;
-        batch.verify_crc()?;
-        ensure!(batch.header.base_offset.0 == next, "offset {} instead of {next}", batch.header.base_offset);
-        next = batch.header.next_offset().0;
+/// Notes the figures at full speed. Returns Apache Kafka's best rate in requests per second, if the subject is a broker
+/// and that rate is known.
+fn note_full_speed(bench: &Bench<'_>, load: &Load, figures: Figures, runs: &[Run]) -> Option<f64> {
+    let ((cpu_unit, cpu), (rate_unit, rate)) = metrics(load.size);
+    bench.note(&figures.name("cpu"), cpu_unit, figures.cpu, least(runs, cpu));
+    bench.note(&figures.name("rate"), rate_unit, figures.rate, most(runs, rate));
+    bench.note(&figures.name("p99"), "ms", Target::None, least(runs, Run::p99_ms));
+    if bench.implementation == Implementation::Limit {
+        return None;
     }
-    Ok(())
+    let Some(kafka) = bench.value(Implementation::Kafka, &bench.name(&figures.name("rate"))) else {
+        // The row shows that the figure is missing.
+        bench.note(&figures.name(PACED_P99), "ms", P99_TARGET, f64::NAN);
+        return None;
+    };
+    Some(kafka * runs[0].requests_per_second() / rate(&runs[0]))
+}
+
+/// Fills a topic with the load, and measures reading it from the page cache.
+pub fn fetch(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: Figures) -> Result<()> {
+    let (_, topic) = load.fill(cluster)?;
+    let (fetches, bytes_min) =
+        (Fetches::new(cluster, &topic, load)?, bench.options.amount(FETCHED_MIB) << 20);
+    let runs = settle(bench.options, |_| fetches.run(cluster, bytes_min), Run::cpu_per_gib)?;
+    bench.note(&figures.name("cpu"), "s/GiB", figures.cpu, least(&runs, Run::cpu_per_gib));
+    bench.note(&figures.name("rate"), "MiB/s", Target::AtLeastOfKafka(1.0), most(&runs, Run::mib_per_second));
+    cluster.delete(&topic)
 }

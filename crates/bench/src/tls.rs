@@ -3,6 +3,7 @@
 use std::io::{self, BufReader, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use ottla_tls::rustls::client::Resumption;
@@ -41,7 +42,13 @@ impl TlsPort {
     }
 }
 
-impl Socket for TlsStream {}
+impl Socket for TlsStream {
+    fn is_readable(&mut self, timeout: Duration) -> Result<bool> {
+        let is_buffered = self.conn.process_new_packets()?.plaintext_bytes_to_read() > 0
+            || !self.sock.0.buffer().is_empty();
+        Ok(is_buffered || self.sock.0.get_mut().is_readable(timeout)?)
+    }
+}
 
 /// A socket with a receive buffer, because rustls reads 4 KiB at a time.
 pub struct Buffered(BufReader<TcpStream>);

@@ -3,7 +3,6 @@
 //! Each change is a request of its own. The figures include the node's periodic work during the measurement. Only Ottla
 //! is measured, because the target is the ratio between its own two figures.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -12,12 +11,12 @@ use ottla_protocol::api::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 
-use crate::Options;
+use crate::bench::Bench;
+use crate::cell::{Cell, OTTLA};
+use crate::cluster::Cluster;
 use crate::connection::{Connection, Topic};
-use crate::report::{Report, Target};
-use crate::subject::{Implementation, Subject};
-
-pub const CELL: &str = "topic-changes";
+use crate::report::Target;
+use crate::subject::Subject;
 
 const OPERATIONS: [&str; 3] = ["create topic", "alter topic configs", "delete topic"];
 /// The number of topics that a round creates, alters and deletes. It is small, so that the node's size barely changes.
@@ -29,20 +28,23 @@ const RATIO_MAX: f64 = 3.0;
 const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 
-pub fn run(home: &Path, ottla: &Path, options: &Options, report: &mut Report) -> Result<()> {
-    let mut subject = Subject::formatted(Implementation::Ottla, home.join(CELL), ottla)?;
-    subject.start_ready()?;
-    let mut connection = subject.connect()?;
-    let rounds = options.amount(ROUNDS);
+pub fn cell() -> Cell {
+    Cell::alone("topic-changes", OTTLA, run)
+}
+
+fn run(bench: &Bench<'_>) -> Result<()> {
+    let cluster = Cluster::start(bench, 1)?;
+    let (subject, mut connection) = (&cluster.nodes[0], cluster.connect()?);
+    let rounds = bench.options.amount(ROUNDS);
     fill(&mut connection, 0, 1_000)?;
     // The first round warms up the node and is not counted.
-    measure(&subject, &mut connection, "warm", 1)?;
-    let small = measure(&subject, &mut connection, "small", rounds)?;
+    measure(subject, &mut connection, "warm", 1)?;
+    let small = measure(subject, &mut connection, "small", rounds)?;
     fill(&mut connection, 1_000, 10_000)?;
-    let large = measure(&subject, &mut connection, "large", rounds)?;
+    let large = measure(subject, &mut connection, "large", rounds)?;
     for ((operation, small), large) in OPERATIONS.into_iter().zip(small).zip(large) {
-        let mut note = |figure: &str, unit, target, value| {
-            report.note(Implementation::Ottla, &format!("{operation}, {figure}"), unit, target, value);
+        let note = |figure: &str, unit, target, value| {
+            bench.note_as(&format!("{operation}, {figure}"), unit, target, value);
         };
         note("1,000 topics", "us cpu", Target::None, small);
         note("10,000 topics", "us cpu", Target::None, large);
@@ -86,7 +88,7 @@ fn measure(subject: &Subject, connection: &mut Connection, label: &str, rounds: 
                 // Without a delay, removing the files counts towards the deletion.
                 let (name, configs) =
                     (format!("app.{label}-{round}-{number}"), [("file.delete.delay.ms", "0")]);
-                connection.ask_for_topic(&name, 1, 1, &configs).map(|topic| topics.push(topic))
+                connection.request_topic(&name, 1, 1, &configs).map(|topic| topics.push(topic))
             })
         })?;
         totals[1] += subject.cpu_during(|| topics.iter().try_for_each(|topic| alter(connection, topic)))?;

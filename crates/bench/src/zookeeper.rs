@@ -6,27 +6,20 @@
 mod servers;
 mod session;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use ottla_zk_protocol::{ANY_VERSION, Acl, Batch, Request, Response, flags};
 
-use crate::Options;
-use crate::cells::{least, settle};
-use crate::latency::Percentiles;
+use crate::bench::Bench;
+use crate::cell::{Cell, KAFKA_AND_OTTLA};
 use crate::load::joined;
-use crate::report::{Report, Target};
+use crate::percentiles::Percentiles;
+use crate::repeat::{least, settle};
+use crate::report::Target;
 use crate::subject::Implementation;
 use servers::Servers;
 use session::Session;
-
-pub const CELLS: [&str; 5] = [WRITE, READ, FOLLOWER_WRITE, EMPTY, MILLION];
-const WRITE: &str = "zookeeper-write";
-const READ: &str = "zookeeper-read";
-const FOLLOWER_WRITE: &str = "zookeeper-follower-write";
-const EMPTY: &str = "zookeeper-empty";
-const MILLION: &str = "zookeeper-million";
 
 const DATA: &[u8] = &[b'x'; 100];
 /// The znodes of one parent, including the parent. One `multi` creates them.
@@ -42,34 +35,18 @@ type Pipeline = (usize, usize, Target);
 /// The deeper pipeline comes first, because it warms up a JVM sooner.
 const PIPELINES: [Pipeline; 2] = [(4, 64, Target::OfKafka(0.2)), (1, 1, Target::OfKafka(0.5))];
 
-pub fn run(
-    implementation: Implementation,
-    home: &Path,
-    ottla: &Path,
-    options: &Options,
-    report: &mut Report,
-) -> Result<()> {
-    if !matches!(implementation, Implementation::Kafka | Implementation::Ottla) {
-        return Ok(());
-    }
-    let mut bench = Bench { implementation, home, ottla, options, report };
-    bench.requests(1, &[WRITE, READ])?;
-    bench.requests(3, &[FOLLOWER_WRITE])?;
-    if options.wants(EMPTY) {
-        bench.empty()?;
-    }
-    if options.wants(MILLION) {
-        bench.million()?;
-    }
-    Ok(())
-}
-
-struct Bench<'a> {
-    implementation: Implementation,
-    home: &'a Path,
-    ottla: &'a Path,
-    options: &'a Options,
-    report: &'a mut Report,
+pub fn cells() -> Vec<Cell> {
+    vec![
+        Cell::alone("zookeeper-write", KAFKA_AND_OTTLA, |bench| {
+            requests(bench, 1, set, Target::OfKafka(1.0))
+        }),
+        Cell::alone("zookeeper-read", KAFKA_AND_OTTLA, |bench| requests(bench, 1, get, Target::None)),
+        Cell::alone("zookeeper-follower-write", KAFKA_AND_OTTLA, |bench| {
+            requests(bench, 3, set, Target::OfKafka(1.0))
+        }),
+        Cell::alone("zookeeper-empty", KAFKA_AND_OTTLA, empty),
+        Cell::alone("zookeeper-million", KAFKA_AND_OTTLA, million),
+    ]
 }
 
 /// The outcome of one run of a load.
@@ -86,97 +63,88 @@ struct Start {
     memory_mib: f64,
 }
 
-impl Bench<'_> {
-    fn servers(&self, size: usize) -> Result<Servers> {
-        Servers::create(self.implementation, self.home, self.ottla, size)
-    }
+fn new_servers(bench: &Bench<'_>, size: usize) -> Result<Servers> {
+    Servers::create(bench.implementation, bench.home, bench.ottla, size)
+}
 
-    fn duration(&self, ms: usize) -> Duration {
-        Duration::from_millis(self.options.amount(ms) as u64)
-    }
+fn duration(bench: &Bench<'_>, ms: usize) -> Duration {
+    Duration::from_millis(bench.options.amount(ms) as u64)
+}
 
-    fn note(&mut self, cell: &str, figure: &str, unit: &'static str, target: Target, value: f64) {
-        self.report.note(self.implementation, &format!("{cell} {figure}"), unit, target, value);
-    }
-
-    /// Measures the wanted `cells` on the same `size` servers.
-    fn requests(&mut self, size: usize, cells: &[&str]) -> Result<()> {
-        let cells: Vec<&str> = cells.iter().copied().filter(|cell| self.options.wants(cell)).collect();
-        if cells.is_empty() {
-            return Ok(());
+/// Measures one kind of request on `size` servers.
+fn requests(
+    bench: &Bench<'_>,
+    size: usize,
+    request: fn(&str) -> Request<'_>,
+    latency_aim: Target,
+) -> Result<()> {
+    let mut servers = new_servers(bench, size)?;
+    let paths = family(0);
+    create(&mut servers.start()?, &paths)?;
+    let is_jvm = bench.implementation == Implementation::Kafka;
+    let requests: Vec<_> = paths.iter().map(|path| request(path)).collect();
+    for (connections, in_flight, cpu_aim) in PIPELINES {
+        let run = |ms| measure(&servers, &requests, connections, in_flight, duration(bench, ms));
+        if is_jvm {
+            run(JVM_WARM_UP_MS * if in_flight > 1 { size } else { 1 })?;
         }
-        let mut servers = self.servers(size)?;
-        let paths = family(0);
-        create(&mut servers.start()?, &paths)?;
-        let is_jvm = self.implementation == Implementation::Kafka;
-        for cell in cells {
-            let requests: Vec<_> =
-                paths.iter().map(|path| if cell == READ { get(path) } else { set(path) }).collect();
-            for (connections, in_flight, cpu_aim) in PIPELINES {
-                let run = |ms| measure(&servers, &requests, connections, in_flight, self.duration(ms));
-                if is_jvm {
-                    run(JVM_WARM_UP_MS * if in_flight > 1 { size } else { 1 })?;
-                }
-                let runs = settle(self.options, |_| run(RUN_MS), |run| run.cpu_us)?;
-                let name = format!("{cell} x{}", connections * in_flight);
-                let latency_aim = if cell == READ { Target::None } else { Target::OfKafka(1.0) };
-                self.note(&name, "cpu", "us/req", cpu_aim, least(&runs, |run| run.cpu_us));
-                self.note(&name, "p50", "us", latency_aim, least(&runs, |run| run.latency.p50));
-                self.note(&name, "p99", "us", Target::None, least(&runs, |run| run.latency.p99));
-                self.note(&name, "rate", "req/s", Target::None, 1e6 / least(&runs, |run| run.wall_us));
-            }
-        }
+        let runs = settle(bench.options, |_| run(RUN_MS), |run| run.cpu_us)?;
+        let name = format!("x{}", connections * in_flight);
+        bench.note(&format!("{name} cpu"), "us/req", cpu_aim, least(&runs, |run| run.cpu_us));
+        bench.note(&format!("{name} p50"), "us", latency_aim, least(&runs, |run| run.latency.p50));
+        bench.note(&format!("{name} p99"), "us", Target::None, least(&runs, |run| run.latency.p99));
+        bench.note(&format!("{name} rate"), "req/s", Target::None, 1e6 / least(&runs, |run| run.wall_us));
+    }
+    Ok(())
+}
+
+/// Measures first starts, each on a new directory.
+fn empty(bench: &Bench<'_>) -> Result<()> {
+    let start = |_| measure_start(bench, &mut new_servers(bench, 1)?, "/", 0);
+    let starts = (0..bench.options.runs).map(start).collect::<Result<Vec<_>>>()?;
+    bench.note("start", "ms", Target::OfKafka(0.2), least(&starts, |start| start.ms));
+    bench.note("memory", "MiB", Target::OfKafka(0.25), least(&starts, |start| start.memory_mib));
+    Ok(())
+}
+
+/// Creates a million znodes, and measures restarts after `kill -9`.
+fn million(bench: &Bench<'_>) -> Result<()> {
+    let (mut servers, families) = (new_servers(bench, 1)?, bench.options.amount(1_000_000).div_ceil(FAMILY));
+    let mut session = servers.start()?;
+    (0..families).try_for_each(|number| create(&mut session, &family(number)))?;
+    let aim = Target::OfKafka(0.4);
+    bench.note("memory after writes", "MiB", aim, idle_memory_mib(bench, &servers)?);
+    let last = &family(families - 1)[FAMILY - 1];
+    let restart = |_| {
+        servers.kill()?;
+        measure_start(bench, &mut servers, last, families * FAMILY)
+    };
+    let starts = (0..bench.options.runs).map(restart).collect::<Result<Vec<_>>>()?;
+    bench.note("start", "ms", aim, least(&starts, |start| start.ms));
+    bench.note("memory", "MiB", aim, least(&starts, |start| start.memory_mib));
+    Ok(())
+}
+
+/// Starts a server, reads `path`, and afterwards checks that it has `znodes` besides the built-in ones.
+fn measure_start(bench: &Bench<'_>, servers: &mut Servers, path: &str, znodes: usize) -> Result<Start> {
+    let begun = Instant::now();
+    let mut session = servers.start()?;
+    session.call(&get(path), |_| Ok(()))?;
+    let ms = begun.elapsed().as_secs_f64() * 1e3;
+    let memory_mib = idle_memory_mib(bench, servers)?;
+    // The built-in znodes are /zookeeper and its two children.
+    let expected = Response::Count(znodes as i32 + 3);
+    session.call(&Request::GetAllChildrenNumber { path: "/" }, |response| {
+        ensure!(response == expected, "the number of znodes is {response:?} instead of {expected:?}");
         Ok(())
-    }
+    })?;
+    Ok(Start { ms, memory_mib })
+}
 
-    /// Measures first starts, each on a new directory.
-    fn empty(&mut self) -> Result<()> {
-        let start = |_| self.start(&mut self.servers(1)?, "/", 0);
-        let starts = (0..self.options.runs).map(start).collect::<Result<Vec<_>>>()?;
-        self.note(EMPTY, "start", "ms", Target::OfKafka(0.2), least(&starts, |start| start.ms));
-        self.note(EMPTY, "memory", "MiB", Target::OfKafka(0.25), least(&starts, |start| start.memory_mib));
-        Ok(())
-    }
-
-    /// Creates a million znodes, and measures restarts after `kill -9`.
-    fn million(&mut self) -> Result<()> {
-        let (mut servers, families) = (self.servers(1)?, self.options.amount(1_000_000).div_ceil(FAMILY));
-        let mut session = servers.start()?;
-        (0..families).try_for_each(|number| create(&mut session, &family(number)))?;
-        let aim = Target::OfKafka(0.4);
-        self.note(MILLION, "memory after writes", "MiB", aim, self.idle_memory_mib(&servers)?);
-        let last = &family(families - 1)[FAMILY - 1];
-        let restart = |_| {
-            servers.kill()?;
-            self.start(&mut servers, last, families * FAMILY)
-        };
-        let starts = (0..self.options.runs).map(restart).collect::<Result<Vec<_>>>()?;
-        self.note(MILLION, "start", "ms", aim, least(&starts, |start| start.ms));
-        self.note(MILLION, "memory", "MiB", aim, least(&starts, |start| start.memory_mib));
-        Ok(())
-    }
-
-    /// Starts a server, reads `path`, and afterwards checks that it has `znodes` besides the built-in ones.
-    fn start(&self, servers: &mut Servers, path: &str, znodes: usize) -> Result<Start> {
-        let begun = Instant::now();
-        let mut session = servers.start()?;
-        session.call(&get(path), |_| Ok(()))?;
-        let ms = begun.elapsed().as_secs_f64() * 1e3;
-        let memory_mib = self.idle_memory_mib(servers)?;
-        // The built-in znodes are /zookeeper and its two children.
-        let expected = Response::Count(znodes as i32 + 3);
-        session.call(&Request::GetAllChildrenNumber { path: "/" }, |response| {
-            ensure!(response == expected, "the number of znodes is {response:?} instead of {expected:?}");
-            Ok(())
-        })?;
-        Ok(Start { ms, memory_mib })
-    }
-
-    fn idle_memory_mib(&self, servers: &Servers) -> Result<f64> {
-        // tidy: thread::sleep, because a server sends no notification when its background work has ended.
-        std::thread::sleep(self.duration(IDLE_MS));
-        servers.memory_mib()
-    }
+fn idle_memory_mib(bench: &Bench<'_>, servers: &Servers) -> Result<f64> {
+    // tidy: thread::sleep, because a server sends no notification when its background work has ended.
+    std::thread::sleep(duration(bench, IDLE_MS));
+    servers.memory_mib()
 }
 
 /// Sends `requests` in turn on each connection, for `duration`.

@@ -13,7 +13,7 @@ pub struct Args {
 }
 
 /// The options with which the benchmark does not run target/dist/ottla.
-const WITHOUT_OWN_BUILD: [&str; 5] = ["--no-ottla", "--ottla", "--list", "--help", "-h"];
+const WITHOUT_OWN_BUILD: [&str; 6] = ["--no-ottla", "--ottla", "--from", "--list", "--help", "-h"];
 
 pub fn run(args: &Args) -> Result<()> {
     let mut options = args.arguments.iter().filter_map(|argument| argument.split('=').next());

@@ -12,8 +12,9 @@ use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::broker_registration::{BrokerRegistrationRequest, Feature, Listener};
 use ottla_protocol::api::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 
+use crate::cluster::TOPIC_TIMEOUT;
 use crate::connection::{Connection, Topic};
-use crate::subject::CLUSTER_ID;
+use crate::launch::CLUSTER_ID;
 
 const BROKER_ID: i32 = 2;
 
@@ -49,12 +50,13 @@ pub fn create([broker, controller]: [SocketAddr; 2], count: usize, partitions: i
             assignments: (0..partitions).map(assign).collect(),
             configs: Vec::new(),
         })?;
-        topics.push(Topic { name, id, partitions });
+        topics.push(Topic { name, id, ..Topic::unnamed(partitions) });
     }
     // Otherwise the controller would fence the broker in the middle of a run.
     heartbeat(true)?;
     // The broker applies metadata in order.
-    client.create_topic("after-offline", 1, &[])?;
+    let last = client.request_topic("after-offline", 1, 1, &[])?;
+    client.await_led(&last, &[0], TOPIC_TIMEOUT)?;
     Ok(topics)
 }
 

@@ -24,10 +24,12 @@ use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_record::{Batch, Batches, Codec};
 
 use crate::Options;
+use crate::cluster::Cluster;
 use crate::connection::{Connection, Topic, retry};
-use crate::load::{self, Script, joined};
+use crate::load::joined;
+use crate::payload::{self, Size};
+use crate::produce::Load;
 use crate::subject::Subject;
-use crate::{payload, throughput};
 
 const VERSION: i16 = 2;
 const ACCEPT: i8 = 1;
@@ -43,7 +45,7 @@ const FETCH_RECORDS: i32 = 500;
 const RECORDS: usize = 256 * 1024;
 /// The records after those, so that no fetch waits at the end of the log.
 const SPARE_RECORDS: usize = 8 * 1024;
-const GROUPS_PER_RUN: usize = 8;
+const GROUPS_PER_RUN: usize = 3;
 const GROUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of one run, per acknowledged record and in microseconds.
@@ -60,18 +62,12 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub fn fill(subject: &mut Subject, options: &Options) -> Result<Self> {
-        let topic = subject.connect()?.create_topic("queue", 1, &[])?;
+    pub fn fill(cluster: &mut Cluster, options: &Options) -> Result<Self> {
         let batch = payload::build_with_values(BATCH_RECORDS, VALUE_BYTES, Codec::None);
         let records = options.amount(RECORDS);
-        load::run(vec![Script {
-            address: subject.address,
-            frames: throughput::produce_frames(&topic, &batch, 0)?,
-            requests: (records + SPARE_RECORDS) / BATCH_RECORDS,
-            in_flight: 5,
-            until: None,
-            responses: throughput::answers_of(subject.implementation),
-        }])?;
+        let requests = (records + SPARE_RECORDS) / BATCH_RECORDS;
+        let load = Load { batch: batch.clone(), requests, ..Load::new(Size::Usual, 1, Codec::None, options) };
+        let (_, topic) = load.fill(cluster)?;
         Ok(Self { topic, batch: Batch::parse(&batch)?, records: records as i64 })
     }
 

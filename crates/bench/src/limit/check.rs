@@ -65,7 +65,6 @@ fn compact_length(input: &mut &[u8]) -> Result<usize> {
 
 #[cfg(test)]
 mod tests {
-    use ottla_model::Uuid;
     use ottla_record::Codec;
 
     use super::*;
@@ -74,10 +73,7 @@ mod tests {
 
     #[test]
     fn every_batch_of_a_request_with_several_topics_and_partitions_is_visited() {
-        let (topic, batch) = (
-            Topic { name: String::new(), id: Uuid::default(), partitions: 1 },
-            payload::build(3, Codec::None),
-        );
+        let (topic, batch) = (Topic::unnamed(1), payload::build(3, Codec::None));
         let mut request = connection::produce_request(&topic, 0, &[&batch[..], &batch].concat().into());
         request.transactional_id = Some("id".into());
         request.topic_data[0].partition_data.extend_from_within(..);

@@ -2,7 +2,7 @@
 
 use std::io::IoSlice;
 use std::net::{SocketAddr, TcpStream};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -15,8 +15,7 @@ use ottla_protocol::decode_response;
 use ottla_record::{Batch, BatchHeader, HEADER_BYTES, crc};
 
 use crate::connection::{Connection, PRODUCE_VERSION, Topic, frame, produce_request, retry};
-use crate::load::{self, Answers, Inbox};
-use crate::throughput::check_produced;
+use crate::load::{self, Inbox, Responses};
 
 /// The position of the first byte that a batch's checksum covers.
 const CHECKSUMMED_FROM: usize = 21;
@@ -33,6 +32,8 @@ pub struct Producer {
     records: Bytes,
     /// The header of the next batch, without a valid checksum.
     header: BatchHeader,
+    /// The time from sending each batch until its acknowledgement.
+    pub latencies: Vec<Duration>,
 }
 
 impl Producer {
@@ -62,36 +63,51 @@ impl Producer {
             ..batch.header
         };
         let request = (request.slice(..at), request.slice(at + HEADER_BYTES..));
-        Ok(Self { id: id.to_owned(), connection, stream, inbox: Inbox::new(), request, records, header })
+        Ok(Self {
+            id: id.to_owned(),
+            connection,
+            stream,
+            inbox: Inbox::new(),
+            request,
+            records,
+            header,
+            latencies: Vec::new(),
+        })
     }
 
     /// Sends the first batch of a transaction, which adds the partition to it, and waits for the acknowledgement. It is
     /// not pipelined, because it has to be repeated while the previous transaction is completing.
     pub fn send_first(&mut self) -> Result<()> {
-        let header = self.next_header();
+        let (header, begun) = (self.next_header(), Instant::now());
         retry("Produce", || {
             self.write(&[header])?;
             let (_, response) =
                 decode_response::<ProduceRequest>(self.connection.read_frame()?, PRODUCE_VERSION)?;
             let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
             Ok((partitions.next().context("the response lacks the partition")?.error_code, ()))
-        })
+        })?;
+        self.latencies.push(begun.elapsed());
+        Ok(())
     }
 
     /// Sends up to `batches_max` more batches, and none after `until`. Returns their number when all are acknowledged.
     pub fn send_pipelined(&mut self, batches_max: usize, in_flight: usize, until: Instant) -> Result<usize> {
-        let (mut sent, mut acknowledged) = (0, 0);
+        let (mut send_times, mut acknowledged) = (Vec::new(), 0);
         loop {
-            if Instant::now() < until {
+            let (now, sent) = (Instant::now(), send_times.len());
+            if now < until {
                 let room = (in_flight - (sent - acknowledged)).min(batches_max - sent);
                 let headers: Vec<_> = (0..room).map(|_| self.next_header()).collect();
                 self.write(&headers)?;
-                sent += room;
+                send_times.resize(sent + room, now);
             }
-            if acknowledged == sent {
-                return Ok(sent);
+            if acknowledged == send_times.len() {
+                return Ok(acknowledged);
             }
-            acknowledged += self.inbox.receive(&mut self.stream, Answers::Checked(check_produced))?;
+            let received =
+                self.inbox.receive(&mut self.stream, Responses::Produce { version: PRODUCE_VERSION })?;
+            self.latencies.extend(send_times[acknowledged..].iter().take(received).map(Instant::elapsed));
+            acknowledged += received;
         }
     }
 
