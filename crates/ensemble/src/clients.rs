@@ -140,6 +140,8 @@ impl Traffic {
 pub struct Clients {
     pub database: Database,
     pub traffic: Traffic,
+    /// When a request was last served without waiting for a write.
+    pub last_read_at: Millis,
     connections: HashMap<u64, Client>,
     /// The connection of each session on this member.
     by_session: BTreeMap<i64, u64>,
@@ -156,6 +158,7 @@ impl Clients {
         Self {
             database,
             traffic: Traffic::default(),
+            last_read_at: Millis::NONE,
             connections,
             by_session,
             unreported,
@@ -272,6 +275,7 @@ impl Clients {
         } else {
             client.read(&mut self.database, id, frame);
             self.traffic.complete(0);
+            self.last_read_at = now;
         }
         is_write
     }

@@ -30,6 +30,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time in which a closed connection may send its last bytes.
 const LINGER: Duration = Duration::from_secs(2);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// After a sync that took longer than this, the next one runs on another thread.
+const QUICK_SYNC_MS: i64 = 5;
+/// Syncs run on another thread until no client has read for this long.
+const READS_PAUSED_MS: i64 = 100;
 const HELLO_BYTES_MAX: usize = 256;
 const POOL_BYTES: usize = 4 << 20;
 /// The memory for large frames that are being received: from clients, and separately from members.
@@ -126,21 +130,31 @@ impl Shared {
         self.core.lock().take().map(|(member, _)| member)
     }
 
-    /// Runs one sync. Returns `None` once the core has stopped.
-    pub async fn sync(&self) -> Option<()> {
-        if let Some(job) = self.with(Member::begin_sync)? {
-            loops::await_sync_time().await;
-            let outcome = loops::run_long(move || job.run()).await.ok()?;
-            self.with(|member, now| member.complete_sync(now, outcome))?;
-        }
-        Some(())
-    }
-
     /// Syncs the log, one sync at a time. The writes that arrive during one share the next.
     pub async fn run_syncs(self: Arc<Self>) {
-        while self.sync().await.is_some() {
+        let mut was_quick = false;
+        while self.sync(&mut was_quick).await.is_some() {
             self.sync_needed.notified().await;
         }
+    }
+
+    /// Runs one sync, and records whether it was quick. Returns `None` once the core has stopped.
+    async fn sync(&self, was_quick: &mut bool) -> Option<()> {
+        // The connections that are ready add their writes to this batch.
+        yield_to_woken_tasks().await;
+        let Some(job) = self.with(Member::begin_sync)? else { return Some(()) };
+        // The followers receive the batch before this thread can block.
+        yield_to_woken_tasks().await;
+        let (begun, last_read_at) = self.with(|member, now| Ok((now, member.clients.last_read_at)))?;
+        loops::await_sync_time().await;
+        // Another thread costs two wake-ups, which pay off only if this one has reads to serve or the disk is slow.
+        let outcome = if *was_quick && begun - last_read_at > READS_PAUSED_MS {
+            job.run()
+        } else {
+            loops::run_long(move || job.run()).await.ok()?
+        };
+        *was_quick = clock::steady() - begun <= QUICK_SYNC_MS;
+        self.with(|member, now| member.complete_sync(now, outcome))
     }
 
     pub async fn run_snapshots(self: Arc<Self>) {
@@ -356,4 +370,17 @@ impl Shared {
 
 async fn within_handshake_timeout<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Lets the tasks run that have been woken. Unlike `yield_now`, this makes no system call to poll the sockets.
+async fn yield_to_woken_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
