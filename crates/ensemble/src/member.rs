@@ -346,11 +346,12 @@ impl Member {
         Ok(!self.has_lagging_member(now) && self.snapshots.clean(now, &mut self.driver)?)
     }
 
-    /// Returns whether a member is catching up from before the newest snapshot. This member then neither writes nor
+    /// Returns whether a member is catching up from before this leader's newest snapshot. It then neither writes nor
     /// deletes snapshots; otherwise sustained writes could remove each one before the other member has passed it.
     fn has_lagging_member(&self, now: Millis) -> bool {
         let since = now + -self.config.init_limit_ms;
-        self.snapshots.newest().is_some_and(|newest| self.peers.is_log_needed(newest.end, since))
+        self.driver.raft().leader() == Some(self.config.id)
+            && self.snapshots.newest().is_some_and(|newest| self.peers.is_log_needed(newest.end, since))
             && self.driver.view().size_bytes() < RETAINED_LOG_BYTES_MAX
     }
 
