@@ -140,16 +140,22 @@ fn controller_of(cluster: &ZkModeCluster, broker: i32) -> Result<i32> {
     Cursor(&response[response.len().saturating_sub(8)..]).i32()
 }
 
-/// Writes the number `round` to each partition of the topic `first`, and reads the numbers of all rounds back.
-fn pass_records(bootstrap: &str, round: usize) -> Result<()> {
+/// Runs `ottla` commands against a cluster, and returns their output.
+fn run(bootstrap: &str, script: &str) -> Result<String> {
     let mut bash = process::bound("bash");
-    bash.arg("-ec").arg(format!(
-        "for p in 0 1 2; do echo {round} | \"$0\" produce first -p $p; done; \"$0\" consume first --until-end | sort"
-    ));
+    bash.arg("-ec").arg(format!("set -o pipefail; ottla() {{ \"$0\" \"$@\"; }}; {script}"));
     bash.arg(artifacts::ottla_binary()?).env("OTTLA_BOOTSTRAP", bootstrap);
     let output = process::output(bash, LIMIT)?;
+    ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Writes the number `round` to each partition of the topic `first`, and reads the numbers of all rounds back.
+fn pass_records(bootstrap: &str, round: usize) -> Result<()> {
+    run(bootstrap, &format!("for p in 0 1 2; do echo {round} | ottla produce first -p $p; done"))?;
+    let read = run(bootstrap, "ottla consume first --until-end | sort")?;
     let expected: String = (1..=round).map(|round| format!("{round}\n").repeat(3)).collect();
-    ensure!(output.status.success() && output.stdout == expected.as_bytes(), "round {round}: {output:?}");
+    ensure!(read == expected, "round {round}: the topic has {read:?}");
     Ok(())
 }
 
@@ -167,7 +173,8 @@ fn kafka_survives_the_loss_of_its_controller_and_of_the_leader() -> Result<()> {
             controller = controller_of(cluster, running[0])?;
             Ok(running.contains(&controller) && known.brokers.keys().eq(running) && is_led(&known))
         })?;
-        cluster.node(controller).connect(LIMIT)?.request_topic(topic, 3, running.len() as i16, &[])?;
+        let command = format!("ottla topics create {topic} -p 3 -r {}", running.len());
+        run(&cluster.node(controller).bootstrap(), &command)?;
         wait_until("leaders", || {
             metadata(cluster, running[0])
                 .map(|known| known.partitions.contains_key(&(topic.to_owned(), 2)) && is_led(&known))
