@@ -17,7 +17,8 @@ use crate::planted_bug::PlantedBug;
 use crate::random::Random;
 
 pub const CLIENT_PORT: u16 = 2181;
-const SESSION_TIMEOUT_MS: i32 = 3000;
+/// The timeouts of even and odd clients. The short one can pass between two faults, which restart all timers.
+const SESSION_TIMEOUTS_MS: [u64; 2] = [3000, 1000];
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2000);
 const REGISTERS: [&str; 3] = ["/a", "/b", "/c"];
 
@@ -85,8 +86,8 @@ impl Client {
                 });
                 drop(history);
                 // The client returns at about the time at which its session expires.
-                if phase == Phase::Faults && self.random.chance(100) {
-                    pause_ms = SESSION_TIMEOUT_MS as u64 - 200 + self.random.below(800) as u64;
+                if phase == Phase::Faults && self.random.chance(250) {
+                    pause_ms = self.session_timeout_ms() - 50 + self.random.below(300) as u64;
                 }
             }
             sleep(Duration::from_millis(pause_ms)).await;
@@ -117,7 +118,8 @@ impl Client {
         let limits = ConnectionLimits { frame_bytes_max: 1 << 24, large_first_bytes: 1 << 20 };
         let mut connection = Connection::new(stream, limits, BufferPool::new(1 << 20), Budget::new(1 << 26));
         let (session_id, password, connected_ms) = self.session.clone().unwrap_or((0, vec![0; 16], 0));
-        let (last_zxid_seen, timeout_ms, mut out) = (self.last_zxid, SESSION_TIMEOUT_MS, Vec::new());
+        let (last_zxid_seen, timeout_ms, mut out) =
+            (self.last_zxid, self.session_timeout_ms() as i32, Vec::new());
         write_frame(
             &mut out,
             &ConnectRequest { last_zxid_seen, timeout_ms, session_id, password: &password, read_only: None },
@@ -131,13 +133,17 @@ impl Client {
             self.end_session();
             let mut history = self.history();
             history.report.expired_sessions += 1;
-            let is_due = history.now_ms >= connected_ms + SESSION_TIMEOUT_MS as u64;
+            let is_due = history.now_ms >= connected_ms + self.session_timeout_ms();
             history.check(is_due, || format!("lost session: {session_id} expired before its timeout"));
             return None;
         }
         self.history().report.resumed_sessions += usize::from(session_id != 0);
         self.session = Some((response.session_id, response.password.to_vec(), sent_ms));
         Some(connection)
+    }
+
+    fn session_timeout_ms(&self) -> u64 {
+        SESSION_TIMEOUTS_MS[self.number as usize % 2]
     }
 
     fn session_name(&self) -> String {
