@@ -317,7 +317,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Applies a committed record, and sends its events and its response. Returns the session that it opened or resumed.
+    /// Applies a committed record, and sends its events and its response. Returns a session that it connected.
     pub fn apply(
         &mut self,
         now: Millis,

@@ -26,7 +26,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
 }
 
-/// Polls a state that servers announce in no other way.
+/// Polls a state that servers announce in no other way (tidy: thread::sleep).
 pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
