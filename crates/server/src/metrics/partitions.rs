@@ -3,35 +3,57 @@
 //! Dashboards sum the series that kafka_exporter would provide, so each comes from one broker: a partition's from its
 //! leader, and the rest from the unfenced broker with the lowest id.
 
-use ottla_metadata::{MetadataImage, PartitionRegistration};
+use ottla_http::metrics::{Labels, Page};
+use ottla_metadata::MetadataImage;
+use ottla_model::{NodeId, Offset};
 use ottla_rpc::NodeAddress;
 
 use crate::broker::Broker;
 use crate::broker::partition::PartitionHandle;
 use crate::counters::Counters;
-use ottla_http::metrics::{Labels, Page};
 
 /// The state of one partition from which its series are derived.
-struct Row<'a> {
+///
+/// It holds copies, because each series is a pass over all rows, and following pointers would miss the cache in each.
+struct Row {
     labels: Labels,
-    registration: &'a PartitionRegistration,
     /// This broker's replica.
-    handle: Option<&'a PartitionHandle>,
+    log: Option<LogState>,
+    leader: NodeId,
+    is_leader_preferred: bool,
     leads: bool,
+    replicas: usize,
+    adding_replicas: usize,
     in_sync: usize,
     min_in_sync: usize,
     /// Whether kafka_exporter's series of the partition come from this broker.
     is_exported: bool,
 }
 
-impl Row<'_> {
-    fn replicas(&self) -> usize {
-        self.registration.replicas.len()
-    }
+#[derive(Clone, Copy)]
+struct LogState {
+    size_bytes: u64,
+    start: Offset,
+    last_stable: Offset,
+    high_watermark: Offset,
+}
 
+impl LogState {
+    fn of(handle: &PartitionHandle) -> Self {
+        let view = handle.view();
+        Self {
+            size_bytes: view.size_bytes(),
+            start: view.log_start_offset(),
+            last_stable: view.last_stable_offset(),
+            high_watermark: view.high_watermark(),
+        }
+    }
+}
+
+impl Row {
     /// The replicas that a reassignment is adding do not count as missing.
     fn is_under_replicated(&self) -> bool {
-        self.in_sync + self.registration.adding_replicas.len() < self.replicas()
+        self.in_sync + self.adding_replicas < self.replicas
     }
 
     fn is_under_min_isr(&self) -> bool {
@@ -54,9 +76,12 @@ pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, is_current
             if handle.is_some() || is_exported {
                 rows.push(Row {
                     labels: labels.and("partition", *index),
-                    registration,
-                    handle,
+                    log: handle.map(LogState::of),
+                    leader: registration.leader,
+                    is_leader_preferred: registration.replicas.first() == Some(&registration.leader),
                     leads: led.is_some(),
+                    replicas: registration.replicas.len(),
+                    adding_replicas: registration.adding_replicas.len(),
                     in_sync: registration.isr.len(),
                     min_in_sync: led.map_or(0, PartitionHandle::min_in_sync).min(registration.replicas.len()),
                     is_exported,
@@ -71,9 +96,9 @@ pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, is_current
     }
 }
 
-fn write_replicas(page: &mut Page, rows: &[Row<'_>]) {
-    let replicas = || rows.iter().filter_map(|row| Some((row, row.handle?)));
-    let count = |is_counted: fn(&Row<'_>) -> bool| replicas().filter(|(row, _)| is_counted(row)).count();
+fn write_replicas(page: &mut Page, rows: &[Row]) {
+    let replicas = || rows.iter().filter_map(|row| Some((row, row.log?)));
+    let count = |is_counted: fn(&Row) -> bool| replicas().filter(|(row, _)| is_counted(row)).count();
     for (name, help, value) in [
         ("partitioncount", "Replicas on this broker.", count(|_| true)),
         ("leadercount", "Partitions that this broker leads.", count(|row| row.leads)),
@@ -101,35 +126,32 @@ fn write_replicas(page: &mut Page, rows: &[Row<'_>]) {
     )
     .samples(replicas().map(|(row, _)| (&row.labels, row.is_under_min_isr())));
     page.gauge("kafka_cluster_partition_replicascount", "The number of replicas on the leader, otherwise 0.")
-        .samples(replicas().map(|(row, _)| (&row.labels, if row.leads { row.replicas() } else { 0 })));
+        .samples(replicas().map(|(row, _)| (&row.labels, if row.leads { row.replicas } else { 0 })));
     page.gauge("kafka_log_log_size", "Bytes of the replica's segments.")
-        .samples(replicas().map(|(row, handle)| (&row.labels, handle.view().size_bytes())));
-    let unstable = replicas().filter(|(row, _)| row.leads).map(|(_, handle)| {
-        let last_stable = handle.view().last_stable_offset();
-        handle.view().high_watermark() - last_stable
-    });
+        .samples(replicas().map(|(row, log)| (&row.labels, log.size_bytes)));
+    let unstable =
+        replicas().filter(|(row, _)| row.leads).map(|(_, log)| log.high_watermark - log.last_stable);
     let help = "The most offsets of a led partition that an open transaction hides from read_committed.";
     page.gauge("ottla_last_stable_offset_lag_max", help).value(unstable.max().unwrap_or(0));
 }
 
-fn write_exported(page: &mut Page, rows: &[Row<'_>]) {
+fn write_exported(page: &mut Page, rows: &[Row]) {
     let exported = || rows.iter().filter(|row| row.is_exported);
-    let led = || exported().filter(|row| row.leads).filter_map(|row| Some((&row.labels, row.handle?.view())));
+    let led = || exported().filter(|row| row.leads).filter_map(|row| Some((&row.labels, row.log?)));
     page.gauge("kafka_topic_partition_current_offset", "The high watermark.")
-        .samples(led().map(|(labels, view)| (labels, view.high_watermark().0)));
+        .samples(led().map(|(labels, log)| (labels, log.high_watermark.0)));
     page.gauge("kafka_topic_partition_oldest_offset", "The log start offset.")
-        .samples(led().map(|(labels, view)| (labels, view.log_start_offset().0)));
+        .samples(led().map(|(labels, log)| (labels, log.start.0)));
     page.gauge("kafka_topic_partition_replicas", "The number of replicas.")
-        .samples(exported().map(|row| (&row.labels, row.replicas())));
+        .samples(exported().map(|row| (&row.labels, row.replicas)));
     page.gauge("kafka_topic_partition_in_sync_replica", "The size of the ISR.")
         .samples(exported().map(|row| (&row.labels, row.in_sync)));
     page.gauge("kafka_topic_partition_under_replicated_partition", "1 if a replica is outside the ISR.")
         .samples(exported().map(|row| (&row.labels, row.is_under_replicated())));
     page.gauge("kafka_topic_partition_leader", "The leader's node id, or -1.")
-        .samples(exported().map(|row| (&row.labels, row.registration.leader.0)));
-    let is_preferred = |row: &Row<'_>| row.registration.replicas.first() == Some(&row.registration.leader);
+        .samples(exported().map(|row| (&row.labels, row.leader.0)));
     page.gauge("kafka_topic_partition_leader_is_preferred", "1 if the first replica leads.")
-        .samples(exported().map(|row| (&row.labels, is_preferred(row))));
+        .samples(exported().map(|row| (&row.labels, row.is_leader_preferred)));
 }
 
 fn write_cluster(page: &mut Page, broker: &Broker, image: &MetadataImage) {
