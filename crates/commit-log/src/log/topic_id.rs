@@ -1,6 +1,6 @@
 //! Writes `partition.metadata`. After a crash the file is complete or missing, because Apache Kafka cannot load a log
-//! directory that has a partial one. It is durable before the first append: a log without an id is taken for that of the
-//! current topic with its name, so the records of a deleted topic would reappear in a recreated one.
+//! directory that has a partial one. It is durable before the first append: a log without an id is taken for that of
+//! the current topic with its name, so the records of a deleted topic would reappear in a recreated one.
 
 use std::io;
 use std::path::Path;
