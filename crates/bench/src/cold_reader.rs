@@ -9,13 +9,13 @@ use ottla_record::Codec;
 use crate::bench::Bench;
 use crate::cell::{BROKERS, Cell};
 use crate::cluster::Cluster;
-use crate::disk;
 use crate::fetch::Fetches;
 use crate::load::{Run, joined};
 use crate::payload::Size;
 use crate::produce::Load;
 use crate::repeat::{least, most, settle};
 use crate::report::Target;
+use crate::{disk, first_record};
 
 /// The live producer's batches of 16 KiB per second.
 const RATE: f64 = 1000.0;
@@ -34,7 +34,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     ensure!(!paths.is_empty(), "no file in the data directory is named after topic {}", cold_topic.name);
     let evict = || paths.iter().try_for_each(|path| disk::evict(path));
     let live = Load::new(Size::Usual, 1, Codec::None, options).paced(RATE, options.seconds(SECONDS));
-    let live_topic = cluster.create(1, &[])?;
+    let live_topic = first_record::new_topic(cluster, 1, &[])?;
     let (shared, node) = (&*cluster, cluster.nodes[0].processes()?);
     // Reads the cold topic repeatedly until the producer is done.
     let read = |is_done: &AtomicBool| {

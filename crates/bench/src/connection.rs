@@ -111,6 +111,10 @@ pub fn fetch_request(topic: &Topic, partition: i32, offset: i64, max_bytes: i32)
     }
 }
 
+pub fn is_retriable(error_code: i16) -> bool {
+    ErrorCode::from_code(error_code).is_some_and(ErrorCode::is_retriable)
+}
+
 /// Repeats a request while its error code is retriable.
 pub fn retry<T>(api: &str, mut attempt: impl FnMut() -> Result<(i16, T)>) -> Result<T> {
     let begun = Instant::now();
@@ -119,8 +123,7 @@ pub fn retry<T>(api: &str, mut attempt: impl FnMut() -> Result<(i16, T)>) -> Res
         if code == 0 {
             return Ok(response);
         }
-        let is_retriable = ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable);
-        ensure!(is_retriable && begun.elapsed() < RETRY_TIMEOUT, "{api}: error {code}");
+        ensure!(is_retriable(code) && begun.elapsed() < RETRY_TIMEOUT, "{api}: error {code}");
         // tidy: thread::sleep, because a broker sends no notification when a retry will succeed.
         std::thread::sleep(RETRY_BACKOFF);
     }

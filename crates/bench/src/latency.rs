@@ -14,6 +14,7 @@ use crate::bench::Bench;
 use crate::cell::{BROKERS, Cell};
 use crate::cluster::Cluster;
 use crate::connection::{Connection, Topic, fetch_request};
+use crate::first_record;
 use crate::load::{Run, joined};
 use crate::payload::Size;
 use crate::percentiles::Percentiles;
@@ -25,6 +26,8 @@ const RATE: f64 = 1000.0;
 const SECONDS: f64 = 5.0;
 /// Large enough that a slow acknowledgement does not delay the next record.
 const IN_FLIGHT: usize = 1000;
+/// The offset after the record of [`first_record::new_topic`].
+const FIRST_OFFSET: i64 = 1;
 /// How long the consumer waits for the next record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -58,7 +61,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32) -> Result<
 /// Runs a paced load of single records. Returns the producer's run, whose CPU time includes the consumer's fetches, and
 /// the time until the consumer has a record.
 pub fn run(cluster: &mut Cluster, load: &Load) -> Result<(Run, Percentiles)> {
-    let topic = cluster.create(load.partitions, &[])?;
+    let topic = first_record::new_topic(cluster, load.partitions, &[])?;
     let scripts = Load { connections: 1, in_flight: IN_FLIGHT, ..load.clone() }.scripts(cluster, &topic)?;
     let mut consumers = Vec::new();
     for ((node, led), script) in cluster.leaders(&topic)?.into_iter().zip(&scripts) {
@@ -95,7 +98,7 @@ struct Consumer {
 impl Consumer {
     /// Opens the fetch session.
     fn open(connection: Connection, topic: &Topic, led: Vec<i32>) -> Result<Self> {
-        let mut request = fetch_request(topic, 0, 0, 1 << 20);
+        let mut request = fetch_request(topic, 0, FIRST_OFFSET, 1 << 20);
         let first = request.topics[0].partitions.remove(0);
         let partitions: Vec<_> =
             led.into_iter().map(|partition| FetchPartition { partition, ..first.clone() }).collect();
@@ -140,7 +143,8 @@ impl Consumer {
                 let header = batch?.header;
                 ensure!(header.base_offset.0 <= *next, "offsets are missing before {}", header.base_offset);
                 arrivals.extend(
-                    (*next..header.next_offset().0).map(|offset| (offset as usize * count + index, now)),
+                    (*next..header.next_offset().0)
+                        .map(|offset| ((offset - FIRST_OFFSET) as usize * count + index, now)),
                 );
                 *next = header.next_offset().0;
             }

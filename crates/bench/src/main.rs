@@ -18,6 +18,7 @@ mod connection;
 mod disk;
 mod failover;
 mod fetch;
+mod first_record;
 mod foreign;
 mod groups;
 mod latency;

@@ -1,20 +1,16 @@
 //! 10,000 partitions with three replicas: the time to create them, and their cost while they are idle.
 
-use std::collections::BTreeSet;
 use std::time::Instant;
 
 use anyhow::Result;
-use ottla_protocol::api::produce::ProduceRequest;
-use ottla_record::Codec;
 
 use crate::bench::Bench;
 use crate::cell::{Cell, KAFKA_AND_OTTLA};
-use crate::cluster::{Cluster, TOPIC_TIMEOUT};
-use crate::connection::{Connection, PRODUCE_VERSION, Topic, topic_data};
+use crate::cluster::Cluster;
+use crate::first_record;
 use crate::repeat::most;
 use crate::report::Target;
 use crate::subject::Implementation;
-use crate::{payload, wait};
 
 const TOPICS: usize = 100;
 const PARTITIONS_PER_TOPIC: i32 = 100;
@@ -40,7 +36,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     await_in_sync(cluster)?;
     note("created and in sync", "s", Target::None, begun.elapsed().as_secs_f64());
     // The metadata shows complete ISRs before any replica exists. An acknowledged record proves that they do.
-    append_to_all(cluster, &topics)?;
+    first_record::append(cluster, &topics)?;
     await_in_sync(cluster)?;
     note("created and written", "s", Target::OfKafka(0.25), begun.elapsed().as_secs_f64());
     let resident = cluster.nodes.iter().map(|node| node.memory_mib("VmRSS")).collect::<Result<Vec<_>>>()?;
@@ -60,38 +56,4 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     }
     cluster.discard();
     Ok(())
-}
-
-/// Appends a record to every partition, with one request per leader, and retries the partitions that fail.
-fn append_to_all(cluster: &Cluster, topics: &[Topic]) -> Result<()> {
-    let batch = payload::build(1, Codec::None);
-    let mut acknowledged = BTreeSet::new();
-    let total = topics.len() * PARTITIONS_PER_TOPIC as usize;
-    wait::until("every partition has acknowledged a record", TOPIC_TIMEOUT, || {
-        let leaders = topics.iter().map(|topic| cluster.leaders(topic)).collect::<Result<Vec<_>>>()?;
-        let mut connections = Vec::new();
-        for address in cluster.nodes.iter().map(|node| node.address) {
-            let mut request = ProduceRequest { acks: -1, timeout_ms: 30_000, ..ProduceRequest::default() };
-            for (topic, leaders) in topics.iter().zip(&leaders) {
-                let led = leaders.iter().filter(|(node, _)| node.address == address).flat_map(|(_, led)| led);
-                let pending =
-                    led.copied().filter(|partition| !acknowledged.contains(&(topic.id, *partition)));
-                let data = topic_data(topic, pending, &batch);
-                request.topic_data.extend(Some(data).filter(|data| !data.partition_data.is_empty()));
-            }
-            if !request.topic_data.is_empty() {
-                let mut connection = Connection::open(address)?;
-                connection.set_timeout(TOPIC_TIMEOUT)?;
-                connection.send(&request, PRODUCE_VERSION)?;
-                connections.push(connection);
-            }
-        }
-        for mut connection in connections {
-            for topic in connection.receive::<ProduceRequest>(PRODUCE_VERSION)?.responses {
-                let accepted = topic.partition_responses.iter().filter(|partition| partition.error_code == 0);
-                acknowledged.extend(accepted.map(|partition| (topic.topic_id, partition.index)));
-            }
-        }
-        Ok(acknowledged.len() == total)
-    })
 }

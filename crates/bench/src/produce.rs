@@ -7,11 +7,11 @@ use anyhow::Result;
 use bytes::Bytes;
 use ottla_record::Codec;
 
-use crate::Options;
 use crate::cluster::Cluster;
 use crate::connection::{Frame, Topic};
 use crate::load::{Pace, Responses, Run, Script};
 use crate::payload::{self, Size};
+use crate::{Options, first_record};
 
 /// Gives the threads of a paced load time to wake up before the first request is due.
 const PACE_DELAY: Duration = Duration::from_millis(100);
@@ -67,12 +67,13 @@ impl Load {
 
     /// Produces to a new topic, and deletes it.
     pub fn run(&self, cluster: &mut Cluster) -> Result<Run> {
-        let (run, topic) = self.fill(cluster)?;
+        let topic = first_record::new_topic(cluster, self.partitions, self.topic_configs)?;
+        let run = self.append(cluster, &topic)?;
         cluster.delete(&topic)?;
         Ok(run)
     }
 
-    /// Produces to a new topic, and returns it.
+    /// Produces to a new topic that contains nothing else, and returns it.
     pub fn fill(&self, cluster: &mut Cluster) -> Result<(Run, Topic)> {
         let topic = cluster.create(self.partitions, self.topic_configs)?;
         Ok((self.append(cluster, &topic)?, topic))
