@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Barrier, OnceLock};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
@@ -119,9 +119,16 @@ impl Run {
 
 /// Runs the scripts concurrently. `cpu` returns the nodes' CPU time so far.
 pub fn run(mut scripts: Vec<Script>, bytes_each: usize, cpu: impl Fn() -> Result<Duration>) -> Result<Run> {
-    let start = &OnceLock::new();
+    let (start, end) = (&OnceLock::new(), &Barrier::new(scripts.len()));
     thread::scope(|scope| {
-        let spawn = |script| scope.spawn(move || play(script, *start.wait()));
+        let spawn = |script| {
+            scope.spawn(move || {
+                let latencies = play(script, *start.wait());
+                // The exit of a thousand threads would delay the last requests of the others.
+                end.wait();
+                latencies
+            })
+        };
         let threads: Vec<_> = scripts.iter_mut().map(spawn).collect();
         let before = cpu();
         let begun = *start.get_or_init(Instant::now);

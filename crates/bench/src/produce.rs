@@ -13,8 +13,8 @@ use crate::load::{Pace, Responses, Run, Script};
 use crate::payload::{self, Size};
 use crate::{Options, first_record};
 
-/// Gives the threads of a paced load time to wake up before the first request is due.
-const PACE_DELAY: Duration = Duration::from_millis(100);
+/// The time, per connection, in which the threads of a paced load wake up before the first request is due.
+const WAKE_UP: Duration = Duration::from_millis(1);
 
 /// Requests of one batch each, with `acks=all`. Each connection cycles through the partitions of one leader.
 #[derive(Clone)]
@@ -94,7 +94,8 @@ impl Load {
             let share = led.len() as f64 / f64::from(self.partitions) / connections as f64;
             for connection in 0..connections {
                 let pace = self.rate.map(|rate| Pace {
-                    delay: PACE_DELAY + Duration::from_secs_f64(scripts.len() as f64 / rate),
+                    delay: WAKE_UP * self.connections.max(20) as u32
+                        + Duration::from_secs_f64(scripts.len() as f64 / rate),
                     interval: Duration::from_secs_f64(1.0 / (rate * share)),
                 });
                 scripts.push(Script {

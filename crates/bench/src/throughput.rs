@@ -53,11 +53,11 @@ pub fn single_node_cells() -> Vec<Cell> {
 
 pub fn replicated_cells() -> Vec<Cell> {
     let cell = |(size, partitions): (Size, i32)| {
-        let name = format!("produce-{}-{partitions}p-none", size.name());
-        Cell::shared(&name.clone(), ALL, 3, move |bench, cluster| {
+        let name = move || format!("produce-{}-{partitions}p-none", size.name());
+        Cell::shared(&name(), ALL, 3, move |bench, cluster| {
             let load = Load::new(size, partitions, Codec::None, bench.options);
             let runs = produce(bench, cluster, &load, Figures::of_cell(Target::OfLimit(1.25)))?;
-            if let Some(single) = bench.value(bench.implementation, &name) {
+            if let Some(single) = bench.value(bench.implementation, &name()) {
                 bench.note("by one node's", "ratio", Target::None, least(&runs, Run::cpu_per_gib) / single);
             }
             Ok(())
