@@ -213,16 +213,22 @@ fn import(
         return Ok(());
     };
     imported.warnings.iter().for_each(|warning| warn!("{warning}"));
-    // ZooKeeper elects by currentEpoch and then by zxid. An epoch's zxids start at epoch << 32, so one number has both.
     let epoch = read_number(disk, &source.join("currentEpoch"))?.unwrap_or(0);
-    let zxid = imported.tree.last_zxid().max(epoch << 32);
-    let id = SnapshotId::seed(Offset(zxid + 1));
+    let zxid = imported.tree.last_zxid();
+    let id = SnapshotId::seed(seed_end(epoch, zxid));
     let head = SnapshotHead { id, last_contained_log_timestamp: now, kraft_version: 0, voters: None };
     snapshot::write(disk, log, head, now, imported.tree.snapshot().map(Bytes::from))
         .map_err(QuorumError::from)?;
     let (znodes, sessions) = (imported.tree.counters().znodes, imported.tree.sessions().len());
     info!(directory = %source.display(), znodes, sessions, "imported ZooKeeper's files up to zxid {zxid:#x}");
     Ok(())
+}
+
+/// Returns an offset after `zxid` that orders directories like ZooKeeper's election: by `currentEpoch`, then by zxid.
+/// Each epoch takes two ranges of offsets, of which the first is for directories without a transaction of that epoch.
+fn seed_end(current_epoch: i64, zxid: i64) -> Offset {
+    let range = (2 * (zxid >> 32)).max(2 * current_epoch - 1);
+    Offset((range << 32) + (zxid & 0xFFFF_FFFF) + 1)
 }
 
 fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {

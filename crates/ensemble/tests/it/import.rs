@@ -81,3 +81,13 @@ fn znode_that_no_snapshot_can_hold_stops_the_import_until_it_is_shorter() {
     servers.launch(&[1]);
     assert_znodes(&servers, 1, 1);
 }
+
+#[test]
+fn directories_that_entered_a_new_epoch_with_different_lengths_become_equal() {
+    let mut servers = Servers::configure(3, 0, CONFIG);
+    for (id, creates) in [(1, 5), (2, 9)] {
+        fs::write(write_log(&servers, id, creates).join("currentEpoch"), "2").unwrap();
+    }
+    servers.launch(&[1, 2]);
+    [1, 2].into_iter().for_each(|id| assert_znodes(&servers, id, 9));
+}
