@@ -33,6 +33,8 @@ use crate::tls::TlsPort;
 use crate::{launch, warm_up};
 
 const ACL_COUNT: usize = 10_000;
+/// With all ACLs in one request, Apache Kafka times out on a busy machine.
+const ACLS_PER_REQUEST: usize = 250;
 const MECHANISM: &str = "SCRAM-SHA-256";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
@@ -149,12 +151,12 @@ fn start_with_acls_and_quota(bench: &Bench<'_>) -> Result<Cluster> {
         operation: Operation::All.id(),
         permission_type: PermissionType::Allow.id(),
     };
-    let created = connection.call(&CreateAclsRequest { creations: (0..ACL_COUNT).map(acl).collect() }, 3)?;
-    ensure!(
-        created.results.iter().all(|result| result.error_code == 0),
-        "CreateAcls: {:?}",
-        created.results[0]
-    );
+    for first in (0..ACL_COUNT).step_by(ACLS_PER_REQUEST) {
+        let creations = (first..first + ACLS_PER_REQUEST).map(acl).collect();
+        let results = connection.call(&CreateAclsRequest { creations }, 3)?.results;
+        let failed = results.iter().find(|result| result.error_code != 0);
+        ensure!(failed.is_none(), "CreateAcls: {failed:?}");
+    }
     let entry = AlterClientQuotasRequestEntryData {
         entity: vec![AlterClientQuotasRequestEntityData { entity_type: "user".into(), entity_name: None }],
         ops: vec![OpData { key: "producer_byte_rate".into(), value: 1e11, remove: false }],
