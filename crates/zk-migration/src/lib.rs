@@ -1,7 +1,7 @@
 //! Converts one node of a stopped ZooKeeper-mode Kafka cluster to KRaft: `ottla migrate-zookeeper`.
 //!
-//! [`read_znodes`] reads the cluster's state, and [`translate`] turns it into a metadata image. [`Directories`] checks
-//! the image against the node's logs, and stores it as the snapshot with which the node's metadata log begins.
+//! [`read_znodes`] reads the cluster's state, and [`translate()`] turns it into a metadata image. [`Directories`]
+//! checks the image against the node's logs, and stores it as the snapshot with which the node's metadata log begins.
 //!
 //! Invariants:
 //! - ZooKeeper and the partitions' directories are only read.

@@ -27,7 +27,7 @@ const ROOTS: &[&str] = &[
 /// Returns the znodes of the cluster below the client's chroot.
 ///
 /// ZooKeeper has no atomic read of that size, so the znodes of a stopped cluster are read twice and must be equal.
-/// Those of a running cluster are returned as they were found, for [`translate`](crate::translate) to reject.
+/// Those of a running cluster are returned as they were found, for [`translate`](crate::translate()) to reject.
 pub fn read_znodes(client: &mut Client) -> Result<Znodes, Error> {
     let mut read = || client.sync().and_then(|()| client.read_trees(ROOTS));
     let znodes = read()?;
