@@ -68,7 +68,7 @@ fn find(planted_bug: PlantedBug) {
         PlantedBug::ForgetRecords => (0, LOST),
         PlantedBug::AnswerEarly => (5, LOST),
         PlantedBug::ForgetVote => (3, &["already leads", "two leaders", "out of range"]),
-        PlantedBug::SkipDivergence => (16, &["holds other bytes", "found number", "at offset"]),
+        PlantedBug::SkipDivergence => (16, &["differ on hosts", "found number", "at offset"]),
         PlantedBug::SkipLeaderEpoch => (0, &["serves partition"]),
         PlantedBug::SkipBrokerEpoch => (0, &["takes a heartbeat"]),
         PlantedBug::TakeCrashForStop => (9, LOST),
