@@ -107,9 +107,10 @@ fn list(
     let handle = broker.partitions.by_name(topic, partition.partition_index)?;
     let leader_epoch = handle.check_epoch(leaders::current_epoch(partition.current_leader_epoch)?, served)?;
     let view = handle.view();
-    let latest = view.limit(limit);
     // A newly elected leader does not yet know how far the previous leader had committed.
     let is_known = limit == ReadLimit::LogEnd || view.high_watermark() >= handle.epoch_start();
+    // Read after the check, or it could be the value from before the high watermark caught up.
+    let latest = view.limit(limit);
     let unknown = match version {
         OFFSET_NOT_AVAILABLE_VERSION.. => ErrorCode::OffsetNotAvailable,
         _ => ErrorCode::LeaderNotAvailable,

@@ -394,6 +394,10 @@ impl Partition {
         let (leader, moved) = Leader::new(self.context.node_id, registration, log, self.leader_config(), now);
         self.handle.epoch_start.store(log.end.0, Ordering::Release);
         self.role = Role::Leads(leader);
+        // A leader without followers must not be seen with the high watermark of its checkpoint.
+        if let Some(high_watermark) = moved.high_watermark {
+            self.log.set_high_watermark(high_watermark);
+        }
         self.handle.set_leadership(LeadershipState { epoch, leads: true });
         self.sync_if_durable();
         moved
