@@ -281,6 +281,8 @@ impl BrokerLifecycle {
     /// may stop, or soon after no other broker is left to lead or no controller is reachable.
     pub async fn controlled_shutdown(&self) -> Result<(), LifecycleError> {
         let approved = async {
+            // The next start relies on the metadata to tell the logs of an interrupted move apart.
+            self.log_dirs.flush_assignments().await;
             self.intent.send_replace(Intent::ShutDown);
             loop {
                 let response = self.heartbeat().await?;
