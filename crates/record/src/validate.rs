@@ -6,6 +6,7 @@
 //! records are scanned in place, or in a reusable per-thread buffer if they are compressed.
 
 mod recompress;
+mod screen;
 mod stream;
 mod walk;
 

@@ -2,11 +2,11 @@
 
 use ottla_model::{ErrorCode, Millis, TopicPartition};
 
+use super::screen::screen;
 use super::{InvalidBatch, ProduceRules, RecordError};
 use crate::error::BatchError;
 use crate::header::{BatchHeader, TimestampType};
 use crate::record::RecordView;
-use crate::varint;
 
 /// The most records that an error response lists. A compression bomb can have millions of invalid records.
 const BLAMED_MAX: usize = 1000;
@@ -42,37 +42,6 @@ pub(super) struct Fields {
     pub offset_delta: i32,
     pub key_len: Option<usize>,
     pub value_len: Option<usize>,
-}
-
-impl Fields {
-    /// Reads a record without headers, and its size; `None` for any other.
-    #[inline(always)]
-    fn read(data: &[u8], at: &mut usize) -> Option<(Self, usize)> {
-        let size = usize::try_from(varint::read_i32(data, at)?).ok()?;
-        let start = *at;
-        let body = data.get(start..start.checked_add(size)?)?;
-        let mut at_field = 1;
-        let timestamp_delta = varint::read_i64(body, &mut at_field)?;
-        let offset_delta = varint::read_i32(body, &mut at_field)?;
-        let key_len = skip(body, &mut at_field)?;
-        let value_len = skip(body, &mut at_field)?;
-        // No headers: a single 0 at the end.
-        if at_field + 1 != size || body.last() != Some(&0) {
-            return None;
-        }
-        *at = start + size;
-        Some((Self { timestamp_delta, offset_delta, key_len, value_len }, size))
-    }
-}
-
-#[inline(always)]
-fn skip(body: &[u8], at: &mut usize) -> Option<Option<usize>> {
-    let len = varint::read_i32(body, at)?;
-    if len < 0 {
-        return Some(None);
-    }
-    *at = at.checked_add(len as usize).filter(|at| *at <= body.len())?;
-    Some(Some(len as usize))
 }
 
 struct Blame {
@@ -112,38 +81,49 @@ impl Walk {
 
     /// Walks all records of a batch that is there as a whole.
     pub fn slice(&mut self, data: &[u8]) -> Result<(), BatchError> {
+        if let Some(max_timestamp) = self.max_timestamp_if_plainly_valid(data) {
+            (self.max_timestamp, self.index) = (max_timestamp, self.count);
+            return Ok(());
+        }
         let mut at = 0;
         while self.index < self.count {
-            // Well-formed records without headers take the fast path. The slow path identifies any defect.
             let start = at;
-            let (fields, size) = match Fields::read(data, &mut at) {
-                Some(read) => read,
-                None => {
-                    at = start;
-                    let view = RecordView::read(data, &mut at).map_err(|reason| {
-                        let endless = data[start..].iter().take(5).filter(|byte| **byte >= 0x80).count() == 5;
-                        if endless && !self.compressed {
-                            BatchError::EndlessLength { index: self.index }
-                        } else {
-                            self.error(reason)
-                        }
-                    })?;
-                    let fields = Fields {
-                        timestamp_delta: view.timestamp_delta,
-                        offset_delta: view.offset_delta,
-                        key_len: view.key.map(<[u8]>::len),
-                        value_len: view.value.map(<[u8]>::len),
-                    };
-                    (fields, view.size_bytes)
+            let view = RecordView::read(data, &mut at).map_err(|reason| {
+                let endless = data[start..].iter().take(5).filter(|byte| **byte >= 0x80).count() == 5;
+                if endless && !self.compressed {
+                    BatchError::EndlessLength { index: self.index }
+                } else {
+                    self.error(reason)
                 }
-            };
-            self.check_size(size)?;
-            self.record(fields);
+            })?;
+            self.check_size(view.size_bytes)?;
+            self.record(Fields {
+                timestamp_delta: view.timestamp_delta,
+                offset_delta: view.offset_delta,
+                key_len: view.key.map(<[u8]>::len),
+                value_len: view.value.map(<[u8]>::len),
+            });
         }
         if at != data.len() {
             return Err(self.error("Incorrect declared batch size, records still remaining in file"));
         }
         Ok(())
+    }
+
+    /// Returns the largest timestamp if a summary of the records shows that they are all valid.
+    fn max_timestamp_if_plainly_valid(&self, data: &[u8]) -> Option<Millis> {
+        if self.append_time.is_some() || data.len() > self.max_record_bytes {
+            return None;
+        }
+        let summary = screen(data, self.count)?;
+        let min = self.base_timestamp.checked_add(summary.timestamp_delta_min)?;
+        let max = self.base_timestamp.checked_add(summary.timestamp_delta_max)?;
+        // Without an overflow at either end, the timestamps in between are in range too.
+        let is_in_range = self.now.checked_sub(min)? <= self.before_max_ms
+            && max.checked_sub(self.now)? <= self.after_max_ms;
+        let is_valid = (is_in_range || self.timestamp_type == TimestampType::LogAppendTime)
+            && !(self.needs_keys && summary.has_null_key);
+        is_valid.then_some(Millis(max).max(Millis::NONE))
     }
 
     pub fn is_complete(&self) -> bool {
