@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::outgoing::FileRange;
-use crate::platform::COPY_BUFFER_BYTES;
+use crate::platform;
 
 /// The most bytes that are checked or loaded at a time.
 const WINDOW_BYTES: u64 = 2 * 1024 * 1024;
@@ -66,10 +66,8 @@ impl PageIn {
         let (file, mut position) = (Arc::clone(&range.file), range.position);
         let end = position + self.checked_bytes;
         let read = move || {
-            let mut buffer = vec![0; COPY_BUFFER_BYTES.min((end - position) as usize)];
             while position < end {
-                let len = buffer.len().min((end - position) as usize);
-                match file.read_at(&mut buffer[..len], position) {
+                match platform::page_in(&*file, position, (end - position) as usize) {
                     Ok(0) | Err(_) => break,
                     Ok(count) => position += count as u64,
                 }

@@ -11,9 +11,9 @@ use rustix::net::send;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-pub(crate) use self::imp::{send_file, send_flags, set_cork};
+pub(crate) use self::imp::{page_in, send_file, send_flags, set_cork};
 use crate::buffer::BufferPool;
-use crate::outgoing::FileRange;
+use crate::outgoing::{FileRange, FileSource};
 
 /// The size of the buffer through which file ranges are copied.
 pub(crate) const COPY_BUFFER_BYTES: usize = 128 * 1024;
@@ -37,9 +37,24 @@ pub(crate) fn configure(stream: &TcpStream) -> io::Result<()> {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod imp {
+    use std::fs::File;
+    use std::sync::LazyLock;
+
     use rustix::net::{SendFlags, sockopt};
 
     use super::*;
+
+    static DEV_NULL: LazyLock<Option<File>> =
+        LazyLock::new(|| File::options().write(true).open("/dev/null").ok());
+
+    /// Loads up to `count` bytes into the page cache, without copying them. Returns their number, or 0 at the end of
+    /// the file. Blocks.
+    pub(crate) fn page_in(file: &dyn FileSource, position: u64, count: usize) -> io::Result<usize> {
+        let discarded = DEV_NULL.as_ref().and_then(|null| {
+            file.with_fd(&mut |file| Ok(rustix::fs::sendfile(null, file, Some(&mut { position }), count)?))
+        });
+        discarded.and_then(Result::ok).map_or_else(|| page_in_copied(file, position, count), Ok)
+    }
 
     /// Returns the flags of a send. With [`More::Follows`] the kernel holds back a partial packet.
     pub(crate) fn send_flags(more: More) -> SendFlags {
@@ -75,8 +90,8 @@ mod imp {
 mod imp {
     use rustix::net::SendFlags;
 
-    pub(crate) use super::send_copied as send_file;
     use super::*;
+    pub(crate) use super::{page_in_copied as page_in, send_copied as send_file};
 
     pub(crate) fn send_flags(_: More) -> SendFlags {
         #[cfg(target_vendor = "apple")]
@@ -88,6 +103,11 @@ mod imp {
     pub(crate) fn set_cork(_: &TcpStream, _corked: bool) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Loads up to `count` bytes into the page cache by reading them. Returns their number, or 0 at the end of the file.
+pub(crate) fn page_in_copied(file: &dyn FileSource, position: u64, count: usize) -> io::Result<usize> {
+    file.read_at(&mut vec![0; count.min(COPY_BUFFER_BYTES)], position)
 }
 
 /// Sends up to `count` bytes from the start of `range` through a pooled buffer. Returns the number sent, or 0 at the
@@ -130,7 +150,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::outgoing::{FileSource, SendFromFd};
+    use crate::outgoing::SendFromFd;
 
     /// A source without a descriptor that returns short reads, and an error at its end.
     #[derive(Debug)]

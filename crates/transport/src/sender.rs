@@ -24,6 +24,8 @@ pub(crate) const SENDFILE_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// File ranges up to this size are copied and sent with their neighbours. With `sendfile`, each range and the bytes
 /// between ranges would need a send of their own, and each send would wake the peer.
 const SHORT_RANGE_BYTES: u64 = 32 * 1024;
+/// Longer file ranges are sent without `TCP_CORK`. It slows down `sendfile` by more than the one packet that it saves.
+const CORKED_RANGE_BYTES: u64 = 256 * 1024;
 
 /// A send queue and the state of the transfer at its front.
 #[derive(Debug, Default)]
@@ -59,9 +61,10 @@ impl Sender {
             let sent = match front {
                 Segment::File(range) if range.len > SHORT_RANGE_BYTES => {
                     // Send the response's trailing bytes with the end of the range, so the peer wakes only once.
-                    if !self.corked && self.outgoing.count() > 1 {
-                        platform::set_cork(stream, true)?;
-                        self.corked = true;
+                    let corks = range.len <= CORKED_RANGE_BYTES && (self.corked || self.outgoing.count() > 1);
+                    if corks != self.corked {
+                        platform::set_cork(stream, corks)?;
+                        self.corked = corks;
                     }
                     self.page_in.cached_bytes(range).map(|cached| {
                         let count = cached.min(SENDFILE_BYTES_MAX) as usize;
