@@ -156,7 +156,8 @@ impl Cluster {
         let is_peer = self.nodes[0].implementation == Implementation::Peer;
         let timeout = if is_peer { PEER_DELETION_TIMEOUT } else { TOPIC_TIMEOUT };
         let event = format!("the files of {} are deleted", topic.name);
-        let deleted = wait::until(&event, timeout, || Ok(self.paths_of(topic).is_empty()));
+        let deleted =
+            wait::until(&event, timeout, || self.check_alive().map(|()| self.paths_of(topic).is_empty()));
         if is_peer { Ok(()) } else { deleted }
     }
 }

@@ -1,6 +1,7 @@
 //! Free disk space, and the files of a topic.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -44,7 +45,11 @@ pub fn evict(path: &Path) -> Result<()> {
         return children(path).try_for_each(|child| evict(&child));
     }
     let evict_file = || {
-        let file = File::open(path)?;
+        let file = match File::open(path) {
+            // The node has renamed a temporary file meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            file => file?,
+        };
         file.sync_data()?;
         anyhow::Ok(rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?)
     };
