@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ottla_auth::SecurityProtocol;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_protocol::{ApiKey, Str};
-use tokio::sync::Notify;
 
+use super::long_poll::LongPoll;
 use crate::quotas::Client;
 
 /// Everything about a request except its body.
@@ -29,8 +29,8 @@ pub struct RequestContext {
     pub security_protocol: SecurityProtocol,
     /// Whether a broker forwarded the request inside an Envelope.
     pub is_forwarded: bool,
-    /// Notified when the peer has sent another request, so that a fetch can stop waiting.
-    pub more_received: Option<Arc<Notify>>,
+    /// Set for a fetch.
+    pub long_poll: Option<Arc<LongPoll>>,
 }
 
 impl RequestContext {

@@ -70,7 +70,7 @@ pub fn open(
         security_protocol: outer.security_protocol,
         is_forwarded: true,
         connection_id: outer.connection_id,
-        more_received: None,
+        long_poll: None,
     };
     Ok((context, inner))
 }
@@ -124,7 +124,7 @@ mod tests {
             security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
             connection_id: 0,
-            more_received: None,
+            long_poll: None,
         };
         let sealed = seal(&context, &Bytes::from_static(b"body")).unwrap();
         assert_eq!(&sealed.request_data[..], b"\0\x14\0\x06\0\0\0\x05\0\x01c\0body");

@@ -7,16 +7,22 @@
 //!
 //! Every fetch locks the table of sessions, so no session is built, dropped or waited for while the table is locked.
 
-use std::collections::{BTreeMap, HashMap};
+mod session;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ottla_model::{ErrorCode, Millis, Uuid};
-use ottla_protocol::Str;
-use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use ottla_model::{ErrorCode, Millis};
+use ottla_protocol::api::fetch::{FetchRequest, FetchableTopicResponse, PartitionData};
 use ottla_runtime::random;
 use ottla_transport::{Budget, Charge};
 use parking_lot::Mutex;
+
+use super::partition::ChangeList;
+use session::Session;
+pub use session::{FetchTarget, TopicKey};
 
 /// The idle time after which a session may be evicted for a new one.
 const IDLE_BEFORE_EVICTION_MS: i64 = 120_000;
@@ -29,55 +35,63 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The most partitions of a session that a network thread reads.
 const SMALL_SESSION_PARTITIONS_MAX: usize = 2_000;
 
-/// A topic as the request named it: by id (v13 and later, name empty) or by name (id zero).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TopicKey {
-    pub id: Uuid,
-    pub name: Str,
-}
-
-/// One partition to read.
-#[derive(Clone, Debug)]
-pub struct FetchTarget {
-    pub topic: TopicKey,
-    pub request: FetchPartition,
-}
-
 /// The partitions to read for one request, and the session that the response belongs to.
 #[derive(Debug)]
 pub struct FetchPlan {
+    /// In reading order. The unchanged partitions of a session may be missing.
     pub targets: Vec<FetchTarget>,
+    /// The list with which the targets must be registered before they are read, if the fetch has a session or may wait.
+    pub changes: Arc<ChangeList>,
     kind: Kind,
 }
 
 #[derive(Debug)]
 enum Kind {
     Sessionless,
-    Created(SessionId),
-    Incremental(SessionId, Arc<Mutex<Session>>),
+    Created(SessionId, Turn),
+    Incremental(SessionId, Turn),
+}
+
+/// A fetch in progress in a session.
+#[derive(Debug)]
+struct Turn {
+    session: Arc<Mutex<Session>>,
+    /// The result of [`Session::begin_fetch`].
+    version: u64,
 }
 
 type SessionId = i32;
-type PartitionKey = (TopicKey, i32);
 type CachedSession = (Arc<Mutex<Session>>, SessionMemory);
 
-#[derive(Debug)]
-struct Session {
-    by_topic_id: bool,
-    next_epoch: i32,
-    last_used: Millis,
-    partitions: HashMap<PartitionKey, SessionPartition>,
-    /// The reading order. Partitions that returned records move to the end, so that no partition starves.
-    order: BTreeMap<u64, PartitionKey>,
-    next_position: u64,
-}
+impl FetchPlan {
+    fn sessionless(targets: Vec<FetchTarget>) -> Self {
+        Self { targets, changes: Arc::default(), kind: Kind::Sessionless }
+    }
 
-#[derive(Debug)]
-struct SessionPartition {
-    position: u64,
-    request: FetchPartition,
-    high_watermark: i64,
-    log_start_offset: i64,
+    pub fn has_session(&self) -> bool {
+        !matches!(self.kind, Kind::Sessionless)
+    }
+
+    /// Adds the partitions that have changed since they were registered to the targets.
+    pub fn add_changed(&mut self) {
+        let mut positions = Vec::new();
+        self.changes.take(&mut positions);
+        if let Kind::Incremental(_, turn) = &self.kind {
+            positions.extend(self.targets.iter().map(|target| target.position));
+            self.targets = turn.session.lock().targets_at(positions);
+        }
+    }
+
+    /// Adds all other partitions of the session to the targets. Returns whether there were any.
+    pub fn add_all(&mut self, now: Millis) -> bool {
+        let Kind::Incremental(_, turn) = &self.kind else { return false };
+        let mut session = turn.session.lock();
+        let is_partial = self.targets.len() < session.len();
+        if is_partial {
+            (self.targets, self.changes) = session.all_targets(now);
+        }
+        is_partial
+    }
 }
 
 /// The charge for a session of a consumer or a follower. It never shrinks, because the session's tables do not.
@@ -184,11 +198,12 @@ impl FetchSessions {
                 }
                 let wants_session = epoch == 0 && SessionMemory::covers_names(&request);
                 let targets = targets_of(request);
-                let kind = match wants_session && !targets.is_empty() {
-                    true => self.create(by_topic_id, &targets, now).map_or(Kind::Sessionless, Kind::Created),
-                    false => Kind::Sessionless,
-                };
-                Ok(FetchPlan { targets, kind })
+                let has_session = wants_session && !targets.is_empty();
+                let created = has_session.then(|| self.create(by_topic_id, &targets, now)).flatten();
+                Ok(FetchPlan {
+                    kind: created.unwrap_or(Kind::Sessionless),
+                    ..FetchPlan::sessionless(targets)
+                })
             }
             (id, epoch) => self.continue_session(id, epoch, by_topic_id, request, now),
         }
@@ -212,7 +227,7 @@ impl FetchSessions {
         }
         state.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
         state.last_used = now;
-        let (before, covers_names) = (state.partitions.len(), SessionMemory::covers_names(&request));
+        let (before, covers_names) = (state.len(), SessionMemory::covers_names(&request));
         for forgotten in &request.forgotten_topics_data {
             for partition in &forgotten.partitions {
                 state.forget(&(
@@ -224,18 +239,19 @@ impl FetchSessions {
         for target in targets_of(request) {
             state.update(target);
         }
-        let after = state.partitions.len();
+        let after = state.len();
         if !covers_names || (after > before && !self.grow(id, after)) {
             self.remove(id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         if after == 0 {
             self.remove(id);
-            return Ok(FetchPlan { targets: Vec::new(), kind: Kind::Sessionless });
+            return Ok(FetchPlan::sessionless(Vec::new()));
         }
-        let targets = state.targets();
+        let version = state.begin_fetch();
+        let (targets, changes) = state.first_targets(now);
         drop(state);
-        Ok(FetchPlan { targets, kind: Kind::Incremental(id, session) })
+        Ok(FetchPlan { targets, changes, kind: Kind::Incremental(id, Turn { session, version }) })
     }
 
     fn grow(&self, id: SessionId, partitions: usize) -> bool {
@@ -262,20 +278,11 @@ impl FetchSessions {
         }
     }
 
-    fn create(&self, by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Option<SessionId> {
+    fn create(&self, by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Option<Kind> {
         let memory = self.make_room(targets.len(), now)?;
         self.note_size(targets.len());
-        let mut session = Session {
-            by_topic_id,
-            next_epoch: 1,
-            last_used: now,
-            partitions: HashMap::with_capacity(targets.len()),
-            order: BTreeMap::new(),
-            next_position: 0,
-        };
-        for target in targets {
-            session.update(target.clone());
-        }
+        let mut session = Session::new(by_topic_id, targets, now);
+        let turn = Turn { version: session.begin_fetch(), session: Arc::new(Mutex::new(session)) };
         let mut sessions = self.sessions.lock();
         // Another thread may have taken the slot.
         if sessions.len() >= self.slots_max {
@@ -292,15 +299,15 @@ impl FetchSessions {
                 break id;
             }
         };
-        sessions.insert(id, (Arc::new(Mutex::new(session)), memory));
-        Some(id)
+        sessions.insert(id, (Arc::clone(&turn.session), memory));
+        Some(Kind::Created(id, turn))
     }
 
     /// Returns the session id for a response without partitions. The consumer does not learn of a new session.
     pub fn abandon(&self, plan: FetchPlan) -> SessionId {
         match plan.kind {
             Kind::Sessionless => 0,
-            Kind::Created(id) => {
+            Kind::Created(id, _) => {
                 self.remove(id);
                 0
             }
@@ -314,88 +321,19 @@ impl FetchSessions {
         plan: FetchPlan,
         read: Vec<PartitionData>,
     ) -> (SessionId, Vec<FetchableTopicResponse>) {
-        let FetchPlan { targets, kind } = plan;
+        let FetchPlan { targets, changes, kind } = plan;
         let read = targets.into_iter().zip(read);
-        match kind {
-            Kind::Sessionless => (0, by_topic(read.map(|(target, data)| (target.topic, data)))),
-            Kind::Created(id) => {
-                let session = self.get(id);
-                let mut session = session.as_ref().map(|session| session.lock());
-                let all = read.map(|(target, data)| {
-                    if let Some(session) = &mut session {
-                        session.remember(&target, &data);
-                    }
-                    (target.topic, data)
-                });
-                (id, by_topic(all))
-            }
-            Kind::Incremental(id, session) => {
-                let mut session = session.lock();
-                let changed = read.filter_map(|(target, data)| {
-                    session.remember(&target, &data).then_some((target.topic, data))
-                });
-                (id, by_topic(changed))
-            }
-        }
-    }
-}
-
-impl Session {
-    fn update(&mut self, target: FetchTarget) {
-        let key = (target.topic, target.request.partition);
-        match self.partitions.get_mut(&key) {
-            Some(known) => known.request = target.request,
-            None => {
-                let position = self.next_position;
-                self.next_position += 1;
-                self.order.insert(position, key.clone());
-                let partition = SessionPartition {
-                    position,
-                    request: target.request,
-                    high_watermark: -1,
-                    log_start_offset: -1,
-                };
-                self.partitions.insert(key, partition);
-            }
-        }
-    }
-
-    fn forget(&mut self, key: &PartitionKey) {
-        if let Some(partition) = self.partitions.remove(key) {
-            self.order.remove(&partition.position);
-        }
-    }
-
-    fn targets(&self) -> Vec<FetchTarget> {
-        self.order
-            .values()
-            .map(|key| FetchTarget { topic: key.0.clone(), request: self.partitions[key].request.clone() })
-            .collect()
-    }
-
-    /// Records the offsets that are sent to the client. Returns whether the response must include the partition.
-    fn remember(&mut self, target: &FetchTarget, data: &PartitionData) -> bool {
-        let key = (target.topic.clone(), data.partition_index);
-        let Some(partition) = self.partitions.get_mut(&key) else { return true };
-        let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
-        let failed = data.error_code != ErrorCode::None.code();
-        let changed = has_records
-            || failed
-            || data.preferred_read_replica >= 0
-            || data.diverging_epoch != Default::default()
-            || partition.high_watermark != data.high_watermark
-            || partition.log_start_offset != data.log_start_offset;
-        // Reset the high watermark on an error, so that the recovery is also reported as a change.
-        partition.high_watermark = if failed { -1 } else { data.high_watermark };
-        partition.log_start_offset = data.log_start_offset;
-        if has_records {
-            let position = self.next_position;
-            self.next_position += 1;
-            let previous = std::mem::replace(&mut partition.position, position);
-            self.order.remove(&previous);
-            self.order.insert(position, key);
-        }
-        changed
+        let (id, turn, is_full) = match kind {
+            Kind::Sessionless => return (0, by_topic(read.map(|(target, data)| (target.topic, data)))),
+            Kind::Created(id, turn) => (id, turn, true),
+            Kind::Incremental(id, turn) => (id, turn, false),
+        };
+        let mut session = turn.session.lock();
+        let topics = by_topic(read.filter_map(|(target, data)| {
+            (session.remember(&target, &data) || is_full).then_some((target.topic, data))
+        }));
+        session.end_fetch(turn.version, changes);
+        (id, topics)
     }
 }
 
@@ -406,20 +344,22 @@ pub fn targets_of(request: FetchRequest) -> Vec<FetchTarget> {
     for topic in request.topics {
         let key = TopicKey { id: topic.topic_id, name: topic.topic.detached() };
         for partition in topic.partitions {
-            targets.push(FetchTarget { topic: key.clone(), request: partition });
+            targets.push(FetchTarget {
+                topic: key.clone(),
+                request: partition,
+                position: targets.len() as u64,
+            });
         }
     }
     if targets.len() > 1 {
-        let mut last = HashMap::with_capacity(targets.len());
-        for (i, target) in targets.iter().enumerate() {
-            last.insert((target.topic.clone(), target.request.partition), i);
-        }
+        let mut last = HashMap::with_capacity_and_hasher(targets.len(), RandomState::default());
+        last.extend(
+            targets.iter().map(|target| ((&target.topic, target.request.partition), target.position)),
+        );
         if last.len() < targets.len() {
-            let mut i = 0;
-            targets.retain(|target| {
-                i += 1;
-                last[&(target.topic.clone(), target.request.partition)] == i - 1
-            });
+            let mut kept: Vec<u64> = last.into_values().collect();
+            kept.sort_unstable();
+            return kept.into_iter().map(|position| targets[position as usize].clone()).collect();
         }
     }
     targets
@@ -444,10 +384,12 @@ pub fn by_topic(partitions: impl Iterator<Item = (TopicKey, PartitionData)>) -> 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use ottla_protocol::api::fetch::{FetchTopic, ForgottenTopic};
+    use ottla_model::Uuid;
+    use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
     use ottla_protocol::{Records, Str};
 
     use super::*;
+    use crate::broker::partition::Waiters;
 
     const VERSION: i16 = 18;
     const BYTES_MAX: u64 = 16 << 20;
@@ -509,6 +451,57 @@ mod tests {
         let plan = sessions.plan(request(id, 3, &[]), VERSION, Millis(0)).unwrap();
         let read = vec![data(1, 6, b"", ErrorCode::None), data(0, 5, b"", ErrorCode::None)];
         assert_eq!(returned(&sessions.finish(plan, read).1), [1], "recovery from an error is a change");
+    }
+
+    /// Opens a session for three empty partitions, and registers it with their waiters.
+    fn open_idle(sessions: &FetchSessions) -> (SessionId, [Waiters; 3]) {
+        let waiters: [Waiters; 3] = Default::default();
+        let plan = sessions.plan(request(0, 0, &[0, 1, 2]), VERSION, Millis(0)).unwrap();
+        (read_nothing(sessions, plan, &waiters), waiters)
+    }
+
+    fn read_nothing(sessions: &FetchSessions, plan: FetchPlan, waiters: &[Waiters]) -> SessionId {
+        let read = plan.targets.iter().map(|target| {
+            waiters[target.request.partition as usize].register_fetch(&plan.changes, target.position);
+            data(target.request.partition, 0, b"", ErrorCode::None)
+        });
+        let read = read.collect();
+        sessions.finish(plan, read).0
+    }
+
+    #[test]
+    fn idle_partition_is_read_only_when_it_is_named_or_has_changed() {
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let (id, waiters) = open_idle(&sessions);
+        waiters[2].wake();
+        let mut plan = sessions.plan(request(id, 1, &[1]), VERSION, Millis(1)).unwrap();
+        assert_eq!(planned(&plan), [1, 2]);
+        waiters[0].wake();
+        plan.add_changed();
+        assert_eq!(planned(&plan), [0, 1, 2]);
+        read_nothing(&sessions, plan, &waiters);
+
+        let mut plan = sessions.plan(request(id, 2, &[]), VERSION, Millis(2)).unwrap();
+        assert_eq!(planned(&plan), [0; 0]);
+        assert!(plan.add_all(Millis(2)) && !plan.add_all(Millis(2)));
+        read_nothing(&sessions, plan, &waiters);
+        let plan = sessions.plan(request(id, 3, &[]), VERSION, Millis(2 + session::READ_ALL_MS)).unwrap();
+        assert_eq!(planned(&plan), [0, 1, 2], "all partitions are read periodically");
+    }
+
+    #[test]
+    fn all_partitions_are_read_after_an_abandoned_or_overlapping_fetch() {
+        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
+        let (id, waiters) = open_idle(&sessions);
+        let plan = |epoch| sessions.plan(request(id, epoch, &[]), VERSION, Millis(1)).unwrap();
+        waiters[1].wake();
+        sessions.abandon(plan(1));
+        let (first, second) = (plan(2), plan(3));
+        assert_eq!(planned(&first), [0, 1, 2]);
+        assert_eq!(planned(&second), [0, 1, 2]);
+        read_nothing(&sessions, first, &waiters);
+        read_nothing(&sessions, second, &waiters);
+        assert_eq!(planned(&plan(4)), [0, 1, 2]);
     }
 
     #[test]

@@ -29,4 +29,6 @@ pub use settings::{Side, TopicSettings};
 pub use shard::Slot;
 pub use table::{PartitionTable, TopicPartitions};
 pub use verification::{TransactionalRequest, Verification, VerificationMode, VerificationSink};
-pub use waiters::{ReadyList, Subscription};
+#[cfg(test)]
+pub use waiters::Waiters;
+pub use waiters::{ChangeList, ReadyList, Subscription};

@@ -32,7 +32,7 @@ use super::unsent::{NotReading, Unsent};
 use crate::api::limits;
 use crate::api::pipeline::{self, Admission, Started};
 use crate::api::{
-    self, EncodedResponse, Intervention, ListenerContext, PendingProduce, Rejected, RequestContext,
+    self, EncodedResponse, Intervention, ListenerContext, LongPoll, PendingProduce, Rejected, RequestContext,
 };
 use crate::counters::{RequestCounters, RequestKind};
 use crate::quotas::Client;
@@ -43,6 +43,9 @@ const PIPELINED_MAX: usize = 128;
 const PIPELINED_ENTRIES_MAX: usize = 16_384;
 /// The time after which a connection that is validating produce requests lets other connections run.
 const TURN_MS: i64 = 10;
+/// The bytes of requests and responses after which a connection lets other connections run. A client that always has
+/// another large request in flight would otherwise keep the thread for hundreds of them.
+const TURN_BYTES: u64 = 256 * 1024;
 
 /// The interval for checking that a large request makes progress while other connections wait for its reserved memory.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,8 +82,9 @@ pub async fn serve(
         has_share_fetched: false,
         pending: VecDeque::new(),
         pending_entries: 0,
+        turn_bytes: 0,
         completed: Arc::new(Notify::new()),
-        more_received: Arc::new(Notify::new()),
+        long_poll: Arc::default(),
     };
     let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping))).await;
     match ended {
@@ -134,16 +138,19 @@ struct Session<'a> {
     pending: VecDeque<(PendingProduce<'a>, Option<Instant>)>,
     /// The sum of the entries of `pending`.
     pending_entries: usize,
+    /// The bytes of the requests handled and of the responses sent since the connection last waited or yielded.
+    turn_bytes: u64,
     /// Notified when a request in `pending` completes on another thread.
     completed: Arc<Notify>,
-    /// Notified when more data arrives while a fetch is waiting.
-    more_received: Arc<Notify>,
+    long_poll: Arc<LongPoll>,
 }
 
 /// The event that woke the connection loop.
 enum Wake {
     Received(Received),
     Completed,
+    /// The connection has used up its [`TURN_BYTES`].
+    TurnOver,
     Idle,
     Stopping,
 }
@@ -174,7 +181,12 @@ impl Session<'_> {
                     if let Poll::Ready(result) = self.unsent.poll_send(&mut self.connection, cx) {
                         result?;
                     }
-                    is_active |= self.connection.outgoing().len() < unsent;
+                    let sent = unsent - self.connection.outgoing().len();
+                    is_active |= sent > 0;
+                    self.turn_bytes += sent;
+                    if self.turn_bytes >= TURN_BYTES {
+                        return Poll::Ready(Ok(Wake::TurnOver));
+                    }
                     if !self.pending.is_empty() && completed.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(io::Result::Ok(Wake::Completed));
                     }
@@ -206,6 +218,7 @@ impl Session<'_> {
                     if stopping.has_begun() {
                         return Poll::Ready(Ok(Wake::Stopping));
                     }
+                    self.turn_bytes = 0;
                     Poll::Pending
                 })
                 .await?
@@ -220,6 +233,10 @@ impl Session<'_> {
                 }
                 Wake::Received(Received::Bytes) => is_active = true,
                 Wake::Completed | Wake::Stopping => {}
+                Wake::TurnOver => {
+                    self.turn_bytes = 0;
+                    tokio::task::yield_now().await;
+                }
                 Wake::Idle if self.throttle.unmute_if_due() => {
                     last_active = Instant::now();
                     idle_check.as_mut().reset(last_active + idle_max.min(PROGRESS_INTERVAL));
@@ -265,6 +282,7 @@ impl Session<'_> {
             && let Some(frame) = self.connection.next_frame()?
         {
             let bytes = frame.len();
+            self.turn_bytes += bytes as u64;
             read_at = read_at.or_else(|| self.requests.map(|_| Instant::now()));
             let (mut context, mut body) = self.parse(frame)?;
             if let Some(session) = &self.credentials.session {
@@ -397,10 +415,10 @@ impl Session<'_> {
         mut context: RequestContext,
         body: Decoder,
     ) -> io::Result<EncodedResponse> {
-        let Self { connection, unsent, listener, more_received, .. } = self;
+        let Self { connection, unsent, listener, long_poll, .. } = self;
         let mut reads_ahead = matches!(context.api_key, ApiKey::Fetch | ApiKey::ShareFetch);
         if reads_ahead {
-            context.more_received = Some(Arc::clone(more_received));
+            context.long_poll = Some(Arc::clone(long_poll));
         }
         let mut handling = pin!(pipeline::handle(listener, admission, context, body));
         poll_fn(|cx| {
@@ -418,7 +436,7 @@ impl Session<'_> {
                 if matches!(more, Ok(Received::Closed)) {
                     return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
                 }
-                more_received.notify_one();
+                long_poll.more_received.notify_one();
             }
             Poll::Pending
         })
@@ -443,7 +461,7 @@ impl Session<'_> {
             listener: Arc::clone(&self.listener_name),
             security_protocol: self.listener.security_protocol,
             is_forwarded: false,
-            more_received: None,
+            long_poll: None,
         };
         Ok((context, body))
     }

@@ -120,6 +120,26 @@ async fn pending_fetch_is_dropped_when_the_client_disconnects() {
     assert_eq!(closed.unwrap_or(0), 0);
 }
 
+/// The second fetch of the session does not read the idle partition before it waits.
+#[tokio::test(flavor = "multi_thread")]
+async fn incremental_fetch_wakes_for_a_partition_that_it_does_not_name() {
+    let node = TestNode::start("").await;
+    let topic_id = create_topic(&node).await;
+    let (mut consumer, mut producer) = (node.client().await, node.client().await);
+    let full = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..long_poll_fetch(topic_id, 1) };
+    let session_id = consumer.send(&full, 13).await.session_id;
+    let next =
+        FetchRequest { session_id, session_epoch: 1, topics: Vec::new(), ..long_poll_fetch(topic_id, 1) };
+    // The response to ApiVersions is sent once the fetch after it waits.
+    let frames = [frame_of(&ApiVersionsRequest::default(), 0), frame_of(&next, 13)].concat();
+    consumer.stream().write_all(&frames).await.unwrap();
+    consumer.receive::<ApiVersionsRequest>(0).await;
+    producer.send(&produce(topic_id, 1, batch(b"v")), 13).await;
+    let response = timeout(TIMEOUT, consumer.receive::<FetchRequest>(13)).await.expect("the fetch wakes");
+    let records = response.responses[0].partitions[0].records.as_ref().unwrap();
+    assert_eq!((response.session_id, records.len()), (session_id, batch(b"v").len()));
+}
+
 /// Returns a fetch that waits up to an hour for `min_bytes`.
 fn long_poll_fetch(topic_id: Uuid, min_bytes: usize) -> FetchRequest {
     let partition =

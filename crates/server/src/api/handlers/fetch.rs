@@ -2,6 +2,7 @@
 //!
 //! Committed data is read from the partitions' published views without locking a shard, and is sent as file ranges. A
 //! request that finds fewer than `min_bytes` waits on its partitions and reads again when one of them grows.
+//! In a session it reads only the partitions that have changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,6 @@ use ottla_commit_log::{FirstBatch, ReadError, ReadLimit};
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::api::fetch::{AbortedTransaction, FetchRequest, FetchResponse, PartitionData};
 use ottla_protocol::{Records, Str};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::fetch_reads::{
@@ -23,7 +23,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
-use crate::broker::fetch_session::{FetchPlan, FetchTarget};
+use crate::broker::fetch_session::{FetchPlan, FetchTarget, TopicKey};
 use crate::broker::partition::{PartitionHandle, Served};
 use crate::counters::Counters;
 use crate::quotas::FetchGrant;
@@ -61,7 +61,8 @@ pub async fn handle(
     let rack = std::mem::take(&mut request.rack_id);
     let quotas = &broker.context.quotas;
     let max_bytes = response_bytes_max(broker, &request).min(quotas.fetch_bytes_max(context.client()));
-    let mut limits = Limits {
+    let limits = Limits {
+        max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX),
         max_bytes,
         min_bytes: (request.min_bytes.max(0) as u64).min(max_bytes),
         isolation,
@@ -72,33 +73,31 @@ pub async fn handle(
         },
         // Copy the string, because it outlives the request buffer.
         rack: Some(rack).filter(|rack| reads_in_rack(broker) && !rack.is_empty()).map(|rack| rack.detached()),
-        denied: Vec::new(),
+        access,
     };
-    let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
-    let plan = match broker.fetch_sessions.plan(request, context.api_version, clock::now()) {
+    let mut plan = match broker.fetch_sessions.plan(request, context.api_version, clock::now()) {
         Ok(plan) => plan,
         Err(error) => return failed(error),
     };
-    if access.is_enabled() {
-        limits.denied = denied_targets(broker, access, &plan, &limits);
-    }
     let mut found = Found::read(broker, &plan, &limits).await;
-    if !found.is_ready(&limits) && !max_wait.is_zero() && !plan.targets.is_empty() {
-        let deadline = Instant::now() + max_wait;
-        let grown = Arc::new(Notify::new());
-        loop {
-            // Register before reading again, so that an append in between is not missed.
-            for target in &plan.targets {
-                if let Ok(handle) = lookup(broker, target, &limits) {
-                    handle.waiters.register(&grown);
-                }
-            }
+    if !found.is_ready(&limits)
+        && !limits.max_wait.is_zero()
+        && (plan.has_session() || !plan.targets.is_empty())
+    {
+        let (long_poll, deadline) =
+            (context.long_poll.clone().unwrap_or_default(), Instant::now() + limits.max_wait);
+        let mut is_over = false;
+        while !found.is_ready(&limits) && !is_over {
+            // A partition that keeps changing must not extend the wait.
+            is_over = long_poll.until(deadline, plan.changes.changed()).await.is_none()
+                || Instant::now() >= deadline;
+            plan.add_changed();
             found = Found::read(broker, &plan, &limits).await;
-            if found.is_ready(&limits) || tokio::time::timeout_at(deadline, grown.notified()).await.is_err() {
-                break;
-            }
         }
-        found = if found.is_ready(&limits) { found } else { Found::read(broker, &plan, &limits).await };
+    }
+    // Some changes wake no fetch, such as those of ACLs and of the log start offset.
+    if found.bytes == 0 && plan.add_all(clock::now()) {
+        found = Found::read(broker, &plan, &limits).await;
     }
     let FetchGrant { is_granted, throttle_time_ms } =
         quotas.record_fetch(context.client(), found.records_bytes());
@@ -128,27 +127,12 @@ pub async fn handle(
     Reply { message: response, files, is_for_replica: false }
 }
 
-/// Returns the position and error of each target that the consumer may not read. The targets include the partitions of
-/// the session that the request does not name.
-fn denied_targets(
-    broker: &Broker,
-    access: Access<'_>,
-    plan: &FetchPlan,
-    limits: &Limits,
-) -> Vec<(usize, ErrorCode)> {
-    let (mut denied, mut position) = (Vec::new(), 0);
-    for same_topic in plan.targets.chunk_by(|a, b| a.topic == b.topic) {
-        let (topic, end) = (&same_topic[0].topic, position + same_topic.len());
-        let authorized = match limits.by_topic_id {
-            true => access.check_topic_id(broker, Operation::Read, topic.id),
-            false => access.check(Operation::Read, ResourceType::Topic, &topic.name),
-        };
-        if let Err(error) = authorized {
-            denied.extend((position..end).map(|position| (position, error)));
-        }
-        position = end;
+/// Checks that the consumer may read a topic, which may be one of its session that the request does not name.
+fn authorize(broker: &Broker, topic: &TopicKey, limits: &Limits<'_>) -> Result<(), ErrorCode> {
+    match limits.by_topic_id {
+        true => limits.access.check_topic_id(broker, Operation::Read, topic.id),
+        false => limits.access.check(Operation::Read, ResourceType::Topic, &topic.name),
     }
-    denied
 }
 
 /// Returns whether consumers are redirected to a replica in their rack.
@@ -157,7 +141,8 @@ fn reads_in_rack(broker: &Broker) -> bool {
     selector.is_some_and(|class| class.ends_with(RACK_SELECTOR))
 }
 
-struct Limits {
+struct Limits<'a> {
+    max_wait: Duration,
     max_bytes: u64,
     min_bytes: u64,
     isolation: ReadLimit,
@@ -165,8 +150,7 @@ struct Limits {
     served: Served,
     /// The consumer's rack, if the consumer may be redirected to a replica in the same rack.
     rack: Option<Str>,
-    /// The positions of the targets that may not be read, in ascending order, with their errors.
-    denied: Vec<(usize, ErrorCode)>,
+    access: Access<'a>,
 }
 
 /// The result of one read pass over the partitions.
@@ -181,12 +165,12 @@ struct Found {
 }
 
 impl Found {
-    async fn read(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+    async fn read(broker: &Broker, plan: &FetchPlan, limits: &Limits<'_>) -> Self {
         let _permit = broker.consumer_reads.acquire().await;
         broker.reads.call(|| Self::read_all(broker, plan, limits))
     }
 
-    fn read_all(broker: &Broker, plan: &FetchPlan, limits: &Limits) -> Self {
+    fn read_all(broker: &Broker, plan: &FetchPlan, limits: &Limits<'_>) -> Self {
         let has_metrics = broker.context.counters.is_some();
         let mut found = Found {
             partitions: Vec::with_capacity(plan.targets.len()),
@@ -195,22 +179,28 @@ impl Found {
             bytes: 0,
             urgent: false,
         };
-        let mut denied = limits.denied.iter().peekable();
-        for (position, target) in plan.targets.iter().enumerate() {
-            let handle = denied
-                .next_if(|(at, _)| *at == position)
-                .map_or_else(|| lookup(broker, target, limits), |(_, error)| Err(*error));
-            let data = handle
-                .as_ref()
-                .map_err(|error| *error)
-                .and_then(|handle| found.read_partition(broker, handle, target, limits))
-                .unwrap_or_else(|error| {
-                    found.urgent = true;
-                    failed_partition(target.request.partition, error)
-                });
-            found.partitions.push(data);
-            if has_metrics {
-                found.handles.push(handle.ok());
+        for same_topic in plan.targets.chunk_by(|a, b| a.topic == b.topic) {
+            let authorized = authorize(broker, &same_topic[0].topic, limits);
+            for target in same_topic {
+                let handle = authorized.and_then(|()| lookup(broker, target, limits));
+                // Register before reading, so that an append in between is not missed.
+                if let Ok(handle) = &handle
+                    && (plan.has_session() || !limits.max_wait.is_zero() && !found.is_ready(limits))
+                {
+                    handle.waiters.register_fetch(&plan.changes, target.position);
+                }
+                let data = handle
+                    .as_ref()
+                    .map_err(|error| *error)
+                    .and_then(|handle| found.read_partition(broker, handle, target, limits))
+                    .unwrap_or_else(|error| {
+                        found.urgent = true;
+                        failed_partition(target.request.partition, error)
+                    });
+                found.partitions.push(data);
+                if has_metrics {
+                    found.handles.push(handle.ok());
+                }
             }
         }
         found
@@ -238,7 +228,7 @@ impl Found {
             .sum()
     }
 
-    fn is_ready(&self, limits: &Limits) -> bool {
+    fn is_ready(&self, limits: &Limits<'_>) -> bool {
         self.urgent || self.bytes >= limits.min_bytes
     }
 
@@ -247,7 +237,7 @@ impl Found {
         broker: &Broker,
         handle: &PartitionHandle,
         target: &FetchTarget,
-        limits: &Limits,
+        limits: &Limits<'_>,
     ) -> Result<PartitionData, ErrorCode> {
         let request = &target.request;
         handle.check_epoch(LeaderEpoch(request.current_leader_epoch), limits.served)?;
@@ -345,7 +335,11 @@ fn replica_in_rack(broker: &Broker, handle: &PartitionHandle, rack: &str, offset
     candidates.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
 }
 
-fn lookup(broker: &Broker, target: &FetchTarget, limits: &Limits) -> Result<Arc<PartitionHandle>, ErrorCode> {
+fn lookup(
+    broker: &Broker,
+    target: &FetchTarget,
+    limits: &Limits<'_>,
+) -> Result<Arc<PartitionHandle>, ErrorCode> {
     if limits.by_topic_id {
         broker.partitions.by_id(target.topic.id, target.request.partition)
     } else {

@@ -353,7 +353,7 @@ mod tests {
             security_protocol: ottla_auth::SecurityProtocol::Plaintext,
             is_forwarded: false,
             connection_id: 0,
-            more_received: None,
+            long_poll: None,
         };
         let wrong = |index| produce::PartitionProduceResponse { index, error_code: 6, ..Default::default() };
         let responses = vec![produce::TopicProduceResponse {

@@ -58,6 +58,7 @@ pub async fn handle(
         // On timeout, continue with the data that has arrived.
         let _ = tokio::time::timeout(COLLECT_TIME, ready.changed.notified()).await;
     }
+    let long_poll = context.long_poll.clone().unwrap_or_default();
     let found = loop {
         let is_urgent = ready.take(&mut places);
         let is_over = Instant::now() >= deadline;
@@ -72,15 +73,11 @@ pub async fn handle(
             break found;
         }
         if ready.begin_wait(1) {
-            let changed = tokio::time::timeout_at(deadline, ready.changed.notified());
-            match &context.more_received {
-                Some(more_received) => tokio::select! {
-                    biased;
-                    _ = changed => {}
-                    // The follower has sent another request.
-                    () = more_received.notified() => break found,
-                },
-                None => drop(changed.await),
+            tokio::select! {
+                biased;
+                _ = long_poll.until(deadline, ready.changed.notified()) => {}
+                // The follower has sent another request.
+                () = long_poll.more_received.notified() => break found,
             }
         }
     };

@@ -14,17 +14,38 @@ use tokio::sync::Notify;
 #[derive(Default)]
 pub struct Waiters {
     any: AtomicBool,
-    waiting: Mutex<Vec<Weak<Notify>>>,
+    waiting: Mutex<Vec<Waiter>>,
+}
+
+enum Waiter {
+    Task(Weak<Notify>),
+    /// A consumer's fetch, and its number for the partition.
+    Fetch(Weak<ChangeList>, u64),
+}
+
+/// The partitions of a consumer's fetch that have changed since it registered with them.
+#[derive(Debug, Default)]
+pub struct ChangeList {
+    positions: Mutex<Vec<u64>>,
+    added: Notify,
 }
 
 impl Waiters {
     /// Notifies `grown` on the next change of the partition. The caller must re-read the partition afterwards.
     pub fn register(&self, grown: &Arc<Notify>) {
+        self.add(Waiter::Task(Arc::downgrade(grown)));
+    }
+
+    /// Adds `position` to `changes` on the next change of the partition. The caller must re-read the partition
+    /// afterwards.
+    pub fn register_fetch(&self, changes: &Arc<ChangeList>, position: u64) {
+        self.add(Waiter::Fetch(Arc::downgrade(changes), position));
+    }
+
+    fn add(&self, waiter: Waiter) {
         let mut waiting = self.waiting.lock();
-        waiting.retain(|known| known.strong_count() > 0);
-        if !waiting.iter().any(|known| known.as_ptr() == Arc::as_ptr(grown)) {
-            waiting.push(Arc::downgrade(grown));
-        }
+        waiting.retain(|known| known.is_alive() && !known.is_same(&waiter));
+        waiting.push(waiter);
         self.any.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
@@ -33,11 +54,50 @@ impl Waiters {
     pub fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.any.load(Ordering::Relaxed) && self.any.swap(false, Ordering::Relaxed) {
-            for grown in self.waiting.lock().drain(..) {
-                if let Some(grown) = grown.upgrade() {
-                    grown.notify_one();
-                }
-            }
+            self.waiting.lock().drain(..).for_each(Waiter::wake);
+        }
+    }
+}
+
+impl Waiter {
+    fn is_alive(&self) -> bool {
+        match self {
+            Self::Task(grown) => grown.strong_count() > 0,
+            Self::Fetch(changes, _) => changes.strong_count() > 0,
+        }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Task(a), Self::Task(b)) => a.ptr_eq(b),
+            (Self::Fetch(a, _), Self::Fetch(b, _)) => a.ptr_eq(b),
+            _ => false,
+        }
+    }
+
+    fn wake(self) {
+        match self {
+            Self::Task(grown) => grown.upgrade().iter().for_each(|grown| grown.notify_one()),
+            Self::Fetch(changes, position) => changes.upgrade().iter().for_each(|list| list.add(position)),
+        }
+    }
+}
+
+impl ChangeList {
+    fn add(&self, position: u64) {
+        self.positions.lock().push(position);
+        self.added.notify_one();
+    }
+
+    /// Moves the listed positions to `into`.
+    pub fn take(&self, into: &mut Vec<u64>) {
+        into.append(&mut self.positions.lock());
+    }
+
+    /// Waits until the list is not empty. Only one task may wait at a time.
+    pub async fn changed(&self) {
+        while self.positions.lock().is_empty() {
+            self.added.notified().await;
         }
     }
 }
