@@ -26,6 +26,9 @@ class Worker:
                 "transactional.id": transactional_id,
                 "transaction.timeout.ms": timeout_ms,
                 "reconnect.backoff.max.ms": 1000,
+                # librdkafka keeps a removed broker as the group's coordinator until
+                # another connection opens or closes. See docs/troubleshooting.md.
+                "connections.max.idle.ms": 10000,
             }
         )
         self._producers[name].init_transactions(TIMEOUT_S)
