@@ -13,6 +13,7 @@ use crate::bench::Bench;
 use crate::cell::{ALL, Cell, Measure};
 use crate::cluster::Cluster;
 use crate::report::Report;
+use crate::steal::Ticks;
 use crate::subject::{Implementation, StartFailure};
 use crate::{
     Options, client, cold_reader, compaction, disk, failover, foreign, groups, latency, many_partitions,
@@ -67,6 +68,7 @@ pub fn run(options: &Options, home: &Path, ottla: &Path, report: &mut Report) ->
                 options,
                 report: RefCell::new(report),
             };
+            let ticks = Ticks::now()?;
             if let Err(error) = measure(cell, &bench, &mut shared) {
                 eprintln!("  failed: {error:#}");
                 failures.push(format!("{name} {}: {error:#}", cell.name));
@@ -74,6 +76,9 @@ pub fn run(options: &Options, home: &Path, ottla: &Path, report: &mut Report) ->
                     failures.push(format!("{name}: all other cells, because it does not start"));
                     break;
                 }
+            }
+            if let Some(percent) = Ticks::now()?.notable_steal_since(ticks) {
+                eprintln!("  warning: steal time was {percent}%, so this cell's latencies are unreliable");
             }
             if let Err(error) = report.save_progress(options) {
                 eprintln!("  {error:#}");

@@ -38,6 +38,7 @@ mod report;
 mod scale;
 mod security;
 mod startup;
+mod steal;
 mod subject;
 mod sync;
 mod throughput;
