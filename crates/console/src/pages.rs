@@ -6,6 +6,7 @@ pub mod group;
 pub mod group_changes;
 pub mod groups;
 pub mod overview;
+mod propagation;
 pub mod quotas;
 pub mod reassignments;
 pub mod topic;

@@ -5,6 +5,7 @@ use ottla_auth::acl::{CLUSTER_NAME, WILDCARD};
 use ottla_client::admin::{AclBinding, AclFilter, Operation, PatternType, PermissionType, ResourceType};
 use ottla_model::ErrorCode;
 
+use super::propagation::settle;
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Tone};
@@ -124,6 +125,13 @@ pub async fn add(visit: &Visit) -> Outcome {
             return Err(Failure::invalid("Choose at least one operation."));
         }
         visit.admin().create_acls(&acls).await?.into_iter().collect::<Result<(), _>>()?;
+        let filter = AclFilter::default();
+        settle(
+            visit,
+            || visit.admin().describe_acls(&filter),
+            |found| acls.iter().all(|acl| found.contains(acl)),
+        )
+        .await;
         Reply::done("/acls", format!("Added {}.", units::plural(acls.len(), "ACL")))
     };
     form.submit(Page::under(ACLS, "Add ACLs"), change).await
@@ -134,10 +142,12 @@ pub async fn delete(visit: &Visit) -> Outcome {
     let form = Form::new(visit, "Delete ACL", "/acls").dangerous().keep(&FIELDS);
     let form = LABELS.into_iter().zip(cells(&acl)).fold(form, |form, (label, cell)| form.fact(label, cell));
     let change = async {
-        let results = visit.admin().delete_acls(&[ottla_admin::acls::filter_of(&acl)]).await?;
+        let filter = ottla_admin::acls::filter_of(&acl);
+        let results = visit.admin().delete_acls(std::slice::from_ref(&filter)).await?;
         if results.into_iter().collect::<Result<Vec<_>, _>>()?.concat().is_empty() {
             return Err(Failure::not_found("This ACL does not exist."));
         }
+        settle(visit, || visit.admin().describe_acls(&filter), |found| found.is_empty()).await;
         Reply::done("/acls", "Deleted the ACL.")
     };
     form.submit(Page::under(ACLS, "Delete the ACL"), change).await

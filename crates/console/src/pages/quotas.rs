@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_admin::units;
 use ottla_client::admin::QuotaEntity;
 
+use super::propagation::settle;
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Key, Tone};
@@ -84,6 +85,19 @@ async fn existing<'a>(
     Ok((quotas, form))
 }
 
+/// Sets or removes quotas of the entity that the request names.
+async fn alter(visit: &Visit, changes: &[(String, Option<f64>)]) -> Result<(), Failure> {
+    let entity = entity(visit)?;
+    visit.admin().alter_client_quotas(&entity, changes).await?;
+    let describe = || visit.admin().describe_client_quotas(&[], false);
+    settle(visit, describe, |mut all| {
+        let quotas = all.remove(&entity).unwrap_or_default();
+        changes.iter().all(|(name, wanted)| quotas.get(name) == wanted.as_ref())
+    })
+    .await;
+    Ok(())
+}
+
 pub async fn list(visit: &Visit) -> Outcome {
     let quotas = visit.admin().describe_client_quotas(&[], false).await?;
     let rows = quotas.iter().map(|(entity, values)| {
@@ -141,7 +155,7 @@ pub async fn set(visit: &Visit) -> Outcome {
         if changes.is_empty() {
             return Err(Failure::invalid("No quota was entered or changed."));
         }
-        visit.admin().alter_client_quotas(&entity(visit)?, &changes).await?;
+        alter(visit, &changes).await?;
         Reply::done("/quotas", "Saved the quotas.")
     };
     form.keep(&["edit"]).submit(Page::under(QUOTAS, "Set quotas"), change).await
@@ -154,7 +168,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
     let form = set.fold(form.dangerous(), |form, (label, cell)| form.fact(label, cell));
     let change = async {
         let changes: Vec<_> = current.keys().map(|name| (name.clone(), None)).collect();
-        visit.admin().alter_client_quotas(&entity(visit)?, &changes).await?;
+        alter(visit, &changes).await?;
         Reply::done("/quotas", "Deleted the quotas.")
     };
     form.submit(Page::under(QUOTAS, "Delete the quotas"), change).await

@@ -2,10 +2,9 @@
 
 use ottla_admin::units;
 use ottla_admin::{configs, selection, utc};
-use ottla_client::admin::NewTopic;
-use ottla_client::metadata::Metadata;
-use ottla_model::ErrorCode;
+use ottla_client::admin::{ConfigEntry, NewTopic};
 
+use super::propagation::settle;
 use super::topic::{Topic, config_value};
 use super::topics::Usage;
 use crate::failure::Failure;
@@ -16,16 +15,6 @@ use crate::ui::table::Column::Text;
 use crate::ui::table::Table;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Params, Reply, Visit};
-
-/// Waits briefly until the metadata shows a change, because brokers learn of it after the controller has responded.
-async fn settle(visit: &Visit, is_visible: impl Fn(&Metadata) -> bool) {
-    let attempt = |_| async {
-        let metadata = visit.admin().metadata().await?;
-        if is_visible(&metadata) { Ok(()) } else { Err(ErrorCode::LeaderNotAvailable.into()) }
-    };
-    // The change has been made either way.
-    let _ = visit.admin().client().retry(visit.detail_timeout(), "updating the metadata", attempt).await;
-}
 
 pub async fn create(visit: &Visit) -> Outcome {
     let policies = [
@@ -71,7 +60,7 @@ pub async fn create(visit: &Visit) -> Outcome {
                 .confirm_on(page(), (!topic.configs.is_empty()).then_some(configs));
         }
         visit.admin().create_topic(&topic).await?;
-        settle(visit, |metadata| metadata.topic(&topic.name).is_some()).await;
+        settle(visit, || visit.admin().metadata(), |metadata| metadata.topic(&topic.name).is_some()).await;
         Reply::done(Url::topic(&topic.name, ""), format!("Created topic {}.", topic.name))
     };
     form.submit(page(), change).await
@@ -110,7 +99,8 @@ fn new_topic(params: &Params) -> Result<NewTopic, Failure> {
 pub async fn configure(visit: &Visit) -> Outcome {
     let (topic, name) = (Topic::find(visit).await?, visit.params.required("name", "The config's name")?);
     let (resource, back) = (topic.resource(), topic.url("/configs"));
-    let described = visit.admin().describe_configs(&resource).await?;
+    let describe = || visit.admin().describe_configs(&resource);
+    let described = describe().await?;
     let config = described.iter().find(|config| config.name == name);
     let config = config.ok_or_else(|| Failure::not_found(format!("Topics have no config {name}.")))?;
     let facts = |form| {
@@ -118,12 +108,16 @@ pub async fn configure(visit: &Visit) -> Outcome {
             .fact("Current value", config_value(name, config.value.as_deref()))
     };
     let form = |button| facts(Form::new(visit, button, back.clone())).keep(&["name", "reset"]);
+    let own_value = |configs: &[ConfigEntry]| {
+        configs.iter().find(|it| it.name == name && it.is_own(resource.kind))?.value.clone()
+    };
     if visit.params.has("reset") {
         let inherited = config.synonyms.iter().find(|(source, ..)| *source != "DYNAMIC_TOPIC_CONFIG");
         let inherited = inherited
             .map_or(Cell::muted("The default"), |(_, name, value)| config_value(name, value.as_deref()));
         let change = async {
             configs::alter(visit.admin(), &resource, &[], &[name.to_owned()]).await?;
+            settle(visit, describe, |now| own_value(&now).is_none()).await;
             Reply::done(back.clone(), format!("Reset {name}."))
         };
         return form("Reset config")
@@ -140,6 +134,11 @@ pub async fn configure(visit: &Visit) -> Outcome {
                 .confirm_on(topic.subpage("Change a config"), None);
         }
         configs::alter(visit.admin(), &resource, &[(name.to_owned(), value.to_owned())], &[]).await?;
+        // A broker may spell the value differently, so any other value than the old one counts.
+        let old = own_value(&described);
+        if old.as_deref() != Some(value) {
+            settle(visit, describe, |now| own_value(&now) != old).await;
+        }
         Reply::done(back.clone(), format!("Set {name} to {value}."))
     };
     let value = Field::text("value", "New value").value(config.value.as_deref().unwrap_or_default());
@@ -165,7 +164,12 @@ pub async fn grow(visit: &Visit) -> Outcome {
                 .confirm_on(topic.subpage("Add partitions"), None);
         }
         visit.admin().create_partitions(&topic.name, count).await?;
-        settle(visit, |metadata| metadata.partition(&topic.name, count - 1).is_some()).await;
+        settle(
+            visit,
+            || visit.admin().metadata(),
+            |metadata| metadata.partition(&topic.name, count - 1).is_some(),
+        )
+        .await;
         Reply::done(back.clone(), format!("Topic {} now has {count} partitions.", topic.name))
     };
     let count = Field::number("count", "Total number of partitions").value(now + 1).required();
@@ -182,7 +186,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
             return Err(Failure::invalid("The name does not match. Nothing was deleted."));
         }
         visit.admin().delete_topic(&topic.name).await?;
-        settle(visit, |metadata| metadata.topic(&topic.name).is_none()).await;
+        settle(visit, || visit.admin().metadata(), |metadata| metadata.topic(&topic.name).is_none()).await;
         Reply::done("/topics", format!("Deleted topic {}.", topic.name))
     };
     let warning = match selection::is_internal(topic.known()) {

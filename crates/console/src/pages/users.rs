@@ -2,6 +2,7 @@
 
 use ottla_auth::ScramMechanism;
 
+use super::propagation::settle;
 use crate::failure::Failure;
 use crate::ui::blocks::Empty;
 use crate::ui::cell::{Cell, Tone};
@@ -18,6 +19,16 @@ const ITERATIONS: i32 = 8192;
 fn mechanism(visit: &Visit) -> Result<ScramMechanism, Failure> {
     ScramMechanism::from_name(visit.params.get("mechanism"))
         .ok_or_else(|| Failure::invalid("Choose a SCRAM mechanism."))
+}
+
+/// Returns the iterations of a credential, or `None` if it does not exist.
+async fn iterations(
+    visit: &Visit,
+    user: &str,
+    mechanism: ScramMechanism,
+) -> ottla_client::Result<Option<i32>> {
+    let users = visit.admin().describe_scram_credentials(&[]).await?;
+    Ok(users.get(user).and_then(|credentials| credentials.get(&mechanism)).copied())
 }
 
 pub async fn list(visit: &Visit) -> Outcome {
@@ -59,7 +70,9 @@ pub async fn set(visit: &Visit) -> Outcome {
         if password != visit.params.get("repeated") {
             return Err(Failure::invalid("The passwords differ."));
         }
-        visit.admin().set_scram_credential(user, mechanism(visit)?, password, ITERATIONS).await?;
+        let mechanism = mechanism(visit)?;
+        visit.admin().set_scram_credential(user, mechanism, password, ITERATIONS).await?;
+        settle(visit, || iterations(visit, user, mechanism), |now| now == Some(ITERATIONS)).await;
         Reply::done("/users", format!("Set the password of {user}."))
     };
     form.submit(Page::under(USERS, "Set a password"), change).await
@@ -75,6 +88,7 @@ pub async fn delete(visit: &Visit) -> Outcome {
         .keep(&["user", "mechanism"]);
     let change = async {
         visit.admin().delete_scram_credential(user, mechanism).await?;
+        settle(visit, || iterations(visit, user, mechanism), |now| now.is_none()).await;
         Reply::done("/users", format!("Deleted the {} credential of {user}.", mechanism.name()))
     };
     form.submit(Page::under(USERS, "Delete the credential"), change).await

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ottla_client::Record;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
-use ottla_testing::TestBroker;
+use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 
 use crate::browser::{Browser, Page, World};
 
@@ -348,5 +348,32 @@ async fn extreme_values_in_any_field_get_a_response() {
             let page = browser.get(&format!("{path}?{query}")).await;
             assert!(page.status < 500, "{path} {name}: {:.300}", page.text());
         }
+    }
+}
+
+#[tokio::test]
+async fn list_shows_a_new_entry_when_the_broker_applies_it_late() {
+    let (world, mut root) = secured(|_| {}).await;
+    log_in(&mut root, "admin", "root").await;
+    let quota = [("user", "late"), ("request_percentage", "50")];
+    let user = [("user", "late"), ("mechanism", "SCRAM-SHA-256"), ("password", "p"), ("repeated", "p")];
+    let acl = [
+        ("principal", "User:late"),
+        ("permission", "ALLOW"),
+        ("type", "TOPIC"),
+        ("pattern", "LITERAL"),
+        ("resource", "t"),
+        ("operation", "READ"),
+    ];
+    for (path, fields, describe) in [
+        ("/quotas/set", &quota[..], ApiKey::DescribeClientQuotas),
+        ("/users/set", &user, ApiKey::DescribeUserScramCredentials),
+        ("/acls/add", &acl, ApiKey::DescribeAcls),
+    ] {
+        // These responses have neither an error nor entries.
+        let stale = world.broker.inject(Fault::on(describe).times(2).error(ErrorCode::None));
+        let rows = root.fill(path, fields).await.rows();
+        assert!(rows.iter().any(|row| row.contains("late")), "{path}: {rows:?}");
+        assert_eq!(stale.hits(), 2, "{path}");
     }
 }
