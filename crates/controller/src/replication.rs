@@ -259,8 +259,12 @@ impl ReplicationControl<'_> {
             return Err(ErrorCode::InvalidRequest);
         }
         let eligible = |state: &BrokerState| {
-            self.state.broker(NodeId(state.broker_id)).is_some_and(|broker| {
-                !broker.fenced
+            let id = NodeId(state.broker_id);
+            self.state.broker(id).is_some_and(|broker| {
+                // A fetch from before its directory failed still shows the leader a follower that is caught up.
+                let is_online = partition.directory(id).is_none_or(|dir| broker.has_online_directory(dir));
+                (is_online || partition.isr.contains(&id))
+                    && !broker.fenced
                     && !broker.in_controlled_shutdown
                     && (state.broker_epoch == -1 || broker.epoch.0 == state.broker_epoch)
             })
