@@ -534,6 +534,7 @@ mod tests {
         let content: Vec<u8> = (0..100_000u32).map(|i| (i / 3) as u8).collect();
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(&content).unwrap();
+        let file = Arc::new(file);
         let reader = std::thread::spawn(move || {
             let mut received = Vec::new();
             peer.read_to_end(&mut received).unwrap();
@@ -543,8 +544,7 @@ mod tests {
         for n in 0..2_000u64 {
             let (position, len) = (n * 37 % 50_000, [16_384, 1, 40_000][n as usize % 3]);
             connection.outgoing().push_bytes(Bytes::from(n.to_be_bytes().to_vec()));
-            let file = Arc::new(file.try_clone().unwrap());
-            connection.outgoing().push_file(FileRange { file, position, len });
+            connection.outgoing().push_file(FileRange { file: file.clone(), position, len });
             expected.extend_from_slice(&n.to_be_bytes());
             expected.extend_from_slice(&content[position as usize..(position + len) as usize]);
         }

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS};
+use super::prerequisite::{CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS, ROOT};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -52,8 +52,7 @@ pub const PARTS: &[Part] = &[
     part("web-assets", Tiers::Both, &[&[Program("biome"), Program("tsc")]], web_assets),
     part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
     part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
-    // The README's test command.
-    part("tests", Tiers::Both, &[], || run(&mut cargo("test --workspace"))),
+    part("tests", Tiers::Both, &[&[Program("prlimit"), Program("setpriv")]], tests),
     part("clippy", Tiers::Both, &[&[Probe("clippy", "cargo clippy --version")]], clippy),
     part("rustdoc", Tiers::Both, &[], rustdoc),
     Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
@@ -88,6 +87,16 @@ pub const PARTS: &[Part] = &[
 fn format() -> Result<()> {
     run(&mut cargo("fmt --all --check"))?;
     run(&mut cargo("fmt --manifest-path fuzz/Cargo.toml --check"))
+}
+
+/// Runs the README's test command as an ordinary user would: with 1,024 descriptors and without capabilities.
+fn tests() -> Result<()> {
+    let mut limited = Command::new("prlimit");
+    limited.arg("--nofile=1024");
+    if ROOT.is_met() {
+        limited.args(["setpriv", "--bounding-set=-all", "--inh-caps=-all"]);
+    }
+    run(limited.args(["cargo", "test", "--workspace"]).current_dir(command::root()))
 }
 
 /// Runs the in-process nodes and the crash, fault and client suites with as many threads as a server has.

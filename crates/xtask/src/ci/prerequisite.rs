@@ -13,6 +13,9 @@ pub enum Prerequisite {
 
 use Prerequisite::{Probe, Program};
 
+/// The privileges of the superuser.
+pub const ROOT: Prerequisite = Probe("root", "test \"$(id -u)\" = 0");
+
 /// For the black-box tests with foreign clients.
 pub const CLIENTS: &[Prerequisite] = &[
     Program("java"),
@@ -31,7 +34,7 @@ pub const CLIENTS: &[Prerequisite] = &[
 
 /// For network namespaces, loop devices and builds of librdkafka.
 pub const CLUSTERS: &[Prerequisite] = &[
-    Probe("root", "test \"$(id -u)\" = 0"),
+    ROOT,
     Program("ip"),
     Program("nft"),
     Program("iptables"),
