@@ -33,6 +33,18 @@ pub struct Element<'a> {
     pub encoded: &'a [u8],
 }
 
+impl Element<'_> {
+    /// Returns the content as a non-negative integer. One that does not fit becomes `u32::MAX`.
+    pub fn number(self) -> Result<u32, Malformed> {
+        match self.content {
+            digits @ [0..0x80, ..] => {
+                Ok(digits.iter().fold(0, |n: u32, &digit| n.saturating_mul(256).saturating_add(digit.into())))
+            }
+            _ => Err(Malformed),
+        }
+    }
+}
+
 /// A cursor over consecutive elements.
 #[derive(Clone)]
 pub struct Reader<'a>(pub &'a [u8]);
@@ -132,12 +144,15 @@ impl<'a> Reader<'a> {
 
     /// Reads a non-negative INTEGER. One that does not fit becomes `u32::MAX`.
     pub fn number(&mut self) -> Result<u32, Malformed> {
-        match self.read(INTEGER)?.content {
-            digits @ [0..0x80, ..] => {
-                Ok(digits.iter().fold(0, |n: u32, &digit| n.saturating_mul(256).saturating_add(digit.into())))
-            }
-            _ => Err(Malformed),
-        }
+        self.read(INTEGER)?.number()
+    }
+
+    /// Reads all remaining elements with `read`, which must consume at least one.
+    pub fn list<T>(
+        mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<Vec<T>, Malformed> {
+        std::iter::from_fn(|| (!self.is_empty()).then(|| read(&mut self))).collect()
     }
 
     /// Reads an OBJECT IDENTIFIER as dotted text.

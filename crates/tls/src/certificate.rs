@@ -13,26 +13,32 @@ use crate::name;
 
 pub const ALT_NAMES: &str = "2.5.29.17";
 pub const BASIC_CONSTRAINTS: &str = "2.5.29.19";
-const KEY_USAGE: &str = "2.5.29.15";
-const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+pub const DISTRIBUTION_POINTS: &str = "2.5.29.31";
+pub const KEY_USAGE: &str = "2.5.29.15";
+pub const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+const ANY_USAGE: &str = "2.5.29.37.0";
 
 /// The tag of a certificate's extensions.
 pub const EXTENSIONS: u8 = 0xa3;
-/// The tag of a dNSName among the alternative names.
+/// The tags of three forms of alternative names.
 pub const DNS_NAME: u8 = 0x82;
+pub const URI: u8 = 0x86;
+pub const IP_ADDRESS: u8 = 0x87;
 
 /// Bits in the first byte of the key usage extension.
 const DIGITAL_SIGNATURE: u8 = 0x80;
 const KEY_CERT_SIGN: u8 = 0x04;
 
 /// A view of an encoded certificate. Each slice includes its tag and length.
+#[derive(Clone)]
 pub struct Certificate<'a> {
     /// The TBSCertificate, which the issuer signed.
     pub signed: &'a [u8],
     /// The signature algorithm and the signature.
     pub signature: &'a [u8],
-    /// The fields from the serial number to the public key, which all versions have.
-    pub core: &'a [u8],
+    /// The signature algorithm as the TBSCertificate names it.
+    pub algorithm: &'a [u8],
+    pub validity: &'a [u8],
     /// 1, 2 or 3.
     pub version: u32,
     pub issuer: &'a [u8],
@@ -45,8 +51,10 @@ pub struct Certificate<'a> {
     pub alt_names: Vec<AltName<'a>>,
 }
 
+#[derive(Clone)]
 pub struct Extension<'a> {
     pub oid: String,
+    pub is_critical: bool,
     pub value: &'a [u8],
     pub encoded: &'a [u8],
 }
@@ -89,14 +97,13 @@ impl<'a> Certificate<'a> {
         let mut fields = Reader(signed.content);
         let version =
             fields.optional(ber::CONTEXT_0)?.map_or(Ok(0), |field| Reader(field.content).number())?;
-        let from_serial = fields.0;
         fields.read(ber::INTEGER)?;
-        fields.read(ber::SEQUENCE)?;
+        let algorithm = fields.read(ber::SEQUENCE)?.encoded;
         let issuer = fields.read(ber::SEQUENCE)?.encoded;
-        let mut validity = fields.enter(ber::SEQUENCE)?;
+        let validity = fields.read(ber::SEQUENCE)?;
+        let mut times = Reader(validity.content);
         let subject = fields.read(ber::SEQUENCE)?.encoded;
         let public_key = fields.read(ber::SEQUENCE)?.encoded;
-        let core = &from_serial[..from_serial.len() - fields.0.len()];
         // The unique identifiers of the issuer and the subject.
         fields.optional(0x81)?;
         fields.optional(0x82)?;
@@ -110,13 +117,14 @@ impl<'a> Certificate<'a> {
         Ok(Self {
             signed: signed.encoded,
             signature: outer.0,
-            core,
+            algorithm,
+            validity: validity.encoded,
             version: version + 1,
             issuer,
             subject,
             public_key,
-            not_before: time(&mut validity)?,
-            not_after: time(&mut validity)?,
+            not_before: time(&mut times)?,
+            not_after: time(&mut times)?,
             alt_names: names.map_or(Ok(Vec::new()), |names| alt_names(names.value))?,
             extensions,
         })
@@ -131,6 +139,11 @@ impl<'a> Certificate<'a> {
     pub fn is_ca(&self) -> bool {
         let flag = |value| Reader::of_sequence(value).ok()?.read(ber::BOOLEAN).ok();
         self.extension(BASIC_CONSTRAINTS).and_then(flag).is_some_and(|flag| matches!(flag.content, [1..=255]))
+    }
+
+    /// Returns whether the issuer has the name of the subject.
+    pub fn is_self_issued(&self) -> bool {
+        name::canonical(self.issuer) == name::canonical(self.subject)
     }
 
     /// Returns whether the key usage, if any, permits signing certificates.
@@ -152,13 +165,18 @@ impl<'a> Certificate<'a> {
 
     /// Returns whether the extended key usage, if any, includes the purpose.
     pub fn is_for(&self, purpose: Purpose) -> bool {
-        let wanted = match purpose {
-            Purpose::Server => "1.3.6.1.5.5.7.3.1",
-            Purpose::Client => "1.3.6.1.5.5.7.3.2",
+        let wanted: &[&str] = match purpose {
+            // Java also accepts the two usages for server-gated cryptography.
+            Purpose::Server => {
+                &["1.3.6.1.5.5.7.3.1", ANY_USAGE, "1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"]
+            }
+            Purpose::Client => &["1.3.6.1.5.5.7.3.2", ANY_USAGE],
         };
         self.extension(EXTENDED_KEY_USAGE).is_none_or(|value| {
             let oids = Reader::of_sequence(value);
-            oids.is_ok_and(|mut oids| std::iter::from_fn(|| oids.oid().ok()).any(|oid| oid == wanted))
+            oids.is_ok_and(|mut oids| {
+                std::iter::from_fn(|| oids.oid().ok()).any(|oid| wanted.contains(&oid.as_str()))
+            })
         })
     }
 
@@ -241,12 +259,13 @@ fn extensions(list: &[u8]) -> Result<Vec<Extension<'_>>, Malformed> {
         let extension = list.read(ber::SEQUENCE)?;
         let mut fields = Reader(extension.content);
         let oid = fields.oid()?;
-        fields.optional(ber::BOOLEAN)?;
+        let is_critical = fields.optional(ber::BOOLEAN)?.is_some_and(|flag| flag.content != [0]);
         if extensions.len() == EXTENSIONS_MAX || extensions.iter().any(|earlier| earlier.oid == oid) {
             return Err(Malformed);
         }
         extensions.push(Extension {
             oid,
+            is_critical,
             value: fields.read(ber::OCTET_STRING)?.content,
             encoded: extension.encoded,
         });
@@ -261,8 +280,8 @@ fn alt_names(value: &[u8]) -> Result<Vec<AltName<'_>>, Malformed> {
         let name = list.any()?;
         names.push(match (name.tag, <[u8; 4]>::try_from(name.content), <[u8; 16]>::try_from(name.content)) {
             (DNS_NAME, ..) => AltName::Dns(name.content),
-            (0x87, Ok(v4), _) => AltName::Ip(v4.into()),
-            (0x87, _, Ok(v6)) => AltName::Ip(v6.into()),
+            (IP_ADDRESS, Ok(v4), _) => AltName::Ip(v4.into()),
+            (IP_ADDRESS, _, Ok(v6)) => AltName::Ip(v6.into()),
             (tag, ..) => AltName::Other(tag, name.content),
         });
     }

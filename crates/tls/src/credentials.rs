@@ -12,7 +12,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::algorithms::{CIPHER_SUITES, provider};
 use crate::error::TlsError;
 use crate::key_exchange;
-use crate::keys::Keys;
+use crate::keys::{Keys, NO_KEY};
 use crate::settings::{ClientAuth, KEY_STORE_LOCATION, TlsSettings};
 use crate::trust::Trust;
 use crate::verifier::{ClientVerifier, ServerVerifier};
@@ -31,7 +31,7 @@ pub struct Credentials {
 impl Credentials {
     /// Reads the stores.
     pub fn load(settings: TlsSettings) -> Result<Self, TlsError> {
-        let keys = settings.key_store.as_ref().map(Keys::load).transpose()?.map(Arc::new);
+        let keys = settings.key_store.as_ref().map(Keys::load).transpose()?.flatten().map(Arc::new);
         let trust = settings.trust_store.as_ref().map(Trust::load).transpose()?;
         let trust = trust.map_or_else(OnceLock::new, |trust| trust.map(Arc::new).into());
         Ok(Self { settings, keys, trust })
@@ -71,9 +71,12 @@ impl Credentials {
     }
 
     pub fn server_config(&self) -> Result<ServerConfig, TlsError> {
-        let keys = self.keys.clone().ok_or_else(|| {
-            let message = "must be set for a TLS listener, unless ssl.keystore.key is";
-            TlsError::new(KEY_STORE_LOCATION, message)
+        let keys = self.keys.clone().ok_or_else(|| match &self.settings.key_store {
+            Some(store) => store.source.error(NO_KEY),
+            None => TlsError::new(
+                KEY_STORE_LOCATION,
+                "must be set for a TLS listener, unless ssl.keystore.key is",
+            ),
         })?;
         let provider = CryptoProvider { kx_groups: key_exchange::server_groups(), ..self.provider() };
         let builder = ServerConfig::builder_with_provider(Arc::new(provider))

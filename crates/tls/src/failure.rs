@@ -1,9 +1,11 @@
 //! Turns a TLS error into one message that names the cause and the config to check.
 
 use std::io;
+use std::sync::Arc;
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, OtherError, PeerIncompatible};
 
+use crate::ber::Reader;
 use crate::certificate::date;
 
 /// The side of the connection that this process is.
@@ -21,6 +23,37 @@ pub struct Failure {
     pub message: String,
     /// Whether the configs or certificates of the two sides do not fit, so that another attempt would fail too.
     pub is_authentication: bool,
+}
+
+/// A reason for rejecting a certificate that rustls has no variant for.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Rejection(String);
+
+pub(crate) fn reject(reason: String) -> CertificateError {
+    CertificateError::Other(OtherError(Arc::new(Rejection(reason))))
+}
+
+/// Returns the rest of a sentence about a signed object. `algorithm` is the content of its AlgorithmIdentifier.
+pub(crate) fn unsupported_signature(algorithm: &[u8]) -> String {
+    let oid = Reader(algorithm).oid().unwrap_or_default();
+    let name = match oid.as_str() {
+        "1.2.840.113549.1.1.4" => "MD5",
+        "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" => "SHA-1",
+        "1.2.840.113549.1.1.14" | "1.2.840.10045.4.3.1" => "SHA-224",
+        "1.2.840.113549.1.1.15" | "1.2.840.113549.1.1.16" => "a truncated SHA-512",
+        "1.2.840.113549.1.1.10" => {
+            "RSASSA-PSS with parameters other than SHA-256, SHA-384 or SHA-512 and a salt as long as the hash"
+        }
+        "1.2.840.10040.4.3" => "DSA",
+        "1.3.101.113" => "Ed448",
+        oid => match oid.strip_prefix("2.16.840.1.101.3.4.3.").and_then(|last| last.parse().ok()) {
+            Some(1..=8) => "DSA",
+            Some(9..=16) => "SHA-3",
+            _ => oid,
+        },
+    };
+    format!("is signed with {name}, which is not supported; reissue it with RSA or ECDSA and SHA-256")
 }
 
 const NO_COMMON_VERSION: &str =

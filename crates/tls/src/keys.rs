@@ -21,6 +21,9 @@ use crate::{host, key_exchange, name};
 /// The longest chain that is sent.
 const CHAIN_MAX: usize = 16;
 
+/// The rest of a sentence about a key store.
+pub const NO_KEY: &str = "contains no private key";
+
 type Candidate<'a> = (&'a CertificateDer<'static>, Certificate<'a>);
 
 /// The usable entries of a key store. There is at least one, and each chain starts with the certificate of its key.
@@ -29,7 +32,9 @@ pub struct Keys(Vec<Arc<CertifiedKey>>);
 
 impl Keys {
     /// Reads a key store. An unusable entry is skipped with a warning if another one is usable.
-    pub fn load(config: &KeyStore) -> Result<Self, TlsError> {
+    ///
+    /// Returns `None` for a JKS or PKCS12 store without keys, with which a Java client presents no certificate.
+    pub fn load(config: &KeyStore) -> Result<Option<Self>, TlsError> {
         let mut iterations = Iterations::default();
         // An unset password is the empty one, so that the integrity of a key store is always checked.
         let password = Some(config.password.get().unwrap_or_default());
@@ -40,6 +45,8 @@ impl Keys {
         let mut store = read(&config.source)?;
         if let Some(chain) = &config.chain {
             store.shared = read(chain)?.shared;
+        } else if store.is_java_store && store.keys.is_empty() {
+            return Ok(None);
         }
         let (mut entries, mut errors) = (Vec::new(), Vec::new());
         for stored in &store.keys {
@@ -49,15 +56,12 @@ impl Keys {
             }
         }
         if entries.is_empty() {
-            return Err(errors
-                .into_iter()
-                .next()
-                .unwrap_or_else(|| config.source.error("contains no private key")));
+            return Err(errors.into_iter().next().unwrap_or_else(|| config.source.error(NO_KEY)));
         }
         for error in errors {
             tracing::warn!("skipping a key store entry: {error}");
         }
-        Ok(Self(entries))
+        Ok(Some(Self(entries)))
     }
 
     /// Returns the certificate of each key.
@@ -173,9 +177,7 @@ fn entry(
 
 /// Returns `leaf` followed by its issuers. Several have the same name if a CA is cross-signed or has a new key.
 fn chain<'a>(leaf: Candidate<'a>, others: Vec<Candidate<'a>>) -> Vec<CertificateDer<'static>> {
-    // Java compares names as text, so their string types may differ.
-    let text = |name| name::format(name).unwrap_or_default().to_lowercase();
-    let link = |(der, certificate): Candidate<'a>| (der, text(certificate.subject), text(certificate.issuer));
+    let link = |(der, it): Candidate<'a>| (der, name::canonical(it.subject), name::canonical(it.issuer));
     let others: Vec<_> = others.into_iter().map(link).collect();
     let leaf = link(leaf);
     let mut chain = vec![&leaf];

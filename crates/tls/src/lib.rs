@@ -17,6 +17,7 @@ mod host;
 mod key_exchange;
 mod keys;
 mod name;
+mod path;
 mod reload;
 mod server;
 mod settings;

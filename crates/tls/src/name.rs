@@ -1,8 +1,11 @@
-//! Distinguished names as Java's `X500Principal.getName()` prints them. ACLs and mapping rules match this text.
+//! Distinguished names as Java's `X500Principal.getName()` prints them, and as Java compares them. ACLs and mapping
+//! rules match the printed text.
 
 use crate::ber::{self, Element, Malformed, Reader};
 
 const COMMON_NAME: &str = "2.5.4.3";
+const MAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
+const UTF8_STRING: u8 = 0x0c;
 
 /// The attribute types that RFC 2253 gives a keyword. Any other is written as its OID, with the value in hex.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -31,6 +34,43 @@ pub fn format(name: &[u8]) -> Result<String, Malformed> {
 pub fn common_name(name: &[u8]) -> Option<String> {
     let (_, value) = parts(name).ok()?.into_iter().rev().flatten().find(|(oid, _)| oid == COMMON_NAME)?;
     text(value)
+}
+
+/// Returns the values of the emailAddress attributes of an encoded Name.
+pub fn mail_addresses(name: &[u8]) -> Result<impl Iterator<Item = &[u8]>, Malformed> {
+    Ok(parts(name)?
+        .into_iter()
+        .flatten()
+        .filter(|(oid, _)| oid == MAIL_ADDRESS)
+        .map(|(_, value)| value.content))
+}
+
+/// Returns a SEQUENCE that is the same for encoded Names that differ only in string types, letter case and spacing.
+/// A malformed name equals only itself.
+pub fn canonical(name: &[u8]) -> Vec<u8> {
+    ber::encode(ber::SEQUENCE, &[canonical_parts(name).as_deref().unwrap_or(name)])
+}
+
+/// Returns whether an encoded Name starts with all parts of `base`.
+pub fn is_within(name: &[u8], base: &[u8]) -> Result<bool, Malformed> {
+    Ok(canonical_parts(name)?.starts_with(&canonical_parts(base)?))
+}
+
+/// Returns one SET for each part of a name.
+fn canonical_parts(name: &[u8]) -> Result<Vec<u8>, Malformed> {
+    let attribute = |(oid, value): &Attribute<'_>| {
+        let folded = text(*value).map(|text| {
+            let words: Vec<_> = text.split_ascii_whitespace().collect();
+            ber::encode(UTF8_STRING, &[words.join(" ").to_lowercase().as_bytes()])
+        });
+        [&ber::encode(UTF8_STRING, &[oid.as_bytes()]), folded.as_deref().unwrap_or(value.encoded)].concat()
+    };
+    let part = |part: &Vec<Attribute<'_>>| {
+        let mut attributes: Vec<_> = part.iter().map(attribute).collect();
+        attributes.sort();
+        ber::encode(ber::SET, &[&attributes.concat()])
+    };
+    Ok(parts(name)?.iter().flat_map(part).collect())
 }
 
 fn parts(name: &[u8]) -> Result<Vec<Vec<Attribute<'_>>>, Malformed> {
@@ -63,8 +103,7 @@ fn format_attribute((oid, value): &Attribute<'_>) -> String {
 /// Decodes a value of one of the string types that Java prints as text.
 fn text(value: Element<'_>) -> Option<String> {
     match value.tag {
-        // UTF8String
-        0x0c => Some(String::from_utf8_lossy(value.content).into_owned()),
+        UTF8_STRING => Some(String::from_utf8_lossy(value.content).into_owned()),
         // PrintableString, TeletexString, IA5String, GeneralString
         0x13 | 0x14 | 0x16 | 0x1b => Some(value.content.iter().copied().map(char::from).collect()),
         // BMPString

@@ -28,6 +28,8 @@ pub struct Store {
     pub shared: Vec<CertificateDer<'static>>,
     /// Whether some entries were skipped because no password was given.
     pub is_locked: bool,
+    /// Whether the format is JKS or PKCS12.
+    pub is_java_store: bool,
 }
 
 pub struct StoredKey {
@@ -100,7 +102,7 @@ impl Iterations {
 pub fn parse(bytes: &[u8], password: Option<&str>, iterations: &mut Iterations) -> Result<Store, StoreError> {
     let store = match bytes {
         [] => return Err(StoreError::Empty),
-        [0xfe, 0xed, 0xfe, 0xed, ..] => jks::parse(bytes, password)?,
+        [0xfe, 0xed, 0xfe, 0xed, ..] => Store { is_java_store: true, ..jks::parse(bytes, password)? },
         [0xce, 0xce, 0xce, 0xce, ..] => return Err(StoreError::Unsupported("the JCEKS format".to_owned())),
         [ber::SEQUENCE, 0x80..=0x84, ..] if Certificate::parse(bytes).is_ok() => Store {
             trusted: vec![bytes.to_vec().into()],
@@ -109,7 +111,7 @@ pub fn parse(bytes: &[u8], password: Option<&str>, iterations: &mut Iterations) 
         },
         // Text may start with "0" too.
         [ber::SEQUENCE, 0x80..=0x84, ..] | [ber::SEQUENCE, _, ber::INTEGER, ..] => {
-            pkcs12::parse(bytes, password, iterations)?
+            Store { is_java_store: true, ..pkcs12::parse(bytes, password, iterations)? }
         }
         _ => pem::parse(bytes)?,
     };

@@ -3,34 +3,32 @@
 //! As in Java, a trusted certificate may issue others only if it is a CA or has version 1, and a peer whose own
 //! certificate is trusted needs no issuer. Unlike in Java, that certificate must not have expired.
 
-use std::sync::Arc;
+use std::cell::Cell;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
-use rustls::{CertificateError, DistinguishedName, OtherError};
+use rustls::{CertificateError, DistinguishedName};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use crate::algorithms::provider;
-use crate::ber::Reader;
 use crate::certificate::{Certificate, Purpose, quoted};
 use crate::error::TlsError;
+use crate::failure::{reject, unsupported_signature};
+use crate::path;
 use crate::settings::{TRUST_STORE_LOCATION, TrustStore};
 use crate::source::Source;
 use crate::store::{self, Iterations, StoreError};
-use crate::surrogate::Surrogate;
+use crate::surrogate::{Algorithm, Surrogate};
 
 /// The most bytes of CA names in a certificate request. Java rejects handshake messages above 32 KiB.
 const HINT_BYTES_MAX: usize = 24 << 10;
-
-/// A reason for rejecting a certificate that rustls has no variant for.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Rejection(String);
 
 /// A non-empty set of trusted certificates.
 #[derive(Debug)]
 pub struct Trust {
     certificates: Vec<CertificateDer<'static>>,
     anchors: Vec<TrustAnchor<'static>>,
+    /// The index in `certificates` of each anchor.
+    anchor_indexes: Vec<usize>,
     /// The subjects that a server sends to help a client choose its certificate. Empty if they are too many.
     pub hints: Vec<DistinguishedName>,
 }
@@ -66,118 +64,144 @@ impl Trust {
     }
 
     fn new(certificates: Vec<CertificateDer<'static>>) -> Option<Self> {
-        let (mut anchors, mut hints) = (Vec::new(), Vec::new());
-        for der in &certificates {
+        let (mut anchors, mut anchor_indexes, mut hints) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, der) in certificates.iter().enumerate() {
             let Ok(certificate) = Certificate::parse(der) else { continue };
             hints.push(DistinguishedName::from(certificate.subject.to_vec()));
-            if certificate.version == 1 || certificate.is_ca() && certificate.may_sign_certificates() {
-                anchors.extend(webpki::anchor_from_trusted_cert(der).map(|anchor| anchor.to_owned()));
+            if (certificate.version == 1 || certificate.is_ca() && certificate.may_sign_certificates())
+                && let Ok(anchor) =
+                    webpki::anchor_from_trusted_cert(&Surrogate::of_issuer(&certificate, 0).der)
+            {
+                anchors.push(anchor.to_owned());
+                anchor_indexes.push(index);
             }
         }
         if hints.iter().map(|hint| hint.as_ref().len() + 2).sum::<usize>() > HINT_BYTES_MAX {
             hints.clear();
         }
-        (!certificates.is_empty()).then_some(Self { certificates, anchors, hints })
+        (!certificates.is_empty()).then_some(Self { certificates, anchors, anchor_indexes, hints })
     }
 
-    /// Verifies a peer's certificate. `others` may be in any order and include the root.
+    pub fn certificates(&self) -> impl Iterator<Item = Certificate<'_>> {
+        self.certificates.iter().filter_map(|der| Certificate::parse(der).ok())
+    }
+
+    /// Verifies a peer's certificate, and returns the path from it to a trusted one, including both. `others` may be in
+    /// any order and include the root.
     ///
     /// `common_name_host` is the host if it matched only the common name.
-    pub fn verify(
-        &self,
-        (der, leaf): (&CertificateDer<'_>, &Certificate<'_>),
-        others: &[CertificateDer<'_>],
+    pub fn verify<'a>(
+        &'a self,
+        (der, leaf): (&CertificateDer<'_>, &Certificate<'a>),
+        others: &'a [CertificateDer<'_>],
         purpose: Purpose,
         common_name_host: Option<&str>,
         now: UnixTime,
-    ) -> Result<(), CertificateError> {
+    ) -> Result<Vec<Certificate<'a>>, CertificateError> {
         if let Some(problem) = leaf.unsupported_key() {
             return Err(reject(problem));
         }
+        let mut sent = vec![leaf.clone()];
         if self.certificates.iter().any(|trusted| trusted.as_ref() == der.as_ref()) {
-            return leaf.check_validity(now);
+            return leaf.check_validity(now).map(|()| sent);
         }
-        // A version 1 root in the chain would turn "unknown CA" into "unsupported version".
-        let is_version_3 =
-            |der: &&CertificateDer<'_>| Certificate::parse(der).is_ok_and(|other| other.version == 3);
-        let issuers: Vec<_> =
-            others.iter().filter(is_version_3).map(|der| CertificateDer::from(der.as_ref())).collect();
-        self.verify_path(&Surrogate::new(leaf, common_name_host), &issuers, purpose, now).map_err(
-            |error| {
-                tracing::debug!(
-                    subject = %quoted(leaf.subject), issuer = %quoted(leaf.issuer), %error,
-                    "rejected a certificate"
-                );
-                self.translate(error, leaf, &issuers)
-            },
-        )?;
+        // A version 1 root in the chain would turn "unknown CA" into "not a CA".
+        sent.extend(
+            others.iter().filter_map(|der| Certificate::parse(der).ok()).filter(|it| it.version == 3),
+        );
+        let path = self.find_path(&sent, common_name_host, now).inspect_err(|error| {
+            tracing::debug!(
+                subject = %quoted(leaf.subject), issuer = %quoted(leaf.issuer), %error,
+                "rejected a certificate"
+            );
+        })?;
+        if !leaf.is_for(purpose) {
+            return Err(CertificateError::InvalidPurpose);
+        }
         if !leaf.may_sign_handshakes() {
             return Err(reject(format!("the key usage of {} lacks digitalSignature", quoted(leaf.subject))));
         }
-        Ok(())
+        Ok(path)
     }
 
-    fn verify_path(
-        &self,
-        leaf: &Surrogate<'_>,
-        issuers: &[CertificateDer<'_>],
-        purpose: Purpose,
+    /// Returns a valid path for the first certificate of `sent`.
+    fn find_path<'a>(
+        &'a self,
+        sent: &[Certificate<'a>],
+        common_name_host: Option<&str>,
         now: UnixTime,
-    ) -> Result<(), webpki::Error> {
+    ) -> Result<Vec<Certificate<'a>>, CertificateError> {
+        let mut surrogates = vec![Surrogate::of_leaf(&sent[0], common_name_host)];
+        surrogates.extend((1..sent.len()).map(|position| Surrogate::of_issuer(&sent[position], position)));
+        let issuers: Vec<_> =
+            surrogates[1..].iter().map(|it| CertificateDer::from(it.der.as_ref())).collect();
         let supported = provider().signature_verification_algorithms.all;
-        let wrapped: Vec<_> = supported.iter().map(|&algorithm| leaf.algorithm(algorithm)).collect();
+        let wrapped: Vec<_> =
+            supported.iter().map(|&inner| Algorithm { surrogates: &surrogates, inner }).collect();
         let algorithms: Vec<_> =
             wrapped.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
-        let usage = match purpose {
-            Purpose::Server => KeyUsage::server_auth(),
-            Purpose::Client => KeyUsage::client_auth(),
+        let originals = |found: &VerifiedPath<'_>| {
+            let mut path = vec![sent[0].clone()];
+            for issuer in found.intermediate_certificates() {
+                path.push(sent[surrogates.iter().position(|it| it.der == issuer.der())?].clone());
+            }
+            // Two anchors may be equal although their originals have different constraints.
+            let anchor = self.anchors.iter().position(|anchor| std::ptr::eq(anchor, found.anchor()))?;
+            path.push(self.anchor(anchor)?);
+            Some(path)
         };
-        // webpki ignores the key usage of issuers, and Java does not.
-        let check_key_usage = |path: &VerifiedPath<'_>| {
-            let may_sign =
-                |der: CertificateDer<'_>| Certificate::parse(&der).is_ok_and(|ca| ca.may_sign_certificates());
-            let is_valid = path.intermediate_certificates().all(|issuer| may_sign(issuer.der()));
-            if is_valid { Ok(()) } else { Err(webpki::Error::EndEntityUsedAsCa) }
+        // The outcome for the last path that webpki proposed. After an error, webpki continues with other paths.
+        let checked = Cell::new(None);
+        let check = |found: &VerifiedPath<'_>| {
+            let path = originals(found).ok_or(webpki::Error::UnknownIssuer)?;
+            let outcome = path::check(&path);
+            checked.set(Some(outcome.clone().map(|()| path)));
+            outcome.map_err(|_| webpki::Error::UnknownIssuer)
         };
-        let leaf = EndEntityCert::try_from(&leaf.der)?;
-        leaf.verify_for_usage(&algorithms, &self.anchors, issuers, now, usage, None, Some(&check_key_usage))
-            .map(drop)
+        let built = EndEntityCert::try_from(&surrogates[0].der).and_then(|leaf| {
+            // Surrogates have no extended key usage, so either usage passes.
+            let usage = KeyUsage::server_auth();
+            leaf.verify_for_usage(&algorithms, &self.anchors, &issuers, now, usage, None, Some(&check))
+                .map(drop)
+        });
+        match (built, checked.take()) {
+            (_, Some(Err(reason))) => Err(reject(reason)),
+            (Err(error), _) => Err(self.translate(error, sent)),
+            (Ok(()), Some(Ok(path))) => Ok(path),
+            (Ok(()), None) => Err(CertificateError::UnknownIssuer),
+        }
+    }
+
+    /// Returns the original of an anchor.
+    fn anchor(&self, index: usize) -> Option<Certificate<'_>> {
+        Certificate::parse(&self.certificates[self.anchor_indexes[index]]).ok()
     }
 
     /// Converts webpki's error to the variant that makes rustls send the most telling alert.
-    fn translate(
-        &self,
-        error: webpki::Error,
-        leaf: &Certificate<'_>,
-        issuers: &[CertificateDer<'_>],
-    ) -> CertificateError {
+    fn translate(&self, error: webpki::Error, sent: &[Certificate<'_>]) -> CertificateError {
         use webpki::Error;
-        let subject = quoted(leaf.subject);
+        let subject = quoted(sent[0].subject);
         match error {
             Error::UnknownIssuer => CertificateError::UnknownIssuer,
             Error::CertExpired { time, not_after } => CertificateError::ExpiredContext { time, not_after },
             Error::CertNotValidYet { time, not_before } => {
                 CertificateError::NotValidYetContext { time, not_before }
             }
-            Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
             Error::BadDer | Error::BadDerTime | Error::TrailingData(_) => CertificateError::BadEncoding,
             Error::InvalidSignatureForPublicKey
             | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-                self.unsupported_issuer_key(leaf, issuers).map_or(CertificateError::BadSignature, reject)
+                self.unsupported_issuer_key(sent).map_or(CertificateError::BadSignature, reject)
             }
             Error::UnsupportedSignatureAlgorithmContext(context) => {
-                let oid = Reader(&context.signature_algorithm_id).oid().unwrap_or_default();
-                let algorithm = match oid.as_str() {
-                    "1.2.840.113549.1.1.4" => "MD5",
-                    "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" => "SHA-1",
-                    "1.2.840.10040.4.3" | "2.16.840.1.101.3.4.3.2" => "DSA",
-                    oid => oid,
-                };
-                reject(format!(
-                    "a certificate in the chain of {subject} is signed with {algorithm}, which is not supported; \
-                     reissue it with RSA or ECDSA and SHA-256"
-                ))
+                let problem = unsupported_signature(&context.signature_algorithm_id);
+                reject(
+                    self.unsupported_issuer_key(sent)
+                        .unwrap_or(format!("a certificate in the chain of {subject} {problem}")),
+                )
             }
+            Error::PathLenConstraintViolated => reject(format!(
+                "the chain of {subject} has more CAs than the path length of one of them permits"
+            )),
             Error::EndEntityUsedAsCa => reject(format!("an issuer in the chain of {subject} is not a CA")),
             Error::NameConstraintViolation => {
                 reject(format!("the name constraints of its CA exclude {subject}"))
@@ -187,20 +211,9 @@ impl Trust {
     }
 
     /// Describes an issuer in the chain, or a trusted one, whose key cannot be used.
-    fn unsupported_issuer_key(
-        &self,
-        leaf: &Certificate<'_>,
-        issuers: &[CertificateDer<'_>],
-    ) -> Option<String> {
-        let sent: Vec<_> = issuers.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-        let trusted: Vec<_> =
-            self.certificates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-        let is_issuer =
-            |ca: &&Certificate<'_>| sent.iter().chain([leaf]).any(|issued| issued.issuer == ca.subject);
+    fn unsupported_issuer_key(&self, sent: &[Certificate<'_>]) -> Option<String> {
+        let trusted: Vec<_> = self.certificates().collect();
+        let is_issuer = |ca: &&Certificate<'_>| sent.iter().any(|issued| issued.issuer == ca.subject);
         sent.iter().chain(&trusted).filter(is_issuer).find_map(Certificate::unsupported_key)
     }
-}
-
-fn reject(reason: String) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(Rejection(reason))))
 }

@@ -10,6 +10,7 @@ use crate::certificate::{Certificate, quoted};
 use crate::credentials::Credentials;
 use crate::error::TlsError;
 use crate::failure::{Failure, Side, explain};
+use crate::keys::NO_KEY;
 use crate::settings::{KEY_STORE_LOCATION, TRUST_STORE_LOCATION};
 use crate::source::Source;
 
@@ -45,6 +46,7 @@ pub fn check_update(old: &Credentials, new: &Credentials, usage: ListenerUse) ->
                 "Cannot add SSL keystore to an existing listener for which no keystore was configured.";
             return Err(TlsError::new(KEY_STORE_LOCATION, message));
         }
+        (Some(_), None, Some(store)) => return Err(store.source.error(NO_KEY)),
         (Some(_), ..) => {
             let message = "Cannot remove the SSL keystore from an existing listener for which a keystore was configured.";
             return Err(TlsError::new(KEY_STORE_LOCATION, message));

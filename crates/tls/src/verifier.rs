@@ -79,7 +79,7 @@ impl ServerCertVerifier for ServerVerifier {
                 trust.verify((der, &leaf), others, Purpose::Server, common_name_host, now)?;
                 matched?;
             }
-            Self::Chain(trust) => trust.verify((der, &leaf), others, Purpose::Server, None, now)?,
+            Self::Chain(trust) => _ = trust.verify((der, &leaf), others, Purpose::Server, None, now)?,
             Self::Nothing => {}
         }
         Ok(ServerCertVerified::assertion())

@@ -2,84 +2,17 @@
 
 use std::sync::Arc;
 
-use ottla_tls::rustls::pki_types::pem::PemObject;
-use ottla_tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use ottla_tls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use ottla_tls::rustls::{ClientConfig, ServerConfig};
-use ottla_tls::{CertificateAuthority, provider};
+use ottla_tls::CertificateAuthority;
+use ottla_tls::rustls::ClientConfig;
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, GeneralSubtree,
-    IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints, date_time_ymd,
+    CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyUsagePurpose,
+    NameConstraints, date_time_ymd,
 };
 
+use crate::party::*;
 use crate::peers::*;
 
 const UNKNOWN_CA: &str = "certificate is not issued by a trusted CA";
-const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
-
-/// A generated certificate, which can also issue others whether or not it is entitled to.
-struct Party {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: String,
-    /// The key and the chain in PEM.
-    store: String,
-    chain: String,
-}
-
-impl Party {
-    fn new(name: &str, issuer: Option<&Party>, edit: impl FnOnce(&mut CertificateParams)) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        edit(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let signed = issuer.map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, &by.issuer));
-        let certificate = signed.unwrap().pem();
-        let chain = certificate.clone() + issuer.map_or("", |issuer| &issuer.chain);
-        Self { store: key.serialize_pem() + &chain, issuer: Issuer::new(params, key), certificate, chain }
-    }
-
-    fn root() -> Self {
-        Self::new("root", None, |params| params.is_ca = CA)
-    }
-
-    fn key(&self) -> [(&str, &str); 2] {
-        [("ssl.keystore.key", &self.store), ("ssl.keystore.certificate.chain", &self.chain)]
-    }
-
-    fn trust(&self) -> [(&str, &str); 1] {
-        [("ssl.truststore.certificates", &self.certificate)]
-    }
-
-    fn serve(&self, trusted: &Party) -> Result<Established, Rejected> {
-        connect(&client(&[&trusted.trust()]), &server(&[&self.key()]))
-    }
-
-    fn log_in(&self, trusted: &Party) -> Result<Established, Rejected> {
-        connect(&client(&[TRUST_CA, &self.key()]), &server(&[SERVER_KEY, REQUIRED, &trusted.trust()]))
-    }
-}
-
-fn alt_names(names: &[&str]) -> impl FnOnce(&mut CertificateParams) {
-    let names: Vec<_> = names.iter().map(|&name| name.to_owned()).collect();
-    |params| params.subject_alt_names = CertificateParams::new(names).unwrap().subject_alt_names
-}
-
-fn chain(pem: &str) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem.as_bytes()).map(Result::unwrap).collect()
-}
-
-/// Returns a resolver that presents exactly this chain, without the checks and the sorting of a key store.
-fn unchecked(chain: Vec<CertificateDer<'static>>, key: &str) -> Arc<SingleCertAndKey> {
-    let key =
-        provider().key_provider.load_private_key(PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap());
-    Arc::new(CertifiedKey::new(chain, key.unwrap()).into())
-}
-
-fn unchecked_server(chain: Vec<CertificateDer<'static>>, key: &str) -> Arc<ServerConfig> {
-    let mut config = ServerConfig::clone(&server(&[SERVER_KEY]));
-    config.cert_resolver = unchecked(chain, key);
-    Arc::new(config)
-}
 
 #[test]
 fn generated_certificates_serve_and_log_in() {
@@ -286,7 +219,10 @@ fn restrictions_in_extensions_are_enforced() {
     unknown.set_criticality(true);
     let with_unknown =
         Party::new("localhost", Some(&root), |params| params.custom_extensions = vec![unknown]);
-    with_unknown.serve(&root).unwrap_err().assert("UnsupportedCriticalExtension", "rejected this server's");
+    with_unknown
+        .serve(&root)
+        .unwrap_err()
+        .assert("critical extension 2.999.1, which is not supported", "rejected this server's");
 }
 
 #[test]
@@ -298,6 +234,11 @@ fn weak_algorithm_of_the_peer_is_named() {
             TRUST_CA,
             server(&[&[(KEY_STORE, "testdata/sha1.pem")]]),
             "is signed with SHA-1, which is not supported",
+        ),
+        (
+            &[(TRUST_STORE, "testdata/pss-ca.pem")],
+            server(&[&[(KEY_STORE, "testdata/pss-long-salt.pem")]]),
+            "a salt as long as the hash, which is not supported",
         ),
         (weak_ca, server(&[&[(KEY_STORE, "testdata/by-rsa-1024.pem")]]), weak_key),
         (weak_ca, unchecked_server(chain(&text("rsa-1024.pem")), &text("server.key")), weak_key),

@@ -1,7 +1,9 @@
 //! Tests of the public API, with real stores and handshakes in memory.
 
 mod certificates;
+mod constraints;
 mod negotiation;
+mod party;
 mod peers;
 mod reload;
 mod settings;

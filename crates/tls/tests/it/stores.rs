@@ -181,7 +181,7 @@ fn unusable_store_is_named_with_the_cause() {
         ("missing.jks", "ssl.keystore.location: testdata/missing.jks cannot be read: No such file"),
         ("", "testdata/ cannot be read: Is a directory"),
         ("names.tsv", "testdata/names.tsv is not in JKS, PKCS12 or PEM format"),
-        ("truststore.jks", "testdata/truststore.jks contains no private key"),
+        ("ca.pem", "testdata/ca.pem contains no private key"),
         ("client.key", "testdata/client.key contains no certificate for the private key"),
         ("client-scrypt.key", "uses a key derivation other than PBKDF2, which is not supported"),
         ("dsa.p12", "has a DSA key, which is not supported"),
@@ -229,4 +229,21 @@ fn any_changed_byte_of_a_jks_store_is_detected() {
         changed[index] ^= mask;
         assert!(inspect(&changed).is_err(), "byte {index}");
     }
+}
+
+#[test]
+fn client_whose_java_key_store_has_no_key_presents_no_certificate() {
+    for file in ["testdata/truststore.jks", "testdata/truststore.p12"] {
+        let keyless: Configs<'_> = &[(KEY_STORE, file), STORE_PASSWORD];
+        let client = client(&[TRUST_CA, keyless]);
+        let requested = server(&[SERVER_KEY, TRUST_CA, &[("ssl.client.auth", "requested")]]);
+        assert_eq!(connect(&client, &requested).unwrap().principal(), None);
+        let rejected = connect(&client, &server(&[SERVER_KEY, TRUST_CA, REQUIRED])).unwrap_err();
+        rejected.assert("requires a client certificate", "sent no certificate");
+        assert_contains(&try_server(&[keyless]).unwrap_err(), "contains no private key");
+    }
+    assert_contains(
+        &try_client(&[TRUST_CA, &[(KEY_STORE, "testdata/ca.pem")]]).unwrap_err(),
+        "contains no private key",
+    );
 }
