@@ -14,6 +14,7 @@ mod error;
 mod failure;
 mod generate;
 mod host;
+pub mod https;
 mod key_exchange;
 mod keys;
 mod name;
