@@ -109,8 +109,10 @@ fn read_limited(reader: impl Read) -> std::io::Result<Secret> {
 }
 
 impl Http {
-    pub fn get(&self) -> Result<Secret, LoginError> {
-        self.body(self.agent.get(&self.uri).call())
+    /// Fetches a key set. Some servers, such as Kubernetes, offer it only under its own media type (RFC 7517).
+    pub fn get_keys(&self) -> Result<Secret, LoginError> {
+        let accepted = "application/jwk-set+json, application/json, */*;q=0.1";
+        self.body(self.agent.get(&self.uri).header("Accept", accepted).call())
     }
 
     /// Posts a form. Redirects are not followed, because the request contains a secret.

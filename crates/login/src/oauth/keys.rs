@@ -122,7 +122,7 @@ impl Job {
 fn fetch(endpoint: &Endpoint) -> Result<Secret, LoginError> {
     match endpoint {
         Endpoint::File(path) => read_file(path),
-        Endpoint::Http(http) => http.get(),
+        Endpoint::Http(http) => http.get_keys(),
     }
 }
 

@@ -222,3 +222,13 @@ fn https_goes_through_the_proxy_of_the_system_properties_unless_the_host_is_exem
     server(&validating_configs(&provider.url), &format!("{options} -Dhttp.nonProxyHosts=*.test")).unwrap();
     assert_eq!(tunnel.join().unwrap()[0], format!("CONNECT {target} HTTP/1.1"));
 }
+
+#[test]
+fn keys_are_requested_under_their_own_media_type_too() {
+    let provider = Provider::http(&[(200, r#"{"keys": []}"#)]);
+    let allowed = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={}", provider.url);
+    server(&validating_configs(&provider.url), &allowed).unwrap();
+    let request = provider.requests().remove(0);
+    let accepted: Vec<_> = request.lines().filter_map(|line| line.strip_prefix("accept: ")).collect();
+    assert_eq!(accepted, ["application/jwk-set+json, application/json, */*;q=0.1"]);
+}
