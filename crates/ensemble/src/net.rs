@@ -242,7 +242,7 @@ impl Shared {
     ) {
         let handshake = async {
             if let Some(tls) = tls {
-                connection.accept_tls(tls.config()).await.map_err(io::Error::other)?;
+                tls.handshake(|config| connection.accept_tls(config)).await.map_err(io::Error::other)?;
             }
             if is_member { self.read_hello(&mut connection).await.map(Some) } else { Ok(None) }
         };
@@ -323,7 +323,9 @@ impl Shared {
                     self.connection(network.connect(&address.host, address.port).await?, &pool);
                 if let Some(tls) = &tls {
                     let name = ottla_tls::server_name(&address.host).map_err(io::Error::other)?;
-                    connection.connect_tls(tls.config(), name).await.map_err(io::Error::other)?;
+                    tls.handshake(|config| connection.connect_tls(config, name))
+                        .await
+                        .map_err(io::Error::other)?;
                 }
                 let mut hello = Vec::new();
                 peer_protocol::write_hello(&mut hello, self.config.id, voter);

@@ -13,7 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ottla_tls::ServerTls;
-use ottla_transport::Budget;
+use ottla_transport::{Budget, HandshakeError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -43,7 +43,9 @@ impl Connections {
         let stream = WriteTimeout::new(stream, self.limits.transfer_timeout);
         let peer = Peer { address, is_https: self.tls.is_some() };
         let Some(tls) = &self.tls else { return self.serve_requests(stream, peer).await };
-        match timeout(self.limits.head_timeout, TlsAcceptor::from(tls.config()).accept(stream)).await {
+        let accept =
+            |config| async { TlsAcceptor::from(config).accept(stream).await.map_err(HandshakeError::Io) };
+        match timeout(self.limits.head_timeout, tls.handshake(accept)).await {
             Ok(Ok(stream)) => self.serve_requests(stream, peer).await,
             Ok(Err(error)) => {
                 debug!(peer = %address, "the TLS handshake of an HTTP connection failed: {error}")

@@ -95,7 +95,8 @@ async fn start_tls(
 ) -> Result<(), RpcError> {
     tls.reload_if_changed();
     let name = ottla_tls::server_name(host).map_err(|error| RpcError::Authentication(error.to_string()))?;
-    socket.connect_tls(tls.config(), name).await.map_err(|error| diagnosis::of_tls_handshake(error, names))
+    let handshake = tls.handshake(|config| socket.connect_tls(config, name));
+    handshake.await.map_err(|error| diagnosis::of_tls_handshake(error, names))
 }
 
 /// Sends ApiVersions in the newest version. A peer that does not support it returns UNSUPPORTED_VERSION in version 0

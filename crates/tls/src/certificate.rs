@@ -28,6 +28,7 @@ pub const IP_ADDRESS: u8 = 0x87;
 /// Bits in the first byte of the key usage extension.
 const DIGITAL_SIGNATURE: u8 = 0x80;
 const KEY_CERT_SIGN: u8 = 0x04;
+const CRL_SIGN: u8 = 0x02;
 
 /// A view of an encoded certificate. Each slice includes its tag and length.
 #[derive(Clone)]
@@ -38,6 +39,8 @@ pub struct Certificate<'a> {
     pub signature: &'a [u8],
     /// The signature algorithm as the TBSCertificate names it.
     pub algorithm: &'a [u8],
+    /// The content of the serial number, without tag and length.
+    pub serial: &'a [u8],
     pub validity: &'a [u8],
     /// 1, 2 or 3.
     pub version: u32,
@@ -97,7 +100,7 @@ impl<'a> Certificate<'a> {
         let mut fields = Reader(signed.content);
         let version =
             fields.optional(ber::CONTEXT_0)?.map_or(Ok(0), |field| Reader(field.content).number())?;
-        fields.read(ber::INTEGER)?;
+        let serial = fields.read(ber::INTEGER)?.content;
         let algorithm = fields.read(ber::SEQUENCE)?.encoded;
         let issuer = fields.read(ber::SEQUENCE)?.encoded;
         let validity = fields.read(ber::SEQUENCE)?;
@@ -118,6 +121,7 @@ impl<'a> Certificate<'a> {
             signed: signed.encoded,
             signature: outer.0,
             algorithm,
+            serial,
             validity: validity.encoded,
             version: version + 1,
             issuer,
@@ -154,6 +158,11 @@ impl<'a> Certificate<'a> {
     /// Returns whether the key usage, if any, permits signing a handshake.
     pub fn may_sign_handshakes(&self) -> bool {
         self.key_usage_permits(DIGITAL_SIGNATURE)
+    }
+
+    /// Returns whether the key usage, if any, permits signing CRLs.
+    pub fn may_sign_revocation_lists(&self) -> bool {
+        self.key_usage_permits(CRL_SIGN)
     }
 
     fn key_usage_permits(&self, bit: u8) -> bool {
@@ -250,7 +259,8 @@ pub fn date(time: UnixTime) -> String {
     date.map_or_else(|_| format!("{} s after 1970", time.as_secs()), |date| date.to_string())
 }
 
-fn extensions(list: &[u8]) -> Result<Vec<Extension<'_>>, Malformed> {
+/// Parses a SEQUENCE of extensions.
+pub fn extensions(list: &[u8]) -> Result<Vec<Extension<'_>>, Malformed> {
     /// More extensions than any real certificate has. It bounds the search for duplicates.
     const EXTENSIONS_MAX: usize = 64;
     let mut list = Reader::of_sequence(list)?;
@@ -289,7 +299,7 @@ fn alt_names(value: &[u8]) -> Result<Vec<AltName<'_>>, Malformed> {
 }
 
 /// Reads a UTCTime or a GeneralizedTime. A time before 1970 becomes the epoch.
-fn time(validity: &mut Reader<'_>) -> Result<UnixTime, Malformed> {
+pub fn time(validity: &mut Reader<'_>) -> Result<UnixTime, Malformed> {
     let element = validity.any()?;
     let digits = element.content.strip_suffix(b"Z").filter(|digits| digits.iter().all(u8::is_ascii_digit));
     let (pairs, []) = digits.ok_or(Malformed)?.as_chunks::<2>() else { return Err(Malformed) };

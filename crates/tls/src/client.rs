@@ -9,6 +9,8 @@ use rustls::{ClientConfig, ClientConnection};
 use crate::algorithms::CIPHER_SUITES;
 use crate::credentials::Credentials;
 use crate::error::TlsError;
+use crate::expiry::{self, Expiry};
+use crate::failure::Side;
 use crate::reload::{Reload, Reloadable};
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
@@ -31,12 +33,26 @@ impl ClientTls {
         Reloadable::load(settings, Some(usage), Credentials::client_config).map(Self)
     }
 
-    /// Returns the config for a new connection.
+    /// Calls `run` with the config for one handshake, and then waits for any download of the peer's CRLs. After an
+    /// error the caller must close the connection, even if `run` has succeeded.
+    pub async fn handshake<T, E: From<rustls::Error>, F: Future<Output = Result<T, E>>>(
+        &self,
+        run: impl FnOnce(Arc<ClientConfig>) -> F,
+    ) -> Result<T, E> {
+        self.0.handshake(Side::Client, run).await
+    }
+
+    /// Returns the earliest expiry in each configured store.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        expiry::earliest(&self.0.credentials())
+    }
+
+    /// Returns the config for a blocking connection, whose handshake blocks while a CRL is downloaded.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.0.config()
     }
 
-    /// Starts a handshake with `host`.
+    /// Starts a blocking handshake with `host`.
     pub fn connect(&self, host: &str) -> Result<ClientConnection, TlsError> {
         ClientConnection::new(self.config(), server_name(host)?)
             .map_err(|error| TlsError::new(CIPHER_SUITES, format!("cannot start a handshake: {error}")))

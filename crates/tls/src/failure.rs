@@ -123,6 +123,7 @@ fn certificate_error(error: &CertificateError, peer: &str) -> String {
             if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") }
         ),
         CertificateError::InvalidPurpose => format!("has an extended key usage without {peer}Auth"),
+        CertificateError::Revoked => "or one of its issuers is revoked".to_owned(),
         CertificateError::BadEncoding => "is malformed".to_owned(),
         CertificateError::Other(reason) => format!("is rejected: {reason}"),
         other => match validity_problem(other) {

@@ -69,6 +69,11 @@ impl Keys {
         self.0.iter().filter_map(|entry| Certificate::parse(&entry.cert[0]).ok())
     }
 
+    /// Returns the certificates of all chains.
+    pub fn chains(&self) -> impl Iterator<Item = Certificate<'_>> {
+        self.0.iter().flat_map(|entry| &entry.cert).filter_map(|der| Certificate::parse(der).ok())
+    }
+
     /// Describes each certificate of a key that is expired or not yet valid.
     pub fn validity_problems(&self, now: UnixTime) -> impl Iterator<Item = String> {
         self.certificates().filter_map(move |leaf| {

@@ -2,8 +2,8 @@
 //!
 //! [`TlsSettings`] parses the configs without I/O. [`ServerTls`] and [`ClientTls`] read the stores that they name, hold
 //! the current rustls config, and replace it when the configs or the files change. Certificates are verified by the
-//! rules of Java's PKIX trust manager, because the certificates of existing clusters were made for it. [`explain`]
-//! turns a failed handshake into a message for the operator.
+//! rules of Java's PKIX trust manager, because the certificates of existing clusters were made for it, and against
+//! revocation lists if the settings ask for that. [`explain`] turns a failed handshake into a message for the operator.
 
 mod algorithms;
 mod ber;
@@ -11,6 +11,7 @@ mod certificate;
 mod client;
 mod credentials;
 mod error;
+mod expiry;
 mod failure;
 mod generate;
 mod host;
@@ -20,6 +21,7 @@ mod keys;
 mod name;
 mod path;
 mod reload;
+mod revocation;
 mod server;
 mod settings;
 mod source;
@@ -33,6 +35,7 @@ pub use algorithms::provider;
 pub use certificate::{CertificateInfo, subject_name};
 pub use client::{ClientTls, server_name};
 pub use error::TlsError;
+pub use expiry::Expiry;
 pub use failure::{Failure, Side, explain, explain_io};
 pub use generate::{CertificateAuthority, GenerateError, Identity};
 pub use host::is_valid_for_host;

@@ -8,11 +8,13 @@ use rustls::ServerConfig;
 use crate::certificate::CertificateInfo;
 use crate::credentials::Credentials;
 use crate::error::TlsError;
+use crate::expiry::{self, Expiry};
+use crate::failure::Side;
 use crate::reload::{Reload, Reloadable};
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
 
-/// The current TLS config of a listener. All methods but [`config`](Self::config) may block on files.
+/// The current TLS config of a listener. Loading, reloading and updating block on files.
 #[derive(Debug)]
 pub struct ServerTls(Reloadable<ServerConfig>);
 
@@ -23,7 +25,21 @@ impl ServerTls {
         Reloadable::load(settings, Some(usage), Credentials::server_config).map(Self)
     }
 
-    /// Returns the config for a new connection.
+    /// Calls `run` with the config for one handshake, and then waits for any download of the peer's CRLs. After an
+    /// error the caller must close the connection, even if `run` has succeeded.
+    pub async fn handshake<T, E: From<rustls::Error>, F: Future<Output = Result<T, E>>>(
+        &self,
+        run: impl FnOnce(Arc<ServerConfig>) -> F,
+    ) -> Result<T, E> {
+        self.0.handshake(Side::Server, run).await
+    }
+
+    /// Returns the earliest expiry in each configured store.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        expiry::earliest(&self.0.credentials())
+    }
+
+    /// Returns the config for a blocking connection, whose handshake blocks while a CRL is downloaded.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.0.config()
     }

@@ -3,12 +3,16 @@
 //! Values are trimmed, as in Kafka. An empty value is the same as none, except for the endpoint identification
 //! algorithm, where it turns the check off.
 
+use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use ottla_auth::Secret;
+use ureq::Proxy;
 
 use crate::algorithms::{Algorithms, CIPHER_SUITES, ENABLED_PROTOCOLS, PROTOCOL};
 use crate::error::TlsError;
+use crate::https;
 use crate::source::{Password, Source};
 
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
@@ -33,7 +37,7 @@ const CERTIFICATE_PEM: &str = "ssl.certificate.pem";
 const KEY_LOCATION: &str = "ssl.key.location";
 const KEY_PEM: &str = "ssl.key.pem";
 const CRL_LOCATION: &str = "ssl.crl.location";
-const VERIFICATION: &str = "enable.ssl.certificate.verification";
+pub(crate) const VERIFICATION: &str = "enable.ssl.certificate.verification";
 
 /// Configs that select Java code, with the values whose behaviour this crate has.
 const JAVA_PLUGINS: [(&str, &[&str]); 5] = [
@@ -75,7 +79,7 @@ pub const KAFKA_CONFIGS: &[&str] = &[
     "ssl.secure.random.implementation",
 ];
 
-/// librdkafka's configs that [`TlsSettings::parse`] looks up. They are for clients only.
+/// librdkafka's configs that [`TlsSettings::parse`] looks up.
 pub const LIBRDKAFKA_CONFIGS: &[&str] = &[
     CA_LOCATION,
     CA_PEM,
@@ -93,6 +97,9 @@ pub struct TlsSettings {
     pub(crate) key_store: Option<KeyStore>,
     /// `None` trusts the CAs of the operating system.
     pub(crate) trust_store: Option<TrustStore>,
+    /// `None` does not check revocation.
+    pub(crate) revocation: Option<RevocationConfig>,
+    origin: Option<Origin>,
     pub(crate) algorithms: Algorithms,
     pub(crate) client_auth: ClientAuth,
     pub(crate) verifies_server: bool,
@@ -125,6 +132,38 @@ pub(crate) struct TrustStore {
     pub password: Password,
 }
 
+/// The sources of CRLs. Without any, the status of every certificate is unknown, as in Java.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RevocationConfig {
+    pub file: Option<Source>,
+    /// Set if distribution points are used.
+    pub downloads: Option<Proxies>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Proxies {
+    pub http: Option<Proxy>,
+    pub https: Option<Proxy>,
+}
+
+/// A function that parses the configs again. Two are equal if they are clones of each other.
+#[derive(Clone)]
+struct Origin(Arc<dyn Fn() -> Option<TlsSettings> + Send + Sync>);
+
+impl PartialEq for Origin {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Origin {}
+
+impl fmt::Debug for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Origin")
+    }
+}
+
 impl TlsSettings {
     /// Parses the configs. `lookup` returns the value for a name without listener prefix, or `None` if it is not set.
     pub fn parse(lookup: &dyn Fn(&str) -> Option<String>) -> Result<Self, TlsError> {
@@ -137,7 +176,17 @@ impl TlsSettings {
         ];
         let identification = [("https", true), ("ldaps", true), ("none", false)];
         let flag = |name| configs.choice(name, &[("true", true), ("false", false)]);
+        let lists =
+            configs.get(CRL_LOCATION).map(|path| Source::File { config: CRL_LOCATION, path: path.into() });
+        if lists.is_some() && flag(VERIFICATION)? == Some(false) {
+            return Err(TlsError::new(
+                CRL_LOCATION,
+                format!("cannot be set together with {VERIFICATION}=false"),
+            ));
+        }
         Ok(Self {
+            revocation: lists.map(|file| RevocationConfig { file: Some(file), downloads: None }),
+            origin: None,
             key_store: configs.key_store()?,
             trust_store: configs.trust_store()?,
             algorithms: Algorithms::parse(&|name| configs.get(name))?,
@@ -151,6 +200,42 @@ impl TlsSettings {
         })
     }
 
+    /// Applies the system properties with which Java checks revocation. `property` returns the value for a name.
+    pub fn with_system_properties<'a>(
+        mut self,
+        property: &dyn Fn(&str) -> Option<&'a str>,
+    ) -> Result<Self, TlsError> {
+        let flag = |option: &'static str| {
+            let value = |_: &str| property(option.trim_start_matches("-D")).map(str::to_owned);
+            Ok(Configs(&value).choice(option, &[("true", true), ("false", false)])? == Some(true))
+        };
+        if flag("-Dcom.sun.net.ssl.checkRevocation")? {
+            let revocation = self.revocation.get_or_insert_default();
+            if flag("-Dcom.sun.security.enableCRLDP")? {
+                let (http, https) = (https::proxy("http", property)?, https::proxy("https", property)?);
+                revocation.downloads = Some(Proxies { http, https });
+            }
+        }
+        Ok(self)
+    }
+
+    /// Makes each check for changed files also take the stores of `parse`, unless that returns `None`. This is for
+    /// configs whose values come from config providers.
+    pub fn following(self, parse: impl Fn() -> Option<Self> + Send + Sync + 'static) -> Self {
+        Self { origin: Some(Origin(Arc::new(parse))), ..self }
+    }
+
+    /// Returns these settings with the stores that they are [following](Self::following).
+    pub(crate) fn refreshed(&self) -> Self {
+        // A value that is empty for a moment must not replace the trust store with the CAs of the operating system.
+        let has_same_configs =
+            |it: &Self| it.sources().map(Source::config).eq(self.sources().map(Source::config));
+        match self.origin.as_ref().and_then(|origin| origin.0()).filter(has_same_configs) {
+            Some(parsed) => self.with_stores_of(Self { origin: self.origin.clone(), ..parsed }),
+            None => self.clone(),
+        }
+    }
+
     pub fn client_auth(&self) -> ClientAuth {
         self.client_auth
     }
@@ -161,13 +246,18 @@ impl TlsSettings {
 
     /// Returns these settings with the [`RECONFIGURABLE_CONFIGS`] of `update`.
     pub(crate) fn with_stores_of(&self, update: Self) -> Self {
-        Self { key_store: update.key_store, trust_store: update.trust_store, ..self.clone() }
+        Self {
+            key_store: update.key_store,
+            trust_store: update.trust_store,
+            origin: update.origin,
+            ..self.clone()
+        }
     }
 
-    /// Returns the files that the stores are read from.
-    pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
+    /// Returns the files and values that the stores are read from.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &Source> {
         let keys = self.key_store.iter().flat_map(|store| [&store.source].into_iter().chain(&store.chain));
-        keys.chain(self.trust_store.iter().map(|store| &store.source)).filter_map(Source::path)
+        keys.chain(self.trust_store.iter().map(|store| &store.source))
     }
 }
 
@@ -207,10 +297,7 @@ impl Configs<'_> {
                 return Err(TlsError::new(config, message));
             }
         }
-        match self.get(CRL_LOCATION) {
-            Some(_) => Err(TlsError::new(CRL_LOCATION, "certificate revocation lists are not supported")),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Returns the source that one of these alternative configs sets.

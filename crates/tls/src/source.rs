@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_auth::Secret;
@@ -18,6 +19,9 @@ pub enum Source {
     File { config: &'static str, path: PathBuf },
     Inline { config: &'static str, pem: Secret },
 }
+
+/// The identity, size and times of a file, after following symbolic links.
+pub type FileVersion = ([u64; 3], [i64; 4]);
 
 /// A password, with the config that sets it or should.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +47,15 @@ impl Source {
             Self::File { path, .. } => Some(path),
             Self::Inline { .. } => None,
         }
+    }
+
+    /// Returns `None` for a missing file and for an inline value.
+    pub fn version(&self) -> Option<FileVersion> {
+        let file = self.path()?.metadata().ok()?;
+        Some((
+            [file.dev(), file.ino(), file.len()],
+            [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()],
+        ))
     }
 
     pub fn read(&self) -> Result<Zeroizing<Vec<u8>>, TlsError> {

@@ -4,6 +4,7 @@
 //! certificate is trusted needs no issuer. Unlike in Java, that certificate must not have expired.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName};
@@ -13,11 +14,11 @@ use crate::algorithms::provider;
 use crate::certificate::{Certificate, Purpose, quoted};
 use crate::error::TlsError;
 use crate::failure::{reject, unsupported_signature};
-use crate::path;
 use crate::settings::{TRUST_STORE_LOCATION, TrustStore};
 use crate::source::Source;
 use crate::store::{self, Iterations, StoreError};
 use crate::surrogate::{Algorithm, Surrogate};
+use crate::{ber, name, path};
 
 /// The most bytes of CA names in a certificate request. Java rejects handshake messages above 32 KiB.
 const HINT_BYTES_MAX: usize = 24 << 10;
@@ -170,6 +171,24 @@ impl Trust {
             (Ok(()), Some(Ok(path))) => Ok(path),
             (Ok(()), None) => Err(CertificateError::UnknownIssuer),
         }
+    }
+
+    /// Returns `trusted` and each trusted CA above it, paired with each trusted CA that has its issuer's name.
+    pub fn links_above<'a>(&'a self, trusted: &Certificate<'a>) -> Vec<(Certificate<'a>, Certificate<'a>)> {
+        let (mut links, mut open, mut visited) = (Vec::new(), vec![trusted.clone()], BTreeSet::new());
+        while let Some(issued) = open.pop() {
+            let name = name::canonical(issued.issuer);
+            let is_issuer =
+                |&index: &usize| ber::encode(ber::SEQUENCE, &[&self.anchors[index].subject]) == name;
+            for index in (0..self.anchors.len()).filter(is_issuer) {
+                let Some(issuer) = self.anchor(index).filter(|it| it.signed != issued.signed) else {
+                    continue;
+                };
+                open.extend(visited.insert(index).then(|| issuer.clone()));
+                links.push((issued.clone(), issuer));
+            }
+        }
+        links
     }
 
     /// Returns the original of an anchor.

@@ -13,6 +13,7 @@ use crate::failure::{Failure, Side, explain};
 use crate::keys::NO_KEY;
 use crate::settings::{KEY_STORE_LOCATION, TRUST_STORE_LOCATION};
 use crate::source::Source;
+use crate::verifier::RevocationMode;
 
 /// The kind of peers that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,10 @@ pub fn check_update(old: &Credentials, new: &Credentials, usage: ListenerUse) ->
         return Err(TlsError::new(TRUST_STORE_LOCATION, message));
     }
     if usage == ListenerUse::InterBroker {
+        // A certificate that has expired connects to no broker, and must not prevent its own renewal.
+        if check_initial(old, usage).is_err() {
+            return check_initial(new, usage);
+        }
         handshake(old, new, new, "a broker with the old stores and a listener with the new ones")?;
         handshake(new, old, new, "a broker with the new stores and a listener with the old ones")?;
     }
@@ -101,14 +106,14 @@ fn check_names(
     Ok(())
 }
 
-/// Runs a handshake in memory, without checking the host name. An error names the key store of `blamed`.
+/// Runs a handshake in memory, without checking the host name or revocation. An error names the key store of `blamed`.
 fn handshake(
     client: &Credentials,
     server: &Credentials,
     blamed: &Credentials,
     parties: &str,
 ) -> Result<(), TlsError> {
-    let server = Arc::new(server.server_config()?);
+    let server = Arc::new(server.server_config(RevocationMode::Skipped)?);
     let client = Arc::new(client.client_config_for_any_host()?);
     let run = || -> Result<(), Failure> {
         let client = ClientConnection::new(client, ServerName::from(Ipv4Addr::LOCALHOST));
@@ -140,4 +145,26 @@ fn deliver(from: &mut Connection, to: &mut Connection) -> Result<(), rustls::Err
         to.process_new_packets()?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::TlsSettings;
+
+    /// Returns stores with one self-signed certificate that expires in `year`.
+    fn until(year: i32) -> Credentials {
+        let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let pem = key.serialize_pem() + &params.self_signed(&key).unwrap().pem();
+        let settings = TlsSettings::parse(&|name| name.ends_with(".pem").then(|| pem.clone()));
+        Credentials::load(settings.unwrap(), None).unwrap()
+    }
+
+    #[test]
+    fn expired_inter_broker_certificate_can_be_replaced_only_by_a_valid_one() {
+        check_update(&until(2001), &until(3001), ListenerUse::InterBroker).unwrap();
+        let error = check_update(&until(2001), &until(2002), ListenerUse::InterBroker).unwrap_err();
+        assert!(error.message.contains("expired at 2002"), "{error}");
+    }
 }

@@ -1,7 +1,8 @@
-//! Connects the trust store and the host name check to rustls, for either side of a handshake.
+//! Connects the trust store, the host name check and revocation to rustls, for either side of a handshake.
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -11,6 +12,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use crate::algorithms::provider;
 use crate::certificate::{Certificate, Purpose};
 use crate::host::{self, Match};
+use crate::revocation::{Check, Revocation};
 use crate::settings::ClientAuth;
 use crate::surrogate::Surrogate;
 use crate::trust::Trust;
@@ -18,16 +20,50 @@ use crate::trust::Trust;
 /// A client's checks of a server's certificate. The server must always prove that it has the certificate's key.
 #[derive(Debug)]
 pub enum ServerVerifier {
-    ChainAndHost(Arc<Trust>),
-    Chain(Arc<Trust>),
+    ChainAndHost(ChainVerifier),
+    Chain(ChainVerifier),
     Nothing,
 }
 
 /// A server's checks of a client's certificate.
 #[derive(Debug)]
 pub struct ClientVerifier {
-    pub trust: Arc<Trust>,
+    pub chain: ChainVerifier,
     pub client_auth: ClientAuth,
+}
+
+/// The checks of a chain that both sides make.
+#[derive(Debug)]
+pub struct ChainVerifier {
+    pub trust: Arc<Trust>,
+    pub revocation: Option<Arc<Revocation>>,
+    pub mode: RevocationMode,
+}
+
+/// How a verifier checks revocation. rustls cannot suspend a handshake for the download of a CRL.
+#[derive(Clone, Debug)]
+pub enum RevocationMode {
+    /// A download blocks the thread.
+    Blocking,
+    /// A check that needs a download is stored here. The owner of the one handshake must finish it.
+    Deferred(Arc<Mutex<Option<Check>>>),
+    /// For the test of a node's own stores in memory.
+    Skipped,
+}
+
+impl ChainVerifier {
+    fn check_revocation(&self, path: &[Certificate<'_>]) -> Result<(), CertificateError> {
+        let Some(revocation) = &self.revocation else { return Ok(()) };
+        match &self.mode {
+            RevocationMode::Blocking => {
+                revocation.check(path, &self.trust)?.map_or(Ok(()), Check::finish_blocking)
+            }
+            RevocationMode::Deferred(slot) => {
+                revocation.check(path, &self.trust).map(|rest| *slot.lock() = rest)
+            }
+            RevocationMode::Skipped => Ok(()),
+        }
+    }
 }
 
 fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, CertificateError> {
@@ -71,15 +107,25 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let leaf = parse(der)?;
         match self {
-            Self::ChainAndHost(trust) => {
+            Self::ChainAndHost(chain) => {
                 let matched = host::check(&leaf, server_name);
                 let common_name_host =
                     if let Ok(Match::CommonName(host)) = matched { Some(host) } else { None };
                 // The names of an untrusted certificate mean nothing, so a bad chain is reported first.
-                trust.verify((der, &leaf), others, Purpose::Server, common_name_host, now)?;
+                let path =
+                    chain.trust.verify((der, &leaf), others, Purpose::Server, common_name_host, now)?;
                 matched?;
+                chain.check_revocation(&path)?;
             }
-            Self::Chain(trust) => _ = trust.verify((der, &leaf), others, Purpose::Server, None, now)?,
+            Self::Chain(chain) => {
+                chain.check_revocation(&chain.trust.verify(
+                    (der, &leaf),
+                    others,
+                    Purpose::Server,
+                    None,
+                    now,
+                )?)?;
+            }
             Self::Nothing => {}
         }
         Ok(ServerCertVerified::assertion())
@@ -94,7 +140,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.trust.hints
+        &self.chain.trust.hints
     }
 
     fn verify_client_cert(
@@ -103,7 +149,8 @@ impl ClientCertVerifier for ClientVerifier {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify((der, &parse(der)?), others, Purpose::Client, None, now)?;
+        let path = self.chain.trust.verify((der, &parse(der)?), others, Purpose::Client, None, now)?;
+        self.chain.check_revocation(&path)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -54,7 +54,10 @@ impl ClientConfig {
         let protocol = self.security_protocol();
         let lookup = |name: &str| self.values.get(name).map(|value| value.expose().to_owned());
         let failed = |error: &dyn fmt::Display| ConfigError::Security { reason: error.to_string() };
-        let tls = protocol.is_tls().then(|| TlsSettings::parse(&lookup).and_then(ClientTls::load));
+        let tls = protocol.is_tls().then(|| {
+            let system = SystemProperties::from_env();
+            ClientTls::load(TlsSettings::parse(&lookup)?.with_system_properties(&|name| system.get(name))?)
+        });
         let tls = tls.transpose().map_err(|error| failed(&error))?.map(Arc::new);
         let sasl = protocol.is_sasl().then(|| {
             let tokens = self.tokens.as_ref().map(|tokens| Arc::clone(&tokens.0));

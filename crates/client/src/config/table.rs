@@ -151,7 +151,7 @@ pub const COMMON: &[Setting] = &[
     row("ssl.certificate.pem", Text, "", "the client's certificate chain as PEM text"),
     row("ssl.key.location", Text, "", "a PEM file with the client's private key"),
     row("ssl.key.pem", Text, "", "the client's private key as PEM text"),
-    row("ssl.crl.location", Text, "", "revocation lists are not implemented; must be unset"),
+    row("ssl.crl.location", Text, "", "a PEM or DER file with the revocation list of each CA in a broker's chain"),
     row("enable.ssl.certificate.verification", Bool, "true", "whether the broker's certificate is verified at all"),
     row("sasl.mechanisms", Text, "", "the same as sasl.mechanism"),
     row("sasl.username", Text, "", "the user for PLAIN and SCRAM"),

@@ -23,7 +23,11 @@ pub fn agent(config: Config, configs: &Configs<'_>, module: &LoginModule) -> Res
         "ssl.truststore.type" => property("javax.net.ssl.trustStoreType"),
         _ => None,
     };
-    let load = || ClientTls::load(TlsSettings::parse(&lookup)?);
+    let load = || {
+        ClientTls::load(
+            TlsSettings::parse(&lookup)?.with_system_properties(&|name| configs.system.get(name))?,
+        )
+    };
     let tls = config.https_only().then(load).transpose()?;
     Ok(ottla_tls::https::agent(config, tls))
 }

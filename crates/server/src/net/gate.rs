@@ -165,7 +165,7 @@ impl Gate {
 
     async fn identify(self: &Arc<Self>, login: &mut Login<'_>) -> Result<Credentials, Failure> {
         if let Some(tls) = &self.security.tls {
-            login.connection.accept_tls(tls.config()).await?;
+            tls.handshake(|config| login.connection.accept_tls(config)).await?;
         }
         if let Some(sasl) = &self.security.sasl {
             return Ok(self.credentials(login.authenticate(sasl).await?, None));

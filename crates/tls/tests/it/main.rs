@@ -6,5 +6,6 @@ mod negotiation;
 mod party;
 mod peers;
 mod reload;
+mod revocation;
 mod settings;
 mod stores;

@@ -8,6 +8,7 @@ use ottla_tls::rustls::{ClientConfig, HandshakeKind};
 use ottla_tls::{CertificateAuthority, ClientTls, ListenerUse, Reload, ServerTls, TlsSettings};
 use tempfile::TempDir;
 
+use crate::party::{CA, Party};
 use crate::peers::*;
 
 /// A directory with a PEM key store and trust store.
@@ -208,4 +209,50 @@ fn session_is_not_resumed_after_either_trust_store_changes() {
             .unwrap_err()
             .assert("UnknownCA", "not issued by a trusted CA");
     }
+}
+
+#[test]
+fn followed_values_replace_the_stores_unless_one_is_empty_or_does_not_match() {
+    let (node, root) = (Node::new(), Party::root());
+    let issue =
+        |year| Party::new("localhost", Some(&root), |it| it.not_after = rcgen::date_time_ymd(year, 1, 1));
+    let (old, new) = (issue(3001), issue(3002));
+    let write = |configs: Configs<'_>| configs.iter().for_each(|(name, value)| node.write(name, value));
+    write(&old.key());
+    write(&root.trust());
+    let directory = node.directory.path().to_owned();
+    let read = move || TlsSettings::parse(&|name| fs::read_to_string(directory.join(name)).ok()).ok();
+    let listener = ServerTls::load(read().unwrap().following(read), ListenerUse::Clients).unwrap();
+    write(&[("ssl.truststore.certificates", "")]);
+    assert_eq!(listener.reload_if_changed(), Reload::Unchanged);
+    write(&[root.trust()[0], new.key()[0]]);
+    assert!(matches!(listener.reload_if_changed(), Reload::Failed(_)));
+    assert_eq!(listener.reload_if_changed(), Reload::Unchanged);
+    assert!(listener.certificate().not_after.starts_with("3001"));
+    write(&new.key());
+    assert_eq!(listener.reload_if_changed(), Reload::Reloaded);
+    assert!(listener.certificate().not_after.starts_with("3002"));
+}
+
+#[test]
+fn expiry_is_the_earliest_of_each_store_and_follows_reloads() {
+    let until = |name, issuer, year| {
+        Party::new(name, issuer, |it| (it.is_ca, it.not_after) = (CA, rcgen::date_time_ymd(year, 1, 1)))
+    };
+    let (node, root) = (Node::new(), Party::root());
+    let issuing = until("issuing", Some(&root), 2200);
+    node.write("trust.pem", &(root.certificate.clone() + &until("old", None, 2000).certificate));
+    node.write("key.pem", &until("node", Some(&issuing), 2100).store);
+    let listener = node.listener(&[], ListenerUse::Clients);
+    let expiries = || -> Vec<_> {
+        listener
+            .expiries()
+            .iter()
+            .map(|it| format!("{} {} {}", it.store, it.subject, it.time.as_secs()))
+            .collect()
+    };
+    assert_eq!(expiries(), ["key CN=node 4102444800", "trust CN=old 946684800"]);
+    node.write("key.pem", &until("node", Some(&issuing), 2300).store);
+    listener.reload_if_changed();
+    assert_eq!(expiries()[0], "key CN=issuing 7258118400");
 }

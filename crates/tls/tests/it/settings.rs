@@ -36,7 +36,6 @@ fn config_that_cannot_be_honoured_is_rejected_by_name() {
         ("ssl.client.auth", "true", "use one of none, requested, required"),
         ("ssl.endpoint.identification.algorithm", "off", "\"off\" is not supported"),
         ("enable.ssl.certificate.verification", "no", "use one of true, false"),
-        ("ssl.crl.location", "revoked.pem", "revocation lists are not supported"),
         ("ssl.protocol", "DTLS", "only TLSv1.2 and TLSv1.3"),
         ("ssl.enabled.protocols", "TLSv1.1,TLSv1", "only TLSv1.2 and TLSv1.3"),
         ("ssl.enabled.protocols", "TLSv1.2,TLS1.3", "\"TLS1.3\" is not supported"),
