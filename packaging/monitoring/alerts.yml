@@ -91,3 +91,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanize }} logins per second fail on {{ $labels.listener }} of {{ $labels.job }}."
+      - alert: OttlaCertificateExpiring
+        expr: ottla_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.subject }} in the {{ $labels.store }} store of {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left."

@@ -4,6 +4,7 @@
 //! date in between, and the series of a deleted topic or group disappear with it. It runs on a thread of its own and
 //! holds one coordinator's lock at a time. `docs/operations/monitoring.md` lists the series.
 
+mod certificates;
 mod groups;
 mod limits;
 mod partitions;
@@ -72,6 +73,7 @@ impl Sources {
         requests::write_requests(page, counters);
         requests::write_throttling(page, counters);
         requests::write_listeners(page, &listeners);
+        certificates::write(page, self.node.security());
         limits.add_network(&self.network, &listeners);
         limits.add_node(&self.node, &self.logs);
         if let Some(status) = status {

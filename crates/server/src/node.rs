@@ -102,6 +102,7 @@ impl RunningNode {
         let config = Arc::new(config);
         let security = Security::new(&config, system_properties, &machine);
         loops::run_long_here(|| security.load())?;
+        security.watch_outbound_stores();
         let (budgets, mut descriptors) =
             (config.resources.budgets(), DescriptorShares::of(descriptors_max()));
         let http_connections_max = config.http.as_ref().map_or(0, |_| descriptors.take_for_http());

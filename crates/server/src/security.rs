@@ -1,11 +1,13 @@
 //! The TLS and SASL state of a node: what its listeners require of peers, and how it logs in to other nodes.
 //!
 //! The file's configs are loaded before the node touches a port or a disk. Key stores and trust stores then follow the
-//! dynamic configs and their files. As in Apache Kafka, every other security config is read when its listener is
-//! opened. A change that cannot be loaded leaves the previous state in service. Must not know sockets or requests.
+//! dynamic configs, their files and their config providers. As in Apache Kafka, every other security config is read
+//! when its listener is opened. A change that cannot be loaded leaves the previous state in service.
+//! Must not know sockets or requests.
 
 mod listener;
 mod outbound;
+mod sources;
 mod users;
 
 pub use listener::ListenerSecurity;
@@ -14,29 +16,34 @@ pub use users::{StoredUsers, Users};
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ottla_login::SystemProperties;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::configs::{BrokerTarget, ConfigMap, Layers};
 use ottla_rpc::RpcNetwork;
-use ottla_tls::{ListenerUse, ServerTls};
+use ottla_runtime::loops;
+use ottla_tls::{Expiry, ListenerUse, ServerTls};
 use ottla_transport::Network;
 use parking_lot::Mutex;
 use tracing::{error, warn};
 
-use self::listener::{configs_of, text, tls_settings};
+use self::listener::text;
 use self::outbound::{Outbound, Peer};
+use self::sources::Sources;
 use crate::config::dynamic::{check_broker_change, invalid_dynamic, with_dynamic_listeners};
-use crate::config::security::{ListenerConfigs, is_store_config, listener_prefix};
+use crate::config::security::{is_store_config, listener_prefix};
 use crate::config::{Endpoint, SecurityProtocol, ServerConfig, ServerConfigError};
 
 /// The name of the HTTP listener in the prefix of its `ssl.*` configs.
 const HTTP: &str = "HTTP";
+/// The interval for checking the stores of a listener that the node only connects to.
+const OUTBOUND_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The security state of one node.
 pub struct Security {
     config: Arc<ServerConfig>,
-    system: SystemProperties,
+    sources: Arc<Sources>,
     /// The listeners that use TLS or SASL, by name.
     listeners: Mutex<BTreeMap<String, Arc<ListenerSecurity>>>,
     /// Set if `http.listener` uses HTTPS.
@@ -56,7 +63,7 @@ impl Security {
         let controller_listener = config.controller_listener_names.first().map_or("", String::as_str);
         Arc::new(Self {
             config: Arc::clone(config),
-            system,
+            sources: Sources::new(config, system),
             listeners: Mutex::default(),
             https: OnceLock::new(),
             to_brokers: Outbound::new(Peer::Broker, &config.inter_broker_listener, machine),
@@ -85,7 +92,7 @@ impl Security {
         let listener = self.to_controllers.listener();
         if let Some(protocol) = config.security_protocol(listener)
             && !causes.values().flatten().any(|failed| *failed == listener)
-            && let Err(cause) = self.to_controllers.load(protocol, &layers, &self.system)
+            && let Err(cause) = self.to_controllers.load(protocol, &layers, &self.sources)
         {
             causes.entry(cause).or_default().push(listener);
         }
@@ -99,8 +106,9 @@ impl Security {
 
     fn load_https(&self, layers: &Layers) -> Result<(), String> {
         // As with SASL_SSL, only a prefixed `ssl.client.auth` applies: browsers and probes have no certificate.
-        let configs = configs_of(layers, HTTP, SecurityProtocol::SaslSsl, &self.system)?;
-        let tls = ServerTls::load(tls_settings(&configs)?, ListenerUse::Clients).map_err(text)?;
+        let scope = self.sources.scope(layers, HTTP, SecurityProtocol::SaslSsl);
+        let tls =
+            ServerTls::load(scope.tls_settings(&scope.configs()?)?, ListenerUse::Clients).map_err(text)?;
         self.https.get_or_init(|| Arc::new(tls));
         Ok(())
     }
@@ -108,6 +116,29 @@ impl Security {
     /// Returns the TLS config of the HTTP listener, if it uses HTTPS.
     pub fn https(&self) -> Option<Arc<ServerTls>> {
         self.https.get().cloned()
+    }
+
+    /// Returns the earliest expiry in each store, for each TLS listener that the node serves or connects to.
+    pub fn expiries(&self) -> BTreeMap<String, Vec<Expiry>> {
+        let listeners = self.listeners.lock().clone();
+        let served = listeners.into_iter().filter_map(|(name, it)| Some((name, it.tls.as_ref()?.expiries())));
+        let reached =
+            self.to_controllers.tls().map(|tls| (self.to_controllers.listener().to_owned(), tls.expiries()));
+        let https = self.https.get().map(|tls| (HTTP.to_owned(), tls.expiries()));
+        reached.into_iter().chain(https).chain(served).collect()
+    }
+
+    /// Keeps the stores for a broker's connections to the controllers current, and with them their expiry, while those
+    /// connections stay open. Listeners watch their own stores.
+    pub fn watch_outbound_stores(&self) {
+        let Some(tls) = self.to_controllers.tls().filter(|_| !self.config.roles.controller) else { return };
+        let tls = Arc::downgrade(&tls);
+        tokio::spawn(async move {
+            while let Some(tls) = tls.upgrade() {
+                let _ = loops::run_long(move || tls.reload_if_changed()).await;
+                tokio::time::sleep(OUTBOUND_CHECK_INTERVAL).await;
+            }
+        });
     }
 
     /// Returns the network for connections to the inter-broker listeners of other brokers.
@@ -168,24 +199,17 @@ impl Security {
         if endpoint.protocol == SecurityProtocol::Plaintext {
             self.close(&endpoint.listener);
         } else {
-            let configs = configs_of(layers, &endpoint.listener, endpoint.protocol, &self.system)?;
+            let scope = self.sources.scope(layers, &endpoint.listener, endpoint.protocol);
+            let configs = scope.configs()?;
             if self.loaded(endpoint).is_none_or(|loaded| loaded.configs != configs) {
-                let loaded = Arc::new(self.load_listener(endpoint, configs)?);
+                let loaded = Arc::new(ListenerSecurity::load(&scope, configs, self.usage(endpoint))?);
                 self.listeners.lock().insert(endpoint.listener.clone(), loaded);
             }
         }
         match self.usage(endpoint) {
-            ListenerUse::InterBroker => self.to_brokers.load(endpoint.protocol, layers, &self.system),
+            ListenerUse::InterBroker => self.to_brokers.load(endpoint.protocol, layers, &self.sources),
             ListenerUse::Clients => Ok(()),
         }
-    }
-
-    fn load_listener(
-        &self,
-        endpoint: &Endpoint,
-        configs: ListenerConfigs,
-    ) -> Result<ListenerSecurity, String> {
-        ListenerSecurity::load(endpoint, configs, self.usage(endpoint), &self.system)
     }
 
     fn usage(&self, endpoint: &Endpoint) -> ListenerUse {
@@ -205,7 +229,8 @@ impl Security {
         let listeners = self.listeners.lock().clone();
         let mut failed = Vec::new();
         for (name, listener) in &listeners {
-            let reloaded = configs_of(layers, name, listener.protocol, &self.system).and_then(|configs| {
+            let scope = self.sources.scope(layers, name, listener.protocol);
+            let reloaded = scope.configs().and_then(|configs| {
                 if listener.configs.with_stores_of(&configs) != configs {
                     warn!(
                         listener = %name,
@@ -213,7 +238,7 @@ impl Security {
                          when it is next opened"
                     );
                 }
-                listener.update_stores(&configs)
+                listener.update_stores(&scope)
             });
             if let Err(cause) = reloaded {
                 error!(listener = %name, "keeping the previous key store and trust store: {cause}");
@@ -223,7 +248,7 @@ impl Security {
         for outbound in [&self.to_brokers, &self.to_controllers] {
             let listener = outbound.listener();
             if !failed.contains(&listener)
-                && let Err(cause) = outbound.update_stores(layers, &self.system)
+                && let Err(cause) = outbound.update_stores(layers, &self.sources)
             {
                 error!(%listener, "keeping the previous stores for outbound connections: {cause}");
             }
@@ -250,10 +275,9 @@ impl Security {
                 continue;
             }
             let name = &endpoint.listener;
-            let (before, configs) = (
-                configs_of(now, name, endpoint.protocol, &self.system),
-                configs_of(&next, name, endpoint.protocol, &self.system),
-            );
+            let scope = self.sources.scope(&next, name, endpoint.protocol);
+            let (before, configs) =
+                (self.sources.scope(now, name, endpoint.protocol).configs(), scope.configs());
             let prefix = listener_prefix(name);
             let names_store = named.iter().any(|it| it.strip_prefix(&prefix).is_some_and(is_store_config));
             let is_added =
@@ -261,14 +285,15 @@ impl Security {
             match self.loaded(&endpoint) {
                 // Setting the same path again reloads the store, so it is validated too.
                 Some(open) if names_store || before != configs => {
-                    configs.and_then(|configs| open.validate_stores(&configs)).map_err(|cause| {
+                    configs.and_then(|_| open.validate_stores(&scope)).map_err(|cause| {
                         invalid_dynamic(&format!(
                             "Validation of dynamic config update of SSLFactory failed: {cause}"
                         ))
                     })?;
                 }
                 None if is_added => {
-                    let loaded = configs.and_then(|configs| self.load_listener(&endpoint, configs));
+                    let loaded = configs
+                        .and_then(|configs| ListenerSecurity::load(&scope, configs, self.usage(&endpoint)));
                     loaded.map_err(|cause| format!("listener {name}: {cause}"))?;
                 }
                 _ => {}

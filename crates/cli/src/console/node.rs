@@ -19,7 +19,8 @@ use super::{host_name, warn_of_exposure};
 const LISTENER: &str = "http.console.listener";
 
 /// The configs of a listener with which a client verifies it. None is a credential.
-const TRUST_CONFIGS: [&str; 5] = [
+const TRUST_CONFIGS: [&str; 6] = [
+    "ssl.crl.location",
     "ssl.truststore.type",
     "ssl.truststore.location",
     "ssl.truststore.password",

@@ -34,7 +34,7 @@ const CONFIGS: &str = "broker.session.timeout.ms=4000\nbroker.heartbeat.interval
     offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
     share.coordinator.state.topic.num.partitions=3\ngroup.share.min.heartbeat.interval.ms=200\n\
     group.share.heartbeat.interval.ms=200\nsasl.enabled.mechanisms=PLAIN\n\
-    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT\n\
+    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL:SASL_PLAINTEXT,SSL:SSL\n\
     listener.name.sasl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
     user_alice=\"secret\";\n";
 
@@ -51,15 +51,16 @@ fn packaged(name: &str) -> PathBuf {
 
 /// Formats three combined nodes on loopback.
 fn formatted() -> Result<Vec<Monitored>> {
-    let ports: [SocketAddr; 12] = free_ports()?;
-    let ports = || (1..).zip(ports.as_chunks::<4>().0);
+    let ports: [SocketAddr; 15] = free_ports()?;
+    let ports = || (1..).zip(ports.as_chunks::<5>().0);
     let voters: Vec<String> = ports().map(|(id, [_, controller, ..])| format!("{id}@{controller}")).collect();
-    let format = |(id, &[broker, controller, sasl, http]): (i32, &[SocketAddr; 4])| {
-        let listeners = format!("PLAINTEXT://{broker},CONTROLLER://{controller},SASL://{sasl}");
+    let format = |(id, &[broker, controller, sasl, tls, http]): (i32, &[SocketAddr; 5])| {
+        let listeners = format!("PLAINTEXT://{broker},CONTROLLER://{controller},SASL://{sasl},SSL://{tls}");
         let extra = format!(
             "{CONFIGS}controller.quorum.voters={}\nhttp.listener={http}\nlisteners={listeners}\n\
-             advertised.listeners={listeners}\n",
-            voters.join(",")
+             advertised.listeners={listeners}\nssl.keystore.type=PEM\nssl.keystore.location={}\n",
+            voters.join(","),
+            artifacts::crate_dir().join("../tls/testdata/ed25519.pem").display()
         );
         let place =
             Place { id, roles: Roles::Combined, broker, controller, namespace: None, disk: Disk::Plain };

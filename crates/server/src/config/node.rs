@@ -54,6 +54,8 @@ pub struct ServerConfig {
     pub tokens: TokenConfig,
     /// All properties as written: the layer above the defaults.
     pub static_broker: ConfigMap,
+    /// The text of the properties whose values come from config providers.
+    pub references: ConfigMap,
 }
 
 impl fmt::Debug for ServerConfig {
@@ -476,6 +478,10 @@ impl ServerConfig {
                 renewal_ms: values.long("delegation.token.expiry.time.ms"),
                 sweep_interval_ms: values.long("delegation.token.expiry.check.interval.ms"),
             },
+            references: properties
+                .references()
+                .map(|(name, text)| (Arc::from(name), Arc::from(text)))
+                .collect(),
             static_broker: with_both_ids(values.layers.static_broker.clone()),
         }
     }

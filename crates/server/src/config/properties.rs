@@ -101,6 +101,11 @@ impl Properties {
         self.entries.iter().find(|entry| entry.name == name)
     }
 
+    /// Returns the name and the text of each property whose value comes from a config provider.
+    pub(super) fn references(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.entries.iter().filter_map(|entry| Some((entry.name.as_str(), entry.reference.as_deref()?)))
+    }
+
     pub fn value(&self, name: &str) -> Option<&str> {
         self.get(name).map(|property| property.value.as_str())
     }

@@ -3,12 +3,12 @@
 use std::fmt::Display;
 
 use ottla_auth::SslPrincipalMapper;
-use ottla_login::{ServerLogin, SystemProperties};
-use ottla_metadata::configs::Layers;
-use ottla_tls::{ListenerUse, ServerTls, TlsSettings};
+use ottla_login::ServerLogin;
+use ottla_tls::{ListenerUse, ServerTls};
 
+use super::sources::Scope;
+use crate::config::SecurityProtocol;
 use crate::config::security::ListenerConfigs;
-use crate::config::{Endpoint, SecurityProtocol};
 
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 const REAUTH_MS: &str = "connections.max.reauth.ms";
@@ -30,13 +30,8 @@ pub struct ListenerSecurity {
 
 impl ListenerSecurity {
     /// Reads the listener's key stores, JAAS entries and signing keys. Blocks.
-    pub(super) fn load(
-        endpoint: &Endpoint,
-        configs: ListenerConfigs,
-        usage: ListenerUse,
-        system: &SystemProperties,
-    ) -> Result<Self, String> {
-        let protocol = endpoint.protocol;
+    pub(super) fn load(scope: &Scope, configs: ListenerConfigs, usage: ListenerUse) -> Result<Self, String> {
+        let protocol = scope.protocol;
         configs.check_principal_builder()?;
         let principals = match configs.get(MAPPING_RULES).filter(|_| protocol == SecurityProtocol::Ssl) {
             Some(rules) => {
@@ -44,11 +39,12 @@ impl ListenerSecurity {
             }
             None => SslPrincipalMapper::default(),
         };
-        let tls = protocol.is_tls().then(|| ServerTls::load(tls_settings(&configs)?, usage).map_err(text));
+        let tls =
+            protocol.is_tls().then(|| ServerTls::load(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?;
         let sasl = protocol
             .is_sasl()
-            .then(|| ServerLogin::new(&endpoint.listener, &|name| configs.get(name), system));
+            .then(|| ServerLogin::new(&scope.listener, &|name| configs.get(name), &scope.sources.system));
         let sasl = sasl.transpose().map_err(text)?;
         let number = |name: &str| configs.value(name)?.as_i64();
         let session_ms_max = |mechanism: &String| {
@@ -69,43 +65,17 @@ impl ListenerSecurity {
         self.session_ms_max.iter().find(|(name, _)| name == mechanism).map(|(_, ms)| *ms)
     }
 
-    /// Checks that the stores of `configs` can replace the current ones.
-    pub(super) fn validate_stores(&self, configs: &ListenerConfigs) -> Result<(), String> {
+    /// Checks that the stores of `scope` can replace the current ones.
+    pub(super) fn validate_stores(&self, scope: &Scope) -> Result<(), String> {
         let Some(tls) = &self.tls else { return Ok(()) };
-        tls.validate_update(tls_settings(&self.configs.with_stores_of(configs))?).map_err(text)
+        tls.validate_update(scope.tls_settings(&self.configs)?).map_err(text)
     }
 
-    /// Uses the stores of `configs` for later connections, if they pass [`Self::validate_stores`].
-    pub(super) fn update_stores(&self, configs: &ListenerConfigs) -> Result<(), String> {
+    /// Uses the stores of `scope` for later connections, if they pass [`Self::validate_stores`].
+    pub(super) fn update_stores(&self, scope: &Scope) -> Result<(), String> {
         let Some(tls) = &self.tls else { return Ok(()) };
-        tls.update(tls_settings(&self.configs.with_stores_of(configs))?).map_err(text)
+        tls.update(scope.tls_settings(&self.configs)?).map_err(text)
     }
-}
-
-/// Returns the configs of a listener. Without a trust store they name the JVM's, if `KAFKA_OPTS` sets one, because the
-/// operating system would trust more authorities than Apache Kafka does.
-pub(super) fn configs_of(
-    layers: &Layers,
-    listener: &str,
-    protocol: SecurityProtocol,
-    system: &SystemProperties,
-) -> Result<ListenerConfigs, String> {
-    let mut configs = ListenerConfigs::new(layers, listener, protocol)?;
-    let is_unset = |name: &&str| configs.get(name).is_none_or(|value| value.is_empty());
-    if ["ssl.truststore.location", "ssl.truststore.certificates"].iter().all(is_unset)
-        && let Some(location) = system.get("javax.net.ssl.trustStore")
-    {
-        configs.set("ssl.truststore.location", location);
-        configs.set("ssl.truststore.type", system.get("javax.net.ssl.trustStoreType").unwrap_or("JKS"));
-        if let Some(password) = system.get("javax.net.ssl.trustStorePassword") {
-            configs.set("ssl.truststore.password", password);
-        }
-    }
-    Ok(configs)
-}
-
-pub(super) fn tls_settings(configs: &ListenerConfigs) -> Result<TlsSettings, String> {
-    TlsSettings::parse(&|name| configs.get(name)).map_err(text)
 }
 
 pub(super) fn text(error: impl Display) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_login::{ClientLogin, SystemProperties};
+use ottla_login::ClientLogin;
 use ottla_metadata::configs::Layers;
 use ottla_rpc::{ConfigNames, NodeAddress, NodeClient, RpcError, RpcNetwork};
 use ottla_tls::{ClientTls, ListenerUse};
@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::listener::{configs_of, text, tls_settings};
+use super::listener::text;
+use super::sources::Sources;
 use crate::config::SecurityProtocol;
 use crate::config::security::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, ListenerConfigs};
 
@@ -60,12 +61,16 @@ impl Outbound {
         Arc::clone(&self.network)
     }
 
+    pub fn tls(&self) -> Option<Arc<ClientTls>> {
+        self.loaded.lock().as_ref()?.tls.clone()
+    }
+
     /// Loads the stores and the login for later connections, unless they are loaded with the same configs. Blocks.
     pub fn load(
         &self,
         protocol: SecurityProtocol,
         layers: &Layers,
-        system: &SystemProperties,
+        sources: &Arc<Sources>,
     ) -> Result<(), String> {
         let (mechanism, names, usage) = match self.peer {
             Peer::Broker => (INTER_BROKER_MECHANISM, ConfigNames::INTER_BROKER, ListenerUse::InterBroker),
@@ -77,14 +82,16 @@ impl Outbound {
             return Ok(());
         }
         let mechanism = layers.broker(mechanism).map(|value| value.to_string()).unwrap_or_default();
-        let configs = configs_of(layers, &self.listener, protocol, system)?;
+        let (scope, system) = (sources.scope(layers, &self.listener, protocol), &sources.system);
+        let configs = scope.configs()?;
         let is_same =
             |it: &Loaded| it.protocol == protocol && it.mechanism == mechanism && it.configs == configs;
         if self.loaded.lock().as_ref().is_some_and(is_same) {
             return Ok(());
         }
-        let tls =
-            protocol.is_tls().then(|| ClientTls::load_for_node(tls_settings(&configs)?, usage).map_err(text));
+        let tls = protocol
+            .is_tls()
+            .then(|| ClientTls::load_for_node(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?.map(Arc::new);
         let login = || ClientLogin::for_node(&self.listener, &mechanism, &|name| configs.get(name), system);
         let sasl = protocol.is_sasl().then(login).transpose();
@@ -95,11 +102,10 @@ impl Outbound {
     }
 
     /// Uses the stores that `layers` name for later connections. Blocks.
-    pub fn update_stores(&self, layers: &Layers, system: &SystemProperties) -> Result<(), String> {
+    pub fn update_stores(&self, layers: &Layers, sources: &Arc<Sources>) -> Result<(), String> {
         let loaded = self.loaded.lock().clone();
         let Some(Loaded { protocol, configs, tls: Some(tls), .. }) = loaded else { return Ok(()) };
-        let stores = configs_of(layers, &self.listener, protocol, system)?;
-        tls.update(tls_settings(&configs.with_stores_of(&stores))?).map_err(text)
+        tls.update(sources.scope(layers, &self.listener, protocol).tls_settings(&configs)?).map_err(text)
     }
 }
 

@@ -24,6 +24,12 @@ pub struct TestNode {
 }
 
 fn config_of(text: &str) -> ServerConfig {
+    // References to config providers are resolved when a file is loaded.
+    if text.contains("${") {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        return ottla_server::config::load(Some(file.path()), &[]).unwrap().0;
+    }
     ServerConfig::from_properties(&Properties::parse("test", text).unwrap()).unwrap().0
 }
 

@@ -1,6 +1,7 @@
 //! Listeners with TLS and SASL on running nodes, and the fixtures that their tests share.
 
 mod between_nodes;
+mod certificates;
 mod reload;
 mod sasl;
 mod sessions;
