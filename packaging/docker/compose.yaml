@@ -23,6 +23,8 @@ x-environment: &environment
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
   KAFKA_HTTP_LISTENER: 0.0.0.0:9404
+  # The console shows records without a login, as the Kafka ports do.
+  KAFKA_HTTP_CONSOLE_MODE: read-only
   KAFKA_LOG_DIRS: /var/lib/kafka/data
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2

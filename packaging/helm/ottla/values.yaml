@@ -27,20 +27,30 @@ storage:
   # Default: the cluster's default class.
   className: ""
 
-# TLS on every listener, including HTTP. Without SASL, the nodes authenticate each other by their certificate.
+# TLS on every listener, including HTTP. Without SASL, the nodes authenticate each other by their certificate,
+# but clients are anonymous and may do anything.
 tls:
   enabled: false
   # A Secret with tls.key, tls.crt and ca.crt. The certificate must be valid for the Service, and for
-  # *.NAME-nodes.NAMESPACE.svc.CLUSTER-DOMAIN. The nodes read tls.key and tls.crt when they start.
+  # *.NAME-nodes.NAMESPACE.svc.CLUSTER-DOMAIN. The nodes reload these entries when they change.
   secretName: ""
-  # An entry of that Secret with both key and certificates, to use instead. The nodes reload it when it changes.
+  # An entry of that Secret with both key and certificates, to use instead.
   keystore: ""
 
 # Logins and ACLs. The super user `admin` logs in with PLAIN, and creates SCRAM users with `ottla users set`.
+# Without TLS, PLAIN sends passwords in clear text.
 sasl:
   enabled: false
   # A Secret with admin-password and node-password. Neither may contain a quote, a backslash or a line break.
   secretName: ""
+
+# Opens ports 9093 and 9094 only to the nodes. The port of a listener that you add needs a policy of your own.
+networkPolicy:
+  enabled: false
+  # The peers that may reach port 9092, in the form of a NetworkPolicy's `from`. Default: all.
+  clients: []
+  # The same for port 9404, which has the metrics and the console.
+  http: []
 
 # The node derives its memory budgets from the limit. The page cache counts towards it too.
 resources:

@@ -18,6 +18,7 @@ listener.security.protocol.map: CLIENT:{{ $protocol }},INTERNAL:{{ $protocol }},
 controller.listener.names: CONTROLLER
 inter.broker.listener.name: INTERNAL
 http.listener: {{ ternary "https" "http" $values.tls.enabled }}://0.0.0.0:9404
+http.console.mode: {{ ternary "read-write" "read-only" $values.sasl.enabled }}
 {{- /* The root of a volume may contain lost+found. */}}
 log.dirs: /var/lib/kafka/data/logs
 default.replication.factor: {{ $replicas }}
@@ -41,8 +42,8 @@ ssl.keystore.type: PEM
 {{- if $values.tls.keystore }}
 ssl.keystore.location: /etc/kafka/secrets/tls/{{ $values.tls.keystore }}
 {{- else }}
-ssl.keystore.key: ${dir:/etc/kafka/secrets/tls:tls.key}
-ssl.keystore.certificate.chain: ${dir:/etc/kafka/secrets/tls:tls.crt}
+ssl.key.location: /etc/kafka/secrets/tls/tls.key
+ssl.certificate.location: /etc/kafka/secrets/tls/tls.crt
 {{- end }}
 {{- if not $values.sasl.enabled }}
 listener.name.internal.ssl.client.auth: required
@@ -74,11 +75,38 @@ listener.name.client.scram-sha-512.sasl.jaas.config: {{ $scram }};
 {{- define "ottla.variables" -}}
 {{- $configs := include "ottla.configs" . | fromYaml -}}
 {{- with $configs.Error }}{{ fail . }}{{ end -}}
+{{- $own := dict -}}
 {{- range $name, $value := .root.Values.config -}}
 {{- if and (kindIs "float64" $value) (ge $value 9007199254740992.0) -}}
 {{- fail (printf "put the value of config %s in quotes: Helm rounds such a large number" $name) -}}
 {{- end -}}
-{{- $_ := set $configs $name $value -}}
+{{- if hasPrefix "KAFKA_" $name -}}
+{{- fail (printf "config %s is a variable: move it to env, or use the config's name with dots" $name) -}}
+{{- end -}}
+{{- /* Names that differ only in case become the same variable. */ -}}
+{{- if hasKey $own (lower $name) -}}
+{{- fail (printf "config %s is set twice, in different letter case" (lower $name)) -}}
+{{- end -}}
+{{- $_ := set $own (lower $name) $value -}}
+{{- $_ := set $configs (lower $name) $value -}}
+{{- end -}}
+{{- $effective := deepCopy $configs -}}
+{{- range .root.Values.env -}}
+{{- if hasPrefix "KAFKA_" .name -}}
+{{- $name := trimPrefix "KAFKA_" .name | lower | replace "_" "." -}}
+{{- $_ := set $own $name true -}}
+{{- $_ := set $effective $name (hasKey . "valueFrom" | ternary "unknown" (default "" .value)) -}}
+{{- end -}}
+{{- end -}}
+{{- include "ottla.checkProtections" (dict "values" .root.Values "configs" $effective) -}}
+{{- /* The chart's console mode fits only its own listeners. With other rules for access, the node decides. */ -}}
+{{- $rules := pick $own "listeners" "listener.security.protocol.map" "authorizer.class.name" "http.console.listener" -}}
+{{- if and (or $rules (.root.Values.networkPolicy).clients) (not (hasKey $own "http.console.mode")) -}}
+{{- $_ := set $configs "http.console.mode" "auto" -}}
+{{- end -}}
+{{- /* The chart's list for clients would override the user's. */ -}}
+{{- if and (hasKey $own "sasl.enabled.mechanisms") (not (hasKey $own "listener.name.client.sasl.enabled.mechanisms")) -}}
+{{- $_ := unset $configs "listener.name.client.sasl.enabled.mechanisms" -}}
 {{- end -}}
 {{- range $name, $value := $configs }}
 - name: KAFKA_{{ $name | replace "_" "__" | replace "-" "___" | replace "." "_" | upper }}

@@ -42,6 +42,23 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
         ("sasl.enabled=true", "sasl.enabled needs sasl.secretName"),
         ("sasl.enable=true", "enable"),
         ("controllers=2", "controllers"),
+        ("tls.secretName=certificate", "set tls.enabled=true"),
+        ("sasl.secretName=passwords", "set sasl.enabled=true"),
+        ("networkPolicy.http[0].ipBlock.cidr=10.0.0.0/8", "set networkPolicy.enabled=true"),
+        ("networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabel.a=b", "matchLabel"),
+        ("podSecurityContext.runAsNonroot=true", "runAsNonroot"),
+        ("config.KAFKA_SSL_CLIENT_AUTH=required", "move it to env"),
+        (r"config.listener\.name\.CLIENT\.ssl\.client\.auth=required", "needs tls.enabled"),
+        (&format!(r"{TLS},{SASL},config.ssl\.client\.auth=required"), "listener.name.client.ssl.client.auth"),
+        (
+            &format!(r"{TLS},config.listener\.security\.protocol\.map=CLIENT:PLAINTEXT"),
+            "tls.enabled is set, but",
+        ),
+        (
+            &format!(r"{SASL},config.listener\.security\.protocol\.map=INTERNAL:SSL"),
+            "sasl.enabled is set, but",
+        ),
+        (&format!("{SASL},env[0].name=KAFKA_AUTHORIZER_CLASS_NAME"), "empties authorizer.class.name"),
     ] {
         let error =
             helm(&["template", "demo", "--set", values]).err().context("wrong values were accepted")?;
@@ -57,6 +74,24 @@ pub fn passes_lint_and_rejects_wrong_values() -> Result<()> {
     ensure!(json!(values) == json!(["604800000", "1", r"\\"]), "{variables:?}");
     let budget = objects.iter().find(|object| object["kind"] == "PodDisruptionBudget");
     ensure!(budget.is_some_and(|budget| budget["spec"]["maxUnavailable"] == 1), "{budget:?}");
+    check_exposure()
+}
+
+/// The console shows records without a login only if every pod can read them from port 9092 too.
+fn check_exposure() -> Result<()> {
+    let restricted = "networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabels.app=shop";
+    for (values, mode) in [(TLS, "read-only"), (SASL, "read-write"), (restricted, "auto")] {
+        let variables = variables(&pods(&render(&["--set", values])?)?[0])?;
+        ensure!(variables["KAFKA_HTTP_CONSOLE_MODE"] == mode, "{values}: {variables:?}");
+    }
+    let objects = render(&["--set", "networkPolicy.enabled=true"])?;
+    let policy =
+        objects.iter().find(|object| object["kind"] == "NetworkPolicy").context("find the policy")?;
+    let nodes = json!([{"podSelector": policy["spec"]["podSelector"]}]);
+    let open = items(&policy["spec"]["ingress"]).filter(|rule| rule["from"] != nodes);
+    let ports: Vec<_> =
+        open.flat_map(|rule| items(&rule["ports"])).map(|it| it["port"].to_string()).collect();
+    ensure!(ports == [remap("9092"), remap("9404")], "{policy}");
     Ok(())
 }
 
