@@ -28,10 +28,10 @@ pub struct Args {
     /// A host name under which browsers reach the console, besides localhost and IP addresses; may be repeated
     #[arg(long = "host", value_name = "NAME")]
     hosts: Vec<String>,
-    /// Reject all changes [default: only if there is no login and other machines can reach the console]
+    /// Show records, but reject all changes [default: without a login, other machines get neither records nor changes]
     #[arg(long, conflicts_with = "read_write")]
     read_only: bool,
-    /// Allow changes even if there is no login and other machines can reach the console
+    /// Show records and allow changes even if there is no login and other machines can reach the console
     #[arg(long)]
     read_write: bool,
     /// Let every visitor act with the credentials of the client config, instead of logging in
@@ -143,6 +143,10 @@ fn warn_of_exposure(config: &ConsoleConfig) {
         Identity::Login(_) => {
             warn!("the console receives passwords without HTTPS, unless a proxy provides it")
         }
+        Identity::Shared if config.hides_records() => warn!(
+            "the console has no login, so it is read-only and hides records; to show them to anyone who can reach it, \
+             set http.console.mode=read-only, or pass --read-only to `ottla console`"
+        ),
         Identity::Shared if config.is_read_only() => {
             warn!("the console has no login and is read-only: anyone who can reach it can read records");
         }

@@ -16,7 +16,7 @@ pub struct ConsoleConfig {
     pub client: ClientConfig,
     /// The principal as which requests are sent.
     pub identity: Identity,
-    /// Whether the console may change the cluster.
+    /// Whether the console may change the cluster and show records.
     pub mode: Mode,
     /// The address on which the console is served.
     pub address: IpAddr,
@@ -37,14 +37,14 @@ pub enum Identity {
     Shared,
 }
 
-/// Whether the console may change the cluster.
+/// Whether the console may change the cluster and show records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Changes are allowed if people log in, or if the console is [local](ConsoleConfig::is_local).
+    /// Both are allowed only if people log in, or if the console is [local](ConsoleConfig::is_local).
     Auto,
-    /// Changes are allowed.
+    /// Both are allowed.
     ReadWrite,
-    /// Changes are rejected.
+    /// Records are shown, and changes are rejected.
     ReadOnly,
 }
 
@@ -67,11 +67,17 @@ impl ConsoleConfig {
 
     /// Returns whether changes are rejected for a visitor who is known to be on this machine, or is not.
     pub(crate) fn is_read_only_for(&self, is_local: bool) -> bool {
-        match self.mode {
-            Mode::Auto => self.identity == Identity::Shared && !is_local,
-            Mode::ReadWrite => false,
-            Mode::ReadOnly => true,
-        }
+        self.mode == Mode::ReadOnly || self.hides_records_for(is_local)
+    }
+
+    /// Returns whether the keys, values and headers of records are hidden from all visitors.
+    pub fn hides_records(&self) -> bool {
+        self.hides_records_for(self.is_local())
+    }
+
+    /// Returns whether records are hidden from a visitor who is known to be on this machine, or is not.
+    pub(crate) fn hides_records_for(&self, is_local: bool) -> bool {
+        self.mode == Mode::Auto && self.identity == Identity::Shared && !is_local
     }
 }
 

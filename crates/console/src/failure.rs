@@ -65,7 +65,8 @@ impl Failure {
         page.with(self.block()).status(self.status)
     }
 
-    fn block(&self) -> Empty {
+    /// Returns the block that describes this failure.
+    pub fn block(&self) -> Empty {
         let icon = if self.status == StatusCode::FORBIDDEN { "lock" } else { "alert" };
         Empty::new(icon, self.title, &self.message)
     }

@@ -32,9 +32,9 @@ const FIELD_BYTES_MAX: usize = i16::MAX as usize;
 /// A request ends after this many times `default.api.timeout.ms`.
 const API_TIMEOUTS_MAX: u32 = 9;
 
-/// Headers that show that a request on loopback may come from another machine.
-const FORWARDING_HEADERS: [&str; 5] =
-    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+/// Parts of the names of headers that proxies add, such as `X-Forwarded-Proto` and `CF-Connecting-IP`.
+const PROXY_HEADER_PARTS: [&str; 7] =
+    ["forwarded", "real-ip", "client-ip", "connecting-ip", "x-original-", "x-envoy-", "x-scheme"];
 
 const HEADERS: [(&str, &str); 6] = [
     (
@@ -112,9 +112,8 @@ async fn read(
     }
     let is_https = console.config.is_https || text(&head.headers, "x-forwarded-proto") == "https";
     let cookies = Cookies::read(&head.headers, &host, is_https);
-    let is_forwarded = FORWARDING_HEADERS.iter().any(|name| head.headers.contains_key(*name));
     let visit = Visit {
-        is_local: console.config.is_local() && !is_forwarded,
+        is_local: console.config.is_local() && !is_forwarded(&host, &head.headers),
         token: console.sessions.token(&cookies.id),
         console,
         session: None,
@@ -134,9 +133,22 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
 fn is_own(authority: &Authority, hosts: &[String]) -> bool {
     let host = authority.host();
     !authority.as_str().contains('@')
-        && (host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        && (ip_address(authority).is_some()
             || host.eq_ignore_ascii_case("localhost")
             || hosts.iter().any(|known| known.eq_ignore_ascii_case(host)))
+}
+
+/// Returns whether a request on loopback may come from another machine, through a proxy or a forwarded port.
+fn is_forwarded(authority: &Authority, headers: &HeaderMap) -> bool {
+    let is_loopback = authority.host().eq_ignore_ascii_case("localhost")
+        || ip_address(authority).is_some_and(|address| address.to_canonical().is_loopback());
+    !is_loopback
+        || headers.contains_key(header::VIA)
+        || headers.keys().any(|name| PROXY_HEADER_PARTS.iter().any(|part| name.as_str().contains(part)))
+}
+
+fn ip_address(authority: &Authority) -> Option<IpAddr> {
+    authority.host().trim_matches(['[', ']']).parse().ok()
 }
 
 /// Returns whether a browser reports that a page of another origin has sent the request.

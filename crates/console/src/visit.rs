@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use axum::http::header::{COOKIE, HeaderMap, HeaderValue};
 use axum::http::uri::Authority;
 use axum::response::Response;
@@ -87,6 +88,17 @@ impl Visit {
 
     pub fn is_read_only(&self) -> bool {
         self.console.config.is_read_only_for(self.is_local)
+    }
+
+    /// Fails if the console's mode hides records from this visitor.
+    pub fn check_record_access(&self) -> Result<(), Failure> {
+        if !self.console.config.hides_records_for(self.is_local) {
+            return Ok(());
+        }
+        let reason = "This console has no login, and other machines can reach it. To show records to everyone who \
+                      can, set http.console.mode=read-only or read-write on the node, or pass --read-only or \
+                      --read-write to ottla console.";
+        Err(Failure::new(StatusCode::FORBIDDEN, "Records are hidden", reason))
     }
 
     /// Returns whether the form was submitted from its confirmation page.

@@ -56,6 +56,9 @@ fn budget(visit: &Visit, records: usize, part_bytes: usize) -> Budget {
 
 pub async fn list(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
+    if let Err(hidden) = visit.check_record_access() {
+        return Ok(topic.page("").with(hidden.block()).into());
+    }
     let [text, part, origin, at, partition, uncommitted] = Query::fields();
     let format = Field::select("format", "View", Format::CHOICES);
     let fields = [text, part, origin, at, partition, format, uncommitted].map(|field| field.filled(visit));
@@ -64,8 +67,7 @@ pub async fn list(visit: &Visit) -> Outcome {
         let mut query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire().await;
         let found =
-            scan::run(visit.session(), &topic, &mut query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX))
-                .await?;
+            scan::run(visit, &topic, &mut query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
         Ok::<_, Failure>((query, found))
     };
     let (query, found) = match search.await {
@@ -137,7 +139,7 @@ pub async fn record(visit: &Visit) -> Outcome {
     let mut query = Query { origin: Origin::Offset(offset), cursor: None, is_uncommitted: true, ..query };
     let _permit = visit.console.scans.acquire().await;
     let budget = budget(visit, 1, if is_download { usize::MAX } else { SHOWN_BYTES_MAX });
-    let found = scan::run(visit.session(), &topic, &mut query, budget).await?;
+    let found = scan::run(visit, &topic, &mut query, budget).await?;
     let excerpt: &Excerpt =
         found.records.first().filter(|it| it.record.offset.0 == offset).ok_or_else(|| {
             Failure::not_found(format!("Partition {partition} has no readable record at offset {offset}."))

@@ -10,7 +10,8 @@ use ottla_client::{ClientConfig, Consumer, ConsumerRecord, RecordRef, Result};
 use ottla_model::{Offset, TopicPartition};
 
 use super::query::{Cursor, Origin, Query};
-use crate::session::Session;
+use crate::failure::Failure;
+use crate::visit::Visit;
 
 /// The longest wait of one poll, after which the positions are checked.
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
@@ -31,7 +32,11 @@ pub struct Reader {
 
 impl Reader {
     /// Creates a reader. A fetch at the end of a log waits for `fetch_wait_ms`, and delays the next one by as much.
-    pub fn new(session: &Session, topic: &Arc<str>, query: &Query, fetch_wait_ms: u32) -> Result<Self> {
+    ///
+    /// # Errors
+    /// Fails if records are hidden from the visitor. The console reads records in no other way.
+    pub fn new(visit: &Visit, topic: &Arc<str>, query: &Query, fetch_wait_ms: u32) -> Result<Self, Failure> {
+        visit.check_record_access()?;
         let config = ClientConfig::from_pairs([
             ("allow.auto.create.topics", "false"),
             ("enable.auto.commit", "false"),
@@ -42,7 +47,7 @@ impl Reader {
             ("max.partition.fetch.bytes", "262144"),
             ("fetch.max.wait.ms", &fetch_wait_ms.to_string()),
         ])?;
-        let consumer = Consumer::with_client(session.admin.client().clone(), &config)?;
+        let consumer = Consumer::with_client(visit.admin().client().clone(), &config)?;
         Ok(Self { consumer, topic: topic.clone(), ranges: Ranges::new(), records_read: 0, bytes_read: 0 })
     }
 

@@ -14,8 +14,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::query::{Cursor, Origin, Query};
 use super::reader::{Excerpt, Ranges, Reader};
+use crate::failure::Failure;
 use crate::pages::topic::Topic;
-use crate::session::Session;
+use crate::visit::Visit;
 
 /// Short, because each backward window seeks while the previous fetch may still be waiting.
 const FETCH_WAIT_MS: u32 = 10;
@@ -74,8 +75,8 @@ struct Scan<'a> {
     bytes: usize,
 }
 
-pub async fn run(session: &Session, topic: &Topic, query: &mut Query, budget: Budget) -> Result<Found> {
-    let reader = Reader::new(session, &topic.name, query, FETCH_WAIT_MS)?;
+pub async fn run(visit: &Visit, topic: &Topic, query: &mut Query, budget: Budget) -> Result<Found, Failure> {
+    let reader = Reader::new(visit, &topic.name, query, FETCH_WAIT_MS)?;
     let (ranges, is_backward) = (reader.locate(query).await?, query.origin == Origin::Newest);
     let at = |range: &Range<i64>| if is_backward { range.end } else { range.start };
     let start = ranges.iter().map(|(index, range)| (*index, at(range))).collect();

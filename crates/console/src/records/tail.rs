@@ -40,7 +40,7 @@ struct Tail {
 pub async fn stream(visit: &Visit) -> Outcome {
     let (topic, limits) = (Topic::find(visit).await?, &visit.console.config.limits);
     let query = Query::parse(&visit.params, &topic)?;
-    let mut reader = Reader::new(visit.session(), &topic.name, &query, FETCH_WAIT_MS)?;
+    let mut reader = Reader::new(visit, &topic.name, &query, FETCH_WAIT_MS)?;
     let ranges = reader.locate(&query).await?;
     reader.follow(&ranges.into_iter().map(|(index, range)| (index, range.end)).collect())?;
     let tail = Tail {

@@ -61,7 +61,7 @@ async fn read(visit: &Visit, topic: &Topic) -> Result<Found, Failure> {
     let (memory_bytes, read_bytes) = (limits.transfer_bytes_max, limits.read_bytes_max);
     let time = visit.admin().client().api_timeout() * 3;
     let budget = Budget { records, part_bytes: usize::MAX, memory_bytes, read_bytes, time };
-    let mut found = scan::run(visit.session(), topic, &mut query, budget).await?;
+    let mut found = scan::run(visit, topic, &mut query, budget).await?;
     let is_large = found.records.iter().map(|excerpt| excerpt.bytes).sum::<usize>() > memory_bytes;
     let excess = match found.limit.or(is_large.then_some(Limit::Memory)) {
         Some(Limit::Memory) => format!("The records need more than {}", units::bytes(memory_bytes as f64)),
@@ -80,6 +80,7 @@ async fn read(visit: &Visit, topic: &Topic) -> Result<Found, Failure> {
 
 /// Shows the form, or with `file` sends the records in that format.
 pub async fn export(visit: &Visit) -> Outcome {
+    visit.check_record_access()?;
     let topic = Topic::find(visit).await?;
     let mut page = topic.subpage("Export records");
     if visit.params.has("file") {

@@ -126,12 +126,47 @@ async fn read_only_console_rejects_every_change_and_offers_none() {
     let mut local = world.console(|_| {});
     let token = local.get("/new-topic").await.token();
     let fields = [("csrf", &*token), ("confirmation", "t")];
-    let forwarded =
-        local.send("POST", "/topics/t/delete", &[("x-forwarded-for", "192.0.2.1")], &fields).await;
-    forwarded.shows(403, "read-only");
+    for header in [
+        ("x-forwarded-for", "192.0.2.1"),
+        ("x-forwarded-proto", "http"),
+        ("x-forwarded-port", "443"),
+        ("forwarded", "for=192.0.2.1"),
+        ("via", "1.1 proxy"),
+        ("x-real-ip", "192.0.2.1"),
+        ("host", "192.0.2.1:9404"),
+        ("host", "[2001:db8::1]:9404"),
+    ] {
+        local.send("POST", "/topics/t/delete", &[header], &fields).await.shows(403, "read-only");
+        local.send("GET", "/topics/t", &[header], &[]).await.shows(200, "Records are hidden");
+    }
+    for host in ["127.0.0.2:9404", "[::1]:9404", "LOCALHOST:9404"] {
+        local.send("GET", "/topics/t", &[("host", host)], &[]).await.shows(200, "Copy to topic");
+    }
     let mut exposed =
         world.console(|config| (config.address, config.mode) = ([0, 0, 0, 0].into(), Mode::ReadWrite));
     exposed.fill("/topics/t/produce", &[("value", "v")]).await.shows(200, "at offset 0");
+}
+
+#[tokio::test]
+async fn records_are_hidden_without_a_login_beyond_loopback_until_the_mode_is_set() {
+    let world = World::start().await;
+    world.topic("t", 1).await;
+    world.send(Record::to("t").value("salary-9000")).await;
+    let exposed = |mode| world.console(|config| (config.address, config.mode) = ([0, 0, 0, 0].into(), mode));
+    let (mut auto, mut read_only) = (exposed(Mode::Auto), exposed(Mode::ReadOnly));
+    for (path, status) in [
+        ("/topics/t", 200),
+        ("/topics/t?q=salary&live=yes", 200),
+        ("/topics/t/record?partition=0&at=0", 403),
+        ("/topics/t/record?partition=0&at=0&download=value", 403),
+        ("/topics/t/export?file=csv", 403),
+    ] {
+        let page = auto.get(path).await;
+        assert!(!page.shows(status, "http.console.mode=read-only").html.contains("salary-9000"), "{path}");
+        read_only.get(path).await.shows(200, "salary-9000");
+    }
+    assert_eq!(auto.events("/topics/t/tail?cursor=0_0").await.err(), Some(403));
+    auto.get("/topics/t/partitions").await.shows(200, "Records 1");
 }
 
 #[tokio::test]
