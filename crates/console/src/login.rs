@@ -87,22 +87,32 @@ async fn open_session(visit: &Visit, mechanism: Option<&str>) -> Result<Secret, 
     }
     let _permit = console.logins.acquire().await;
     let user = if mechanism == OAUTHBEARER { subject(secret) } else { user.to_owned() };
-    let session =
-        Session::new(Some(user.clone()), &client_config(&console.config, mechanism, &user, secret)?)?;
-    match session.admin.metadata().await {
-        Err(error) if error.is_authentication() => {
-            // The cause names a broker's address, which a visitor without a session must not learn.
-            info!("the console login of {} failed: {error}", ottla_auth::quote(&user));
-            let message = "The login failed. Check the credentials and the mechanism.";
-            return Err(Failure::new(StatusCode::FORBIDDEN, "Login failed", message));
-        }
-        verified => verified?,
+    let verify = async {
+        let session =
+            Session::new(Some(user.clone()), &client_config(&console.config, mechanism, &user, secret)?)?;
+        session.admin.metadata().await.map(|_| session)
     };
+    let session = verify.await.map_err(|error| {
+        info!("the console login of {} failed: {error}", ottla_auth::quote(&user));
+        without_cause(&error)
+    })?;
     let id = Cookies::new_id();
     console.sessions.end(&visit.token);
     console.sessions.add(&console.sessions.token(&id), session)?;
     info!("{} logged in to the console", ottla_auth::quote(&user));
     Ok(id)
+}
+
+/// Reports a failed login. Its cause may name brokers and files, which a visitor without a session must not learn.
+fn without_cause(error: &ottla_client::Error) -> Failure {
+    let (status, message) = if error.is_authentication() {
+        (StatusCode::FORBIDDEN, "The login failed. Check the credentials and the mechanism.")
+    } else if error.is_retriable() {
+        (StatusCode::GATEWAY_TIMEOUT, "The cluster does not respond. The console's log has the cause.")
+    } else {
+        (StatusCode::BAD_GATEWAY, "The console cannot connect to the cluster. Its log has the cause.")
+    };
+    Failure::new(status, "Login failed", message)
 }
 
 /// Returns the console's client config with these credentials in the place of all its SASL configs.

@@ -224,6 +224,24 @@ async fn login_accepts_only_the_credentials_of_the_form_and_starts_a_new_session
 }
 
 #[tokio::test]
+async fn failed_login_names_neither_brokers_nor_files() {
+    let (mut world, mut browser) = secured(|config| {
+        config.client.set("default.api.timeout.ms", 500).unwrap();
+    })
+    .await;
+    let mut misconfigured = world.console(|config| {
+        config.identity = Identity::Login(vec!["PLAIN"]);
+        config.client.set("ssl.keystore.location", "/no/such/store").unwrap();
+    });
+    let page = log_in(&mut misconfigured, "eve", "secret").await;
+    assert!(!page.shows(502, "cannot connect to the cluster").html.contains("/no/such"));
+    let address = world.broker.bootstrap_servers();
+    world.broker.stop().await;
+    let page = log_in(&mut browser, "eve", "secret").await;
+    assert!(!page.shows(504, "The cluster does not respond").html.contains(&address));
+}
+
+#[tokio::test]
 async fn token_logs_in_with_oauthbearer() {
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
     let builder = TestBroker::builder()
