@@ -216,6 +216,13 @@ impl Admin {
     }
 }
 
+/// Whether a request makes its change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Apply,
+    ValidateOnly,
+}
+
 /// How often to check whether an unresponsive broker has left the cluster.
 const LEAVING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

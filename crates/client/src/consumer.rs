@@ -43,7 +43,7 @@ use crate::client::{Client, random_member_id};
 use crate::config::ClientConfig;
 use crate::error::{Error, Result};
 use crate::state::fetched::Fetched;
-pub use crate::state::fetched::{ConsumerRecord, RecordBatch, RecordRef, RecordRefs};
+pub use crate::state::fetched::{ConsumerRecord, EncodedBatch, RecordBatch, RecordRef, RecordRefs};
 use crate::state::membership::Membership;
 use crate::state::modern_membership::ModernMembership;
 pub use crate::state::positions::Position;
@@ -174,7 +174,30 @@ impl Consumer {
         self.poll_at_most(self.shared.config.max_poll_records, timeout).await
     }
 
+    /// Polls like [`Self::poll`], but returns whole batches without decompressing them: about `fetch.max.bytes`, and at
+    /// most `max.poll.records` batches. The position advances past them.
+    ///
+    /// A small batch can decompress to 512 MiB. [`EncodedBatch::decode`] takes a lower limit, and can run on another
+    /// thread. Messages in the formats before Kafka 0.11 are decompressed by the consumer, as in any poll.
+    pub async fn poll_encoded(&mut self, timeout: Duration) -> Result<Vec<EncodedBatch>> {
+        let bytes_max = self.shared.config.fetch_max_bytes as usize;
+        let cost_min = bytes_max.div_ceil(self.shared.config.max_poll_records);
+        let cost = |batch: &EncodedBatch| batch.size_bytes().max(cost_min);
+        self.poll_with(timeout, |consumer| consumer.take_with(bytes_max, |from, _| from.take_encoded(), cost))
+            .await
+    }
+
     async fn poll_at_most(&mut self, records_max: usize, timeout: Duration) -> Result<Records> {
+        let batches = self.poll_with(timeout, |consumer| Ok(consumer.take(records_max)?.batches)).await?;
+        Ok(Records { batches })
+    }
+
+    /// Polls until `take` returns a batch.
+    async fn poll_with<B>(
+        &mut self,
+        timeout: Duration,
+        take: impl Fn(&mut Self) -> Result<Vec<B>>,
+    ) -> Result<Vec<B>> {
         // A lagging consumer never waits for records, so it would starve the executor's other tasks.
         tokio::task::consume_budget().await;
         let shared = Arc::clone(&self.shared);
@@ -190,17 +213,17 @@ impl Consumer {
             self.check_topics()?;
             self.process_notices().await?;
             if shared.poll.is_interrupted() {
-                return Ok(Records::default());
+                return Ok(Vec::new());
             }
-            let records = self.take(records_max)?;
-            if !records.is_empty() {
-                return Ok(records);
+            let batches = take(self)?;
+            if !batches.is_empty() {
+                return Ok(batches);
             }
             shared.check_authentication()?;
             let left = timeout.saturating_sub(begun.elapsed());
             if left.is_zero() {
                 drop(polling);
-                return Ok(Records::default());
+                return Ok(Vec::new());
             }
             shared.client.timeout(left.min(self.until_auto_commit()), ready).await;
         }
@@ -309,15 +332,24 @@ impl Consumer {
 
     /// Takes up to `records_max` buffered records.
     fn take(&mut self, records_max: usize) -> Result<Records> {
-        let mut records = Records::default();
-        let mut left = records_max;
+        Ok(Records { batches: self.take_with(records_max, Fetched::take, RecordBatch::len)? })
+    }
+
+    /// Takes buffered batches with `take`, until their `cost` has used up `left`.
+    fn take_with<B>(
+        &mut self,
+        mut left: usize,
+        take: impl Fn(&mut Fetched, usize) -> Result<Option<B>>,
+        cost: impl Fn(&B) -> usize,
+    ) -> Result<Vec<B>> {
+        let mut batches = Vec::new();
         while left > 0 {
             let Some(mut current) = self.next_fetched() else { break };
-            match current.take(left) {
+            match take(&mut current, left) {
                 Ok(Some(batch)) => {
-                    if self.consumed(&current, batch.next_position()) {
-                        left -= batch.len();
-                        records.batches.push(batch);
+                    if self.consumed(&current, current.position()) {
+                        left = left.saturating_sub(cost(&batch));
+                        batches.push(batch);
                         self.current = Some(current);
                     }
                 }
@@ -325,7 +357,7 @@ impl Consumer {
                     self.consumed(&current, current.position());
                 }
                 Err(_) if !self.shared.core.lock().positions.is_current(&current.partition, current.run) => {}
-                Err(error) if records.is_empty() => {
+                Err(error) if batches.is_empty() => {
                     self.shared.error_reported(&current, &error);
                     return Err(error);
                 }
@@ -336,7 +368,7 @@ impl Consumer {
                 }
             }
         }
-        Ok(records)
+        Ok(batches)
     }
 
     /// Advances the position. Returns `false` if the records are stale because a leader change ended their run.

@@ -10,7 +10,7 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_protocol::api::list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use super::{Admin, checked, missing};
+use super::{Admin, Effect, checked, missing};
 use crate::client::{Feature, Peers, Portable, Target};
 use crate::error::{Error, Result};
 
@@ -117,6 +117,24 @@ impl Admin {
 
     /// Applies `changes` to a resource and leaves its other configs unchanged (IncrementalAlterConfigs).
     pub async fn alter_configs(&self, resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()> {
+        self.request_alteration(resource, changes, Effect::Apply).await
+    }
+
+    /// Returns the error with which [`Self::alter_configs`] would fail, and changes nothing.
+    pub async fn validate_configs(
+        &self,
+        resource: &Resource,
+        changes: &[(String, ConfigChange)],
+    ) -> Result<()> {
+        self.request_alteration(resource, changes, Effect::ValidateOnly).await
+    }
+
+    async fn request_alteration(
+        &self,
+        resource: &Resource,
+        changes: &[(String, ConfigChange)],
+        effect: Effect,
+    ) -> Result<()> {
         let configs = changes.iter().map(|(name, change)| {
             let (config_operation, value) = match change {
                 ConfigChange::Set(value) => (0, Some(value.as_str().into())),
@@ -129,7 +147,10 @@ impl Admin {
             resource_name: resource.name.as_str().into(),
             configs: configs.collect(),
         };
-        let request = IncrementalAlterConfigsRequest { resources: vec![altered], validate_only: false };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![altered],
+            validate_only: effect == Effect::ValidateOnly,
+        };
         let check = |response: &IncrementalAlterConfigsResponse| {
             let Some(result) = response.responses.first() else { return missing() };
             Error::check(result.error_code, result.error_message.as_deref())

@@ -9,7 +9,7 @@ use ottla_protocol::api::create_topics::{
 };
 use ottla_protocol::api::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::{Admin, missing};
+use super::{Admin, Effect, missing};
 use crate::client::Target;
 use crate::error::{Error, Result};
 
@@ -35,6 +35,15 @@ impl Admin {
     /// # Errors
     /// TOPIC_ALREADY_EXISTS if the name is taken.
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
+        self.request_topic(topic, Effect::Apply).await
+    }
+
+    /// Returns the error with which [`Self::create_topic`] would fail, and creates nothing.
+    pub async fn validate_topic(&self, topic: &NewTopic) -> Result<()> {
+        self.request_topic(topic, Effect::ValidateOnly).await
+    }
+
+    async fn request_topic(&self, topic: &NewTopic, effect: Effect) -> Result<()> {
         let by_hand = !topic.assignments.is_empty();
         let assignments = (0..).zip(&topic.assignments).map(|(partition_index, replicas)| {
             CreatableReplicaAssignment { partition_index, broker_ids: replicas.clone() }
@@ -53,7 +62,7 @@ impl Admin {
         let request = CreateTopicsRequest {
             topics: vec![creatable],
             timeout_ms: self.timeout_ms(),
-            validate_only: false,
+            validate_only: effect == Effect::ValidateOnly,
         };
         let check = |response: &CreateTopicsResponse| {
             let Some(topic) = response.topics.first() else { return missing() };

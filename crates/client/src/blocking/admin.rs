@@ -54,10 +54,12 @@ macro_rules! calls {
 calls! {
     metadata() -> Result<Arc<Metadata>>;
     create_topic(topic: &NewTopic) -> Result<()>;
+    validate_topic(topic: &NewTopic) -> Result<()>;
     delete_topic(name: &str) -> Result<()>;
     create_partitions(name: &str, count: i32) -> Result<()>;
     describe_configs(resource: &Resource) -> Result<Vec<ConfigEntry>>;
     list_config_resources(kinds: &[ConfigResourceType]) -> Result<Vec<Resource>>;
+    validate_configs(resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()>;
     alter_configs(resource: &Resource, changes: &[(String, ConfigChange)]) -> Result<()>;
     list_groups() -> Result<Vec<GroupListing>>;
     list_groups_matching(filter: &GroupFilter) -> Result<Vec<GroupListing>>;

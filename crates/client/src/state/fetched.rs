@@ -5,6 +5,8 @@
 //! Control batches and batches of aborted transactions are skipped. The position still advances past them, and past
 //! offsets removed by compaction.
 
+mod encoded;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +18,7 @@ use ottla_record::control::{EndTxnMarker, TransactionResult};
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchError, BatchHeader, Codec, RecordView, TimestampType, compression};
 
+pub use self::encoded::EncodedBatch;
 use super::buffers::Buffers;
 use super::positions::Position;
 use crate::error::{Error, Result};
@@ -42,6 +45,31 @@ pub struct RecordRef<'a> {
 }
 
 impl RecordBatch {
+    /// Checks the decompressed records of a batch, and returns those from the offset `from` on.
+    fn parse(
+        partition: &TopicPartition,
+        header: BatchHeader,
+        data: Bytes,
+        from: Offset,
+    ) -> Result<Self, BatchError> {
+        let (mut at, mut start, mut skipped) = (0, 0, 0);
+        for index in 0..header.record_count {
+            let record =
+                RecordView::read(&data, &mut at).map_err(|reason| BatchError::Record { index, reason })?;
+            if header.base_offset + i64::from(record.offset_delta) < from {
+                start = at;
+                skipped = index + 1;
+            }
+        }
+        if at != data.len() {
+            let reason = "Incorrect declared batch size, records still remaining in file";
+            return Err(BatchError::Record { index: header.record_count, reason });
+        }
+        let count = (header.record_count - skipped).max(0) as usize;
+        let next = Position { offset: header.next_offset(), epoch: header.leader_epoch };
+        Ok(Self { partition: partition.clone(), header, data, start, count, next, delivery_count: None })
+    }
+
     /// Returns the topic and partition of the records.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
@@ -331,11 +359,32 @@ impl Fetched {
     pub fn take(&mut self, max: usize) -> Result<Option<RecordBatch>> {
         match &self.error {
             Some(error) => Err(error.clone()),
-            None => self.next(max).map_err(|error| Error::Malformed {
-                node: self.partition.to_string().into(),
-                reason: format!("offset {}: {error}", self.from).into(),
-            }),
+            None => self.next(max).map_err(|error| malformed(&self.partition, self.from, &error)),
         }
+    }
+
+    /// Returns the next batch like [`Self::take`], but whole and without decompressing it.
+    pub fn take_encoded(&mut self) -> Result<Option<EncodedBatch>> {
+        match &self.error {
+            Some(error) => Err(error.clone()),
+            None => self.next_encoded().map_err(|error| malformed(&self.partition, self.from, &error)),
+        }
+    }
+
+    fn next_encoded(&mut self) -> Result<Option<EncodedBatch>, BatchError> {
+        let (header, codec, payload) = match self.open.take() {
+            Some(open) => (open.header, Codec::None, open.data),
+            None => {
+                let Some((batch, rest)) = self.next_visible()? else { return Ok(None) };
+                let codec = batch.header.codec()?;
+                self.rest = rest;
+                (batch.header, codec, batch.payload())
+            }
+        };
+        let batch =
+            EncodedBatch { partition: self.partition.clone(), header, codec, payload, from: self.from };
+        self.advance_past(&header);
+        Ok(Some(batch))
     }
 
     fn next(&mut self, max: usize) -> Result<Option<RecordBatch>, BatchError> {
@@ -360,17 +409,36 @@ impl Fetched {
                 self.epoch = part.next.epoch;
                 return Ok(Some(part));
             }
-            let Some((batch, rest)) = split_first(&self.rest)? else { return Ok(None) };
+            let Some((batch, rest)) = self.next_visible()? else { return Ok(None) };
+            let records = RecordBatch::parse(&self.partition, batch.header, self.data(&batch)?, self.from)?;
+            self.rest = rest;
+            match records.is_empty() {
+                true => self.advance_past(&batch.header),
+                false => self.open = Some(records),
+            }
+        }
+    }
+
+    /// Skips the batches that the application does not see. Returns the next one and the bytes after it, but leaves it
+    /// in `rest`, so that an error in its records is repeated.
+    #[inline]
+    fn next_visible(&mut self) -> Result<Option<(Batch, Bytes)>, BatchError> {
+        while let Some((batch, rest)) = split_first(&self.rest)? {
             if self.check_crcs.load(Ordering::Relaxed) {
                 batch.verify_crc()?;
             }
-            self.open = self.visible(&batch)?;
-            self.rest = rest;
-            if self.open.is_none() {
-                self.from = self.from.max(batch.header.next_offset());
-                self.epoch = batch.header.leader_epoch;
+            if self.is_visible(&batch)? {
+                return Ok(Some((batch, rest)));
             }
+            self.rest = rest;
+            self.advance_past(&batch.header);
         }
+        Ok(None)
+    }
+
+    fn advance_past(&mut self, header: &BatchHeader) {
+        self.from = self.from.max(header.next_offset());
+        self.epoch = header.leader_epoch;
     }
 
     /// Skips the batch for which [`Self::take`] failed. Returns the offset after it, or `None` if that is unreadable.
@@ -390,11 +458,11 @@ impl Fetched {
         Position { offset: self.from, epoch: self.epoch }
     }
 
-    /// The records of a batch from the position on; `None` if the application sees none of it.
-    fn visible(&mut self, batch: &Batch) -> Result<Option<RecordBatch>, BatchError> {
+    /// Returns whether a batch reaches the position, and is neither a control batch nor aborted.
+    fn is_visible(&mut self, batch: &Batch) -> Result<bool, BatchError> {
         let header = batch.header;
         if header.last_offset() < self.from {
-            return Ok(None);
+            return Ok(false);
         }
         if let Some(aborted) = &mut self.aborted {
             while let Some(next) = aborted.pop_front_if(|next| next.first_offset <= header.last_offset().0) {
@@ -405,38 +473,10 @@ impl Fetched {
                     self.aborted_producers.remove(&header.producer_id.0);
                 }
             } else if header.is_transactional() && self.aborted_producers.contains(&header.producer_id.0) {
-                return Ok(None);
+                return Ok(false);
             }
         }
-        if header.is_control() {
-            return Ok(None);
-        }
-        let data = self.data(batch)?;
-        let (mut at, mut start, mut skipped) = (0, 0, 0);
-        for index in 0..header.record_count {
-            let record =
-                RecordView::read(&data, &mut at).map_err(|reason| BatchError::Record { index, reason })?;
-            if header.base_offset + i64::from(record.offset_delta) < self.from {
-                start = at;
-                skipped = index + 1;
-            }
-        }
-        if at != data.len() {
-            let reason = "Incorrect declared batch size, records still remaining in file";
-            return Err(BatchError::Record { index: header.record_count, reason });
-        }
-        let count = (header.record_count - skipped).max(0) as usize;
-        let next = Position { offset: header.next_offset(), epoch: header.leader_epoch };
-        let partition = self.partition.clone();
-        Ok((count > 0).then_some(RecordBatch {
-            partition,
-            header,
-            data,
-            start,
-            count,
-            next,
-            delivery_count: None,
-        }))
+        Ok(!header.is_control())
     }
 
     /// The records' bytes: a slice of the frame, or decompressed.
@@ -448,6 +488,13 @@ impl Fetched {
                 compression::decompress_into(codec, &batch.payload(), buffer, bytes_max)
             }),
         }
+    }
+}
+
+fn malformed(partition: &TopicPartition, offset: Offset, error: &BatchError) -> Error {
+    Error::Malformed {
+        node: partition.to_string().into(),
+        reason: format!("offset {offset}: {error}").into(),
     }
 }
 

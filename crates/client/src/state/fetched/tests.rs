@@ -84,6 +84,23 @@ fn batches_are_split_at_the_limit_and_start_at_the_position() {
 }
 
 #[test]
+fn encoded_batches_continue_after_taken_records_and_are_decoded_within_a_limit() {
+    let offsets = |batch: &EncodedBatch, bytes_max| {
+        Some(batch.decode(bytes_max).unwrap()?.iter().map(|record| record.offset().0).collect::<Vec<_>>())
+    };
+    for codec in Codec::ALL {
+        let log = Log::new().batch(3, codec, None).marker(1, TransactionResult::Commit).batch(2, codec, None);
+        let mut fetched = log.fetched(1, None);
+        fetched.take(1).unwrap();
+        let batches: Vec<_> = std::iter::from_fn(|| fetched.take_encoded().unwrap()).collect();
+        assert_eq!((batches.len(), fetched.position().offset), (2, Offset(6)));
+        assert_eq!(offsets(&batches[0], 100), Some(vec![2]));
+        assert_eq!(offsets(&batches[1], 100), Some(vec![4, 5]));
+        assert_eq!(offsets(&batches[1], 10).is_some(), codec == Codec::None);
+    }
+}
+
+#[test]
 fn aborted_transactions_and_markers_are_skipped() {
     let log = || {
         Log::new()
