@@ -100,6 +100,10 @@ pub struct Limits {
     pub scans_max: usize,
     /// The most bytes that one page of records reads.
     pub scan_bytes_max: usize,
+    /// The most bytes to which a batch is decompressed. The console decompresses one batch at a time.
+    pub batch_bytes_max: usize,
+    /// The most bytes of large pages and files that browsers have yet to receive. Others are rejected.
+    pub unsent_bytes_max: u32,
     /// The most exports and copies in progress. Others wait.
     pub transfers_max: usize,
     /// The most bytes of records that an export or a copy holds in memory.
@@ -127,6 +131,8 @@ impl Default for Limits {
             pages_max: 16,
             scans_max: 4,
             scan_bytes_max: 256 << 20,
+            batch_bytes_max: 16 << 20,
+            unsent_bytes_max: 64 << 20,
             transfers_max: 1,
             transfer_bytes_max: 32 << 20,
             read_bytes_max: 1 << 30,

@@ -37,6 +37,10 @@ impl Failure {
         Self::new(StatusCode::NOT_FOUND, "Not found", message)
     }
 
+    pub fn too_large(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNPROCESSABLE_ENTITY, "Too large", message)
+    }
+
     /// Reports that the console has reached its limit of `things`.
     pub fn busy(limit: usize, things: &str) -> Self {
         let message = format!("The console has reached its limit of {limit} {things}. Try again later.");

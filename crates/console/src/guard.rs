@@ -18,10 +18,11 @@ use ottla_auth::Secret;
 use tokio::time::timeout;
 
 use crate::config::Identity;
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::history;
 use crate::ui::url::Url;
-use crate::visit::{Console, Cookies, Outcome, Params, Reply, Visit};
+use crate::visit::{Cookies, Outcome, Params, Reply, Visit};
 
 /// The most bytes of a form.
 const FORM_BYTES_MAX: usize = 4 << 20;
@@ -238,7 +239,10 @@ fn respond(visit: &Visit, outcome: Outcome) -> Response {
     let mut response = match outcome.unwrap_or_else(|failure| failure.page(visit).into()) {
         Reply::Page(page) => {
             cookies.extend(visit.cookies.after_page());
-            (page.status, Html(page.render(visit))).into_response()
+            match visit.console.count_unsent(page.render(visit).into()) {
+                Ok(html) => (page.status, Html(html)).into_response(),
+                Err(busy) => (busy.status, Html(busy.page(visit).render(visit))).into_response(),
+            }
         }
         Reply::Redirect { to, notice } => {
             cookies.extend((!notice.is_empty()).then(|| visit.cookies.with_notice(&notice)));

@@ -15,9 +15,9 @@ use ottla_admin::utc::Timestamp;
 use ottla_client::admin::OffsetSpec;
 use tokio::time::{Instant, sleep};
 
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::visit::Console;
 
 /// The most samples of one series.
 const POINTS_MAX: usize = 360;

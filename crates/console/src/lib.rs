@@ -9,12 +9,14 @@
 //! | `guard` | the checks before every handler: host, session, CSRF token and read-only mode |
 //! | `pages`, `records` | the handlers |
 //! | `ui` | the parts of a page. Their templates escape all text, and no handler writes HTML |
+//! | `console` | the shared state, and the budgets of memory and processor time |
 //! | `session`, `history` | one client per login, and the samples that it takes for the charts |
 
 #![warn(missing_docs)]
 
 mod assets;
 mod config;
+mod console;
 mod failure;
 mod guard;
 mod history;

@@ -6,6 +6,9 @@ pub mod tail;
 pub mod transfer;
 
 mod content;
+mod decoder;
+mod excerpt;
+mod file;
 mod query;
 mod reader;
 mod scan;

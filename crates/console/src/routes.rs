@@ -8,6 +8,7 @@ use axum::extract::{RawPathParams, Request};
 use axum::routing::{MethodRouter, any};
 
 use crate::config::ConsoleConfig;
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::guard::Access::{self, Change, Public, View};
 use crate::guard::{self, Handler};
@@ -16,7 +17,6 @@ use crate::pages::{
     topics, transactions, users,
 };
 use crate::records::{browse, produce, tail, transfer};
-use crate::visit::Console;
 use crate::{assets, login};
 
 /// Group ids and transactional ids are query parameters, because a path cannot hold `..` or an empty name.

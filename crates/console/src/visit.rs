@@ -14,47 +14,15 @@ use ottla_admin::utc::Timestamp;
 use ottla_auth::Secret;
 use ottla_client::Admin;
 use ottla_model::Millis;
-use tokio::sync::Semaphore;
 
-use crate::config::ConsoleConfig;
+use crate::console::Console;
 use crate::failure::Failure;
-use crate::session::{Session, Sessions};
+use crate::session::Session;
 use crate::ui::page::Page;
 use crate::ui::url::Url;
 
 /// The most characters of a notice, which must fit into a cookie.
 const NOTICE_CHARS_MAX: usize = 400;
-
-/// The state that all requests share. Each semaphore enforces one of the [`Limits`](crate::Limits).
-pub struct Console {
-    pub config: ConsoleConfig,
-    pub sessions: Sessions,
-    pub logins: Semaphore,
-    pub pages: Semaphore,
-    pub scans: Semaphore,
-    pub transfers: Semaphore,
-    pub streams: Arc<Semaphore>,
-    pub tails: Arc<Semaphore>,
-    /// Sessions take their samples one after the other.
-    pub sampling: Semaphore,
-}
-
-impl Console {
-    pub fn new(config: ConsoleConfig) -> Self {
-        let limits = &config.limits;
-        Self {
-            sessions: Sessions::new(limits.clone()),
-            logins: Semaphore::new(limits.logins_max),
-            pages: Semaphore::new(limits.pages_max),
-            scans: Semaphore::new(limits.scans_max),
-            transfers: Semaphore::new(limits.transfers_max),
-            streams: Arc::new(Semaphore::new(limits.streams_max)),
-            tails: Arc::new(Semaphore::new(limits.tails_max)),
-            sampling: Semaphore::new(1),
-            config,
-        }
-    }
-}
 
 /// A request that has passed the guard.
 pub struct Visit {

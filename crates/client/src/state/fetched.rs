@@ -85,6 +85,11 @@ impl RecordBatch {
         self.count == 0
     }
 
+    /// Returns the decompressed size of the fetched batch, all of which these records keep in memory.
+    pub fn buffer_bytes(&self) -> usize {
+        self.data.len()
+    }
+
     /// Returns an iterator over the records. It decodes only their lengths and copies no data.
     pub fn iter(&self) -> RecordRefs<'_> {
         RecordRefs { batch: self, at: self.start, left: self.count }

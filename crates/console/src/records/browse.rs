@@ -2,12 +2,12 @@
 
 use askama::Template;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use ottla_admin::units;
 
-use super::content::{Format, RecordView};
+use super::content::{self, Format, RecordView};
+use super::excerpt::Entry;
 use super::query::{Origin, Query, format_cursor};
-use super::reader::Excerpt;
 use super::scan::{self, Budget, Found};
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
@@ -35,7 +35,8 @@ struct QueryForm {
 #[derive(Template)]
 #[template(path = "records.html")]
 struct Listing {
-    records: Vec<RecordView>,
+    /// The rendered records.
+    rows: String,
     empty: Option<Empty>,
     summary: String,
     /// The links above the list, with their labels.
@@ -64,27 +65,30 @@ pub async fn list(visit: &Visit) -> Outcome {
     let fields = [text, part, origin, at, partition, format, uncommitted].map(|field| field.filled(visit));
     let page = topic.page("").with(QueryForm { path: topic.url("").into(), fields: fields.into() });
     let search = async {
-        let mut query = Query::parse(&visit.params, &topic)?;
+        let query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire().await;
-        let found =
-            scan::run(visit, &topic, &mut query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
-        Ok::<_, Failure>((query, found))
+        let found = scan::run(visit, &topic, &query, budget(visit, ROWS_PER_PAGE, LISTED_BYTES_MAX)).await?;
+        let (listing, format) =
+            (listing(visit, &topic, &query, &found), Format::from_name(visit.params.get("format")));
+        let rows = visit.console.offload(move || content::rows(found.records, format)).await?;
+        Ok::<_, Failure>((query, Listing { rows, ..listing }))
     };
-    let (query, found) = match search.await {
+    let (query, listing) = match search.await {
         Err(failure) if !failure.is_authentication => return Ok(failure.on(page).into()),
         result => result?,
     };
     let page = query.omission().into_iter().fold(page, |page, text| page.with(Notice::new(Tone::Warn, text)));
-    Ok(page.with(listing(visit, &topic, &query, &found)).into())
+    Ok(page.with(listing).into())
 }
 
+/// Returns the listing without its rows.
 fn listing(visit: &Visit, topic: &Topic, query: &Query, found: &Found) -> Listing {
-    let (format, is_backward) =
-        (Format::from_name(visit.params.get("format")), query.origin == Origin::Newest);
+    let is_backward = query.origin == Origin::Newest;
     let is_live = visit.params.has("live") && is_backward && query.cursor.is_none();
     let here = visit.url().with("live", "");
     let at = |page: &str| here.query.iter().fold(topic.url(page), |url, (name, value)| url.with(name, value));
-    let mut summary = units::plural(found.records.len(), "record");
+    let shown = found.records.iter().filter(|entry| matches!(entry, Entry::Record(_)));
+    let mut summary = units::plural(shown.count(), "record");
     if !query.filter.is_empty() {
         let (records, bytes) =
             (units::plural(found.records_read, "record"), units::bytes(found.bytes_read as f64));
@@ -111,7 +115,7 @@ fn listing(visit: &Visit, topic: &Topic, query: &Query, found: &Found) -> Listin
     ];
     let link = |exists: bool, url: Url| if exists { url.into() } else { String::new() };
     Listing {
-        records: found.records.iter().map(|excerpt| RecordView::new(excerpt, format)).collect(),
+        rows: String::new(),
         empty: found.records.is_empty().then_some(empty),
         summary,
         tools: tools.into_iter().flatten().collect(),
@@ -136,18 +140,18 @@ pub async fn record(visit: &Visit) -> Outcome {
         (params.required_number("partition", "Partition")?, params.required_number("at", "Offset")?);
     let is_download = params.has("download");
     let query = Query::parse(params, &topic)?;
-    let mut query = Query { origin: Origin::Offset(offset), cursor: None, is_uncommitted: true, ..query };
+    let query = Query { origin: Origin::Offset(offset), cursor: None, is_uncommitted: true, ..query };
     let _permit = visit.console.scans.acquire().await;
     let budget = budget(visit, 1, if is_download { usize::MAX } else { SHOWN_BYTES_MAX });
-    let found = scan::run(visit, &topic, &mut query, budget).await?;
-    let excerpt: &Excerpt =
-        found.records.first().filter(|it| it.record.offset.0 == offset).ok_or_else(|| {
-            Failure::not_found(format!("Partition {partition} has no readable record at offset {offset}."))
-        })?;
+    let found = scan::run(visit, &topic, &query, budget).await?;
+    let entry = found.records.into_iter().next().filter(|entry| entry.offsets().contains(&offset));
+    let missing =
+        || Failure::not_found(format!("Partition {partition} has no readable record at offset {offset}."));
+    let excerpt = entry.ok_or_else(missing)?.into_record()?;
     if is_download {
         let (name, value) =
             (format!("{}-{partition}-{offset}.bin", topic.name), excerpt.record.value.clone());
-        return Ok(Reply::Other(download(&name, "application/octet-stream", value.unwrap_or_default())));
+        return download(visit, &name, "application/octet-stream", value.unwrap_or_default());
     }
     let page = topic
         .subpage(&format!("Offset {offset}"))
@@ -156,16 +160,15 @@ pub async fn record(visit: &Visit) -> Outcome {
     let page = Format::CHOICES.into_iter().fold(page, |page, (name, label)| {
         page.tab(label, visit.url().with("format", name), params.get("format") == name)
     });
-    Ok(page.with(RecordView::new(excerpt, Format::from_name(params.get("format"))).alone()).into())
+    let format = Format::from_name(params.get("format"));
+    Ok(visit.console.offload(move || page.with(RecordView::new(&excerpt, format).alone())).await?.into())
 }
 
 /// Returns a file that the browser saves and never displays.
-pub fn download(name: &str, content_type: &'static str, content: bytes::Bytes) -> Response {
+pub fn download(visit: &Visit, name: &str, content_type: &'static str, content: bytes::Bytes) -> Outcome {
     // Valid topic names need no replacement, but the name comes from a broker.
     let name = name.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_");
-    (
-        [(CONTENT_TYPE, content_type), (CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}\""))],
-        content,
-    )
-        .into_response()
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let headers = [(CONTENT_TYPE, content_type), (CONTENT_DISPOSITION, &disposition)];
+    Ok(Reply::Other((headers, visit.console.count_unsent(content)?).into_response()))
 }

@@ -6,13 +6,19 @@ use askama::Template;
 use ottla_admin::units;
 use serde::de::IgnoredAny;
 
-use super::reader::Excerpt;
+use super::excerpt::{Entry, Excerpt};
+use crate::ui::blocks::Notice;
+use crate::ui::cell::Tone;
 use crate::ui::url::Url;
 
 /// The most characters in the line that stands for a closed record.
 const PREVIEW_CHARS_MAX: usize = 200;
 /// Deeper JSON is not indented further, so that nesting cannot inflate a page.
 const INDENT_LEVELS_MAX: usize = 12;
+/// JSON is shown as text if indentation and styles would inflate it by more than this factor, and beyond 32 KiB.
+const INFLATION_MAX: usize = 8;
+/// The bytes of markup that a token needs on average.
+const MARKUP_BYTES: usize = 14;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -75,8 +81,11 @@ impl Content {
         let is_printable =
             text.is_some_and(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()));
         let one_line = |text: &str| text.chars().take(PREVIEW_CHARS_MAX).collect();
-        let (kind, preview, tokens) = if let Some(json) = text.filter(is_json) {
-            ("JSON", one_line(json), json_tokens(json))
+        let (kind, preview, tokens) = if let Some(json) = text.filter(is_json)
+            && let tokens = json_tokens(json)
+            && !is_inflated(&tokens, length)
+        {
+            ("JSON", one_line(json), tokens)
         } else if format == Format::Hex || (format == Format::Auto && !is_printable) {
             ("hex", hex(&bytes[..bytes.len().min(PREVIEW_CHARS_MAX / 3)]), hex_tokens(bytes))
         } else {
@@ -85,6 +94,11 @@ impl Content {
         };
         Self { kind, preview, tokens, size: units::bytes(length as f64), is_cut }
     }
+}
+
+fn is_inflated(tokens: &[Token], length: usize) -> bool {
+    let html_bytes: usize = tokens.iter().map(|(_, text)| MARKUP_BYTES + text.len()).sum();
+    html_bytes > INFLATION_MAX * length.max(4 << 10)
 }
 
 /// Replaces control characters, except tabs and newlines, by their symbols.
@@ -156,6 +170,17 @@ fn json_tokens(json: &str) -> Vec<Token> {
     tokens
 }
 
+/// Returns the HTML of a list. This blocks the thread.
+pub fn rows(entries: impl IntoIterator<Item = Entry>, format: Format) -> String {
+    let row = |entry| match entry {
+        Entry::Record(excerpt) => RecordView::new(&excerpt, format).to_string(),
+        Entry::Oversized(batch) => {
+            Notice::new(Tone::Warn, "Batch too large").lines([batch.note()]).to_string()
+        }
+    };
+    entries.into_iter().map(row).collect()
+}
+
 /// One record: a line that opens to show its key, value and headers.
 #[derive(Template)]
 #[template(path = "record.html")]
@@ -222,7 +247,7 @@ mod tests {
             "{\n  \"a\": [\n    12345678901234567890.10,\n    {}\n  ],\n  \"a\": \"\\\\\\\"},é\"\n}";
         assert_eq!(shown(json, json.len(), Format::Auto), ("JSON", expected.to_owned()));
         let deep = "[".repeat(8000) + &"]".repeat(8000);
-        assert!(shown(deep.as_bytes(), deep.len(), Format::Auto).1.len() < 30 * deep.len());
+        assert_eq!(shown(deep.as_bytes(), deep.len(), Format::Auto), ("text", deep));
     }
 
     #[test]

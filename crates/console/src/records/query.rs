@@ -109,6 +109,7 @@ impl Query {
 }
 
 /// A search for a text, ignoring the case of ASCII letters. A header is searched as `name=value`.
+#[derive(Clone)]
 pub struct Filter {
     finder: Finder<'static>,
     /// `key`, `value` or `header`; anything else selects all three.

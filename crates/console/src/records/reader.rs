@@ -1,32 +1,36 @@
-//! Reads ranges of offsets with a consumer that has no group, and copies records out of its buffers.
+//! Reads ranges of offsets with a consumer that has no group, and passes its batches to the decoder.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use ottla_client::{ClientConfig, Consumer, ConsumerRecord, RecordRef, Result};
+use ottla_client::consumer::EncodedBatch;
+use ottla_client::{ClientConfig, Consumer, Result};
 use ottla_model::{Offset, TopicPartition};
+use tokio::time::{Instant, timeout_at};
 
-use super::query::{Cursor, Origin, Query};
+use super::decoder::{Decoder, Keep, Ranges};
+use super::excerpt::Entry;
+use super::query::{Cursor, Filter, Origin, Query};
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::visit::Visit;
 
 /// The longest wait of one poll, after which the positions are checked.
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
-/// The bytes that each record and each header counts for, besides its content.
-const OVERHEAD_BYTES: usize = 64;
-
-/// The offsets to read in each partition.
-pub type Ranges = BTreeMap<i32, Range<i64>>;
 
 pub struct Reader {
     consumer: Consumer,
     topic: Arc<str>,
+    console: Arc<Console>,
+    filter: Filter,
+    /// The batches that the consumer has returned, and that have not been read to their end.
+    batches: Vec<EncodedBatch>,
     /// What is left to read.
     pub ranges: Ranges,
     pub records_read: usize,
+    pub records_matched: usize,
     pub bytes_read: usize,
 }
 
@@ -48,7 +52,17 @@ impl Reader {
             ("fetch.max.wait.ms", &fetch_wait_ms.to_string()),
         ])?;
         let consumer = Consumer::with_client(visit.admin().client().clone(), &config)?;
-        Ok(Self { consumer, topic: topic.clone(), ranges: Ranges::new(), records_read: 0, bytes_read: 0 })
+        Ok(Self {
+            consumer,
+            topic: topic.clone(),
+            console: visit.console.clone(),
+            filter: query.filter.clone(),
+            batches: Vec::new(),
+            records_matched: 0,
+            ranges: Ranges::new(),
+            records_read: 0,
+            bytes_read: 0,
+        })
     }
 
     /// Returns the offsets that a query covers now. A backward query starts at the end of each range.
@@ -85,6 +99,7 @@ impl Reader {
     /// Starts to read these ranges instead of the current ones.
     pub fn start(&mut self, ranges: Ranges) -> Result<()> {
         self.ranges = ranges;
+        self.batches.clear();
         self.retain(|_| true)?;
         for (index, range) in &self.ranges {
             self.consumer.seek(&TopicPartition::new(self.topic.clone(), *index), Offset(range.start))?;
@@ -110,85 +125,40 @@ impl Reader {
         Ok(())
     }
 
-    /// Passes the next records to `visit`, and advances the start of each range. A complete range becomes empty.
+    /// Returns the next matching records, and advances the start of each range. A complete range becomes empty.
     ///
     /// # Cancel safety
-    /// The start of a range is always after the records that were visited.
-    pub async fn poll(&mut self, mut visit: impl FnMut(&RecordRef<'_>) + Send) -> Result<()> {
-        // The console shares its thread with health probes.
-        tokio::task::yield_now().await;
-        let records = self.consumer.poll(POLL_TIMEOUT).await?;
-        for record in &records {
-            let Offset(offset) = record.offset();
-            if let Some(range) =
-                self.ranges.get_mut(&record.partition()).filter(|range| range.contains(&offset))
-            {
-                range.start = offset + 1;
-                self.records_read += 1;
-                self.bytes_read += size(&record);
-                visit(&record);
-            }
+    /// Dropping the future loses records. It waits only briefly for the cluster, so it needs no timeout.
+    pub async fn poll(&mut self, keep: Keep) -> Result<Vec<Entry>> {
+        if self.batches.is_empty() {
+            self.batches = self.consumer.poll_encoded(POLL_TIMEOUT).await?;
         }
-        // The position also passes transaction markers, aborted records and the gaps that compaction leaves.
-        for (index, range) in &mut self.ranges {
-            if range.end < i64::MAX {
-                let position =
-                    self.consumer.position(&TopicPartition::new(self.topic.clone(), *index)).await?;
-                range.start = position.0.clamp(range.start, range.end);
+        let mut entries = Vec::new();
+        if !self.batches.is_empty() {
+            let batch_bytes_max = self.console.config.limits.batch_bytes_max;
+            let decoder = Decoder { filter: self.filter.clone(), keep, batch_bytes_max };
+            let (batches, ranges) = (take(&mut self.batches), take(&mut self.ranges));
+            let decoded = self.console.offload(move || decoder.run(batches, ranges)).await??;
+            self.records_read += decoded.records_read;
+            self.records_matched += decoded.records_matched;
+            self.bytes_read += decoded.bytes_read;
+            (entries, self.batches, self.ranges) = (decoded.entries, decoded.rest, decoded.ranges);
+        }
+        if self.batches.is_empty() {
+            self.advance_to_positions().await?;
+        }
+        Ok(entries)
+    }
+
+    /// Advances the ranges past transaction markers, aborted records and the gaps that compaction leaves.
+    async fn advance_to_positions(&mut self) -> Result<()> {
+        let deadline = Instant::now() + POLL_TIMEOUT;
+        for (index, range) in self.ranges.iter_mut().filter(|(_, range)| range.end < i64::MAX) {
+            let partition = TopicPartition::new(self.topic.clone(), *index);
+            if let Ok(position) = timeout_at(deadline, self.consumer.position(&partition)).await {
+                range.start = position?.0.clamp(range.start, range.end);
             }
         }
         Ok(())
-    }
-}
-
-fn size(record: &RecordRef<'_>) -> usize {
-    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-    let headers = record.headers().map(|(name, value)| OVERHEAD_BYTES + name.len() + length(value));
-    OVERHEAD_BYTES + length(record.key()) + length(record.value()) + headers.sum::<usize>()
-}
-
-/// A copy of a record, or of its beginning, that does not keep the consumer's buffer alive.
-pub struct Excerpt {
-    pub record: ConsumerRecord,
-    /// The lengths of the complete key and value.
-    pub key_bytes: usize,
-    pub value_bytes: usize,
-    /// Whether headers, or parts of them, are missing.
-    pub lacks_headers: bool,
-    /// The memory that the copy occupies.
-    pub bytes: usize,
-}
-
-impl Excerpt {
-    /// Copies at most `part_bytes_max` each of the key, the value and the headers.
-    pub fn new(source: &RecordRef<'_>, part_bytes_max: usize) -> Self {
-        let copy = |bytes: &[u8], limit: usize| Bytes::copy_from_slice(&bytes[..bytes.len().min(limit)]);
-        let (mut headers, mut left, mut lacks_headers) = (Vec::new(), part_bytes_max, false);
-        for (name, value) in source.headers() {
-            let needed = OVERHEAD_BYTES + name.len() + value.map_or(0, <[u8]>::len);
-            headers.push((copy(name, left), value.map(|value| copy(value, left))));
-            lacks_headers = needed > left;
-            left = left.saturating_sub(needed);
-            if lacks_headers {
-                break;
-            }
-        }
-        let [key, value] =
-            [source.key(), source.value()].map(|part| part.map(|part| copy(part, part_bytes_max)));
-        let copied =
-            [&key, &value].into_iter().flatten().map(Bytes::len).sum::<usize>() + (part_bytes_max - left);
-        let record = ConsumerRecord {
-            topic: source.topic_partition().topic.clone(),
-            partition: source.partition(),
-            offset: source.offset(),
-            timestamp: source.timestamp(),
-            timestamp_type: source.timestamp_type(),
-            leader_epoch: source.leader_epoch(),
-            key,
-            value,
-            headers,
-        };
-        let [key_bytes, value_bytes] = [source.key(), source.value()].map(|part| part.map_or(0, <[u8]>::len));
-        Self { record, key_bytes, value_bytes, lacks_headers, bytes: size_of::<Self>() + copied }
     }
 }

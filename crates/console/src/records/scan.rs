@@ -10,16 +10,20 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client::Result;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use super::decoder::{End, Keep, Ranges};
+use super::excerpt::Entry;
 use super::query::{Cursor, Origin, Query};
-use super::reader::{Excerpt, Ranges, Reader};
+use super::reader::Reader;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::visit::Visit;
 
 /// Short, because each backward window seeks while the previous fetch may still be waiting.
 const FETCH_WAIT_MS: u32 = 10;
+/// The most offsets per partition in the first backward window. It is small, so that large records complete it too.
+const FIRST_WINDOW_MAX: i64 = 4;
 /// The offsets per partition in the first backward window after enough records have been found.
 const CHECK_WINDOW: i64 = 4;
 
@@ -37,7 +41,7 @@ pub struct Budget {
 
 pub struct Found {
     /// In the direction of reading: the newest first if that is backwards.
-    pub records: Vec<Excerpt>,
+    pub records: Vec<Entry>,
     /// Where this scan started in each partition.
     pub start: Cursor,
     /// Where to continue, in the partitions that have more to read.
@@ -59,13 +63,13 @@ pub enum Limit {
 struct Lane {
     /// The offsets that follow `found`.
     rest: Range<i64>,
-    found: Vec<Excerpt>,
+    found: Vec<Entry>,
     /// Whether the lane has lost a record, so that no later one can be returned.
     is_closed: bool,
 }
 
 struct Scan<'a> {
-    query: &'a mut Query,
+    query: &'a Query,
     reader: Reader,
     budget: Budget,
     deadline: Instant,
@@ -75,7 +79,7 @@ struct Scan<'a> {
     bytes: usize,
 }
 
-pub async fn run(visit: &Visit, topic: &Topic, query: &mut Query, budget: Budget) -> Result<Found, Failure> {
+pub async fn run(visit: &Visit, topic: &Topic, query: &Query, budget: Budget) -> Result<Found, Failure> {
     let reader = Reader::new(visit, &topic.name, query, FETCH_WAIT_MS)?;
     let (ranges, is_backward) = (reader.locate(query).await?, query.origin == Origin::Newest);
     let at = |range: &Range<i64>| if is_backward { range.end } else { range.start };
@@ -105,17 +109,14 @@ impl Scan<'_> {
     async fn forwards(&mut self) -> Result<Option<Limit>> {
         self.reader.start(self.lanes.iter().map(|(index, lane)| (*index, lane.rest.clone())).collect())?;
         while !self.reader.ranges.is_empty() {
-            let matches = self.poll().await?;
-            for excerpt in matches {
-                self.keep(excerpt);
+            let matches = self.poll(End::Oldest).await?;
+            for entry in matches {
+                self.keep(entry);
             }
             for (index, range) in &self.reader.ranges {
                 self.lanes.entry(*index).and_modify(|lane| lane.rest = range.clone());
             }
-            // The margin spreads the cost of merging over many polls.
-            if self.count > self.budget.records + self.budget.records / 8
-                || self.bytes > self.budget.memory_bytes
-            {
+            if self.count > self.untrimmed_max() || self.bytes > self.budget.memory_bytes {
                 self.trim();
             }
             let lanes = &self.lanes;
@@ -129,7 +130,8 @@ impl Scan<'_> {
 
     /// Reads growing windows of offsets, each forwards. Only a complete window moves its lane.
     async fn backwards(&mut self) -> Result<Option<Limit>> {
-        let mut width = (self.budget.records / self.lanes.len().max(1) + 1) as i64;
+        let share = (self.budget.records / self.lanes.len().max(1) + 1) as i64;
+        let mut width = share.min(FIRST_WINDOW_MAX);
         loop {
             let open = self.lanes.iter().filter(|(_, lane)| !lane.is_closed && !lane.rest.is_empty());
             let window = |rest: &Range<i64>| rest.start.max(rest.end.saturating_sub(width))..rest.end;
@@ -143,34 +145,41 @@ impl Scan<'_> {
             }
             self.trim();
             let has_filled = !was_full && self.count >= self.budget.records;
-            width = if has_filled { CHECK_WINDOW } else { width.saturating_mul(4) };
+            width = match () {
+                () if has_filled => CHECK_WINDOW,
+                () if !was_full && width < share => share,
+                () => width.saturating_mul(4),
+            };
         }
     }
 
     async fn read_windows(&mut self, windows: Ranges) -> Result<Option<Limit>> {
-        let (mut pending, mut pending_bytes) = (BTreeMap::<i32, VecDeque<Excerpt>>::new(), 0);
+        let (mut pending, mut pending_bytes) = (BTreeMap::<i32, VecDeque<Entry>>::new(), 0);
         self.reader.start(windows.clone())?;
         while !self.reader.ranges.is_empty() {
             if let Some(limit) = self.limit(pending_bytes) {
                 return Ok(Some(limit));
             }
-            let matches = self.poll().await?;
-            for excerpt in matches {
-                let newest = pending.entry(excerpt.record.partition).or_default();
-                pending_bytes += excerpt.bytes;
-                newest.push_back(excerpt);
+            let matches = self.poll(End::Newest).await?;
+            for entry in matches {
+                let newest = pending.entry(entry.partition()).or_default();
+                pending_bytes += entry.bytes();
+                newest.push_back(entry);
                 // The one extra record is trimmed later, which sets the lane's cursor before the dropped ones.
                 if newest.len() > self.budget.records + 1 {
-                    pending_bytes -= newest.pop_front().map_or(0, |oldest| oldest.bytes);
+                    pending_bytes -= newest.pop_front().map_or(0, |oldest| oldest.bytes());
                 }
             }
             let complete: Vec<_> =
                 self.reader.ranges.iter().filter(|(_, it)| it.is_empty()).map(|(at, _)| *at).collect();
             for index in complete {
-                self.lanes.entry(index).and_modify(|lane| lane.rest.end = windows[&index].start);
-                for excerpt in pending.remove(&index).into_iter().flatten().rev() {
-                    pending_bytes -= excerpt.bytes;
-                    self.keep(excerpt);
+                let (entries, start) = (pending.remove(&index).unwrap_or_default(), windows[&index].start);
+                // An oversized batch may begin before the window, and is listed only once.
+                let end = entries.front().map_or(start, |oldest| oldest.offsets().start.min(start));
+                self.lanes.entry(index).and_modify(|lane| lane.rest.end = end.max(lane.rest.start));
+                for entry in entries.into_iter().rev() {
+                    pending_bytes -= entry.bytes();
+                    self.keep(entry);
                 }
             }
             if self.bytes + pending_bytes > self.budget.memory_bytes {
@@ -182,22 +191,21 @@ impl Scan<'_> {
         Ok(None)
     }
 
-    /// Returns the matching records of one poll.
-    async fn poll(&mut self) -> Result<Vec<Excerpt>> {
-        let (filter, part_bytes, mut matches) = (&mut self.query.filter, self.budget.part_bytes, Vec::new());
-        let poll = self.reader.poll(|record| {
-            if filter.matches(record) {
-                matches.push(Excerpt::new(record, part_bytes));
-            }
-        });
-        timeout_at(self.deadline, poll).await.unwrap_or(Ok(()))?;
-        Ok(matches)
+    /// Returns the matching records of one poll: of each batch, enough to close its lane.
+    async fn poll(&mut self, end: End) -> Result<Vec<Entry>> {
+        let Budget { memory_bytes: bytes, part_bytes, .. } = self.budget;
+        self.reader.poll(Keep { end, records: self.untrimmed_max() + 1, bytes, part_bytes }).await
     }
 
-    fn keep(&mut self, excerpt: Excerpt) {
+    /// Returns the number of records above which a forward scan trims. The margin spreads the cost of merging.
+    fn untrimmed_max(&self) -> usize {
+        self.budget.records + self.budget.records / 8
+    }
+
+    fn keep(&mut self, entry: Entry) {
         self.count += 1;
-        self.bytes += excerpt.bytes;
-        self.lanes.get_mut(&excerpt.record.partition).expect("only lanes are read").found.push(excerpt);
+        self.bytes += entry.bytes();
+        self.lanes.get_mut(&entry.partition()).expect("only lanes are read").found.push(entry);
     }
 
     /// Returns the limit that prevents further reading, if there is more to read.
@@ -214,7 +222,7 @@ impl Scan<'_> {
     fn trim(&mut self) -> Vec<i32> {
         let is_backward = self.query.origin == Origin::Newest;
         let head = |index: i32, position: usize| {
-            let time = self.lanes[&index].found.get(position)?.record.timestamp.0;
+            let time = self.lanes[&index].found.get(position)?.timestamp().0;
             Some(Reverse((if is_backward { !time } else { time }, index, position)))
         };
         let mut heads: BinaryHeap<_> = self.lanes.keys().filter_map(|index| head(*index, 0)).collect();
@@ -227,13 +235,13 @@ impl Scan<'_> {
         }
         for Reverse((_, index, position)) in heads {
             let lane = self.lanes.get_mut(&index).expect("a head belongs to a lane");
-            let first_dropped = lane.found[position].record.offset.0;
+            let first_dropped = lane.found[position].offsets();
             match is_backward {
-                true => lane.rest.end = first_dropped + 1,
-                false => lane.rest.start = first_dropped,
+                true => lane.rest.end = first_dropped.end,
+                false => lane.rest.start = first_dropped.start,
             }
             lane.is_closed = true;
-            self.bytes -= lane.found.drain(position..).map(|dropped| dropped.bytes).sum::<usize>();
+            self.bytes -= lane.found.drain(position..).map(|dropped| dropped.bytes()).sum::<usize>();
         }
         self.count = order.len();
         order

@@ -1,16 +1,20 @@
 //! The live tail: a stream of the records that arrive, at a rate that a browser can show.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
 use ottla_admin::units;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::browse::LISTED_BYTES_MAX;
-use super::content::{Format, RecordView};
-use super::query::{Filter, Query};
-use super::reader::{Excerpt, Reader};
+use super::content::{self, Format};
+use super::decoder::{End, Keep};
+use super::excerpt::Entry;
+use super::query::Query;
+use super::reader::Reader;
+use crate::console::Console;
 use crate::failure::Failure;
 use crate::live::{self, Message};
 use crate::pages::topic::Topic;
@@ -20,18 +24,20 @@ use crate::visit::{Outcome, Visit};
 const TICK: Duration = Duration::from_millis(250);
 /// The most records that are sent per second, and in one burst. The older ones of a tick are counted, but not sent.
 const RECORDS_PER_SECOND_MAX: f64 = 100.0;
+/// The most bytes of records in one event.
+const EVENT_BYTES_MAX: usize = 512 << 10;
 /// The time after which an event is sent even without records, so that a closed connection is noticed.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 const FETCH_WAIT_MS: u32 = 500;
 
 struct Tail {
     reader: Reader,
-    filter: Filter,
+    console: Arc<Console>,
     format: Format,
     end: Instant,
     read_bytes_max: usize,
-    /// The number of matching records that were not sent.
-    skipped: usize,
+    /// The number of records that were sent.
+    sent: usize,
     /// The time at which the records sent so far no longer count against the rate.
     idle_at: Instant,
 }
@@ -45,11 +51,11 @@ pub async fn stream(visit: &Visit) -> Outcome {
     reader.follow(&ranges.into_iter().map(|(index, range)| (index, range.end)).collect())?;
     let tail = Tail {
         reader,
-        filter: query.filter,
+        console: visit.console.clone(),
         format: Format::from_name(visit.params.get("format")),
         end: Instant::now() + limits.stream_lifetime,
         read_bytes_max: limits.read_bytes_max,
-        skipped: 0,
+        sent: 0,
         idle_at: Instant::now(),
     };
     let events = stream::unfold(Some(tail), |tail| async {
@@ -66,6 +72,7 @@ impl Tail {
     /// Returns the next events, or the reason why the tail ends.
     async fn next(&mut self) -> Result<Vec<Message>, String> {
         let (began, mut newest) = (Instant::now(), VecDeque::new());
+        let reason = |error: ottla_client::Error| Failure::from(error).message;
         let mut until = began + HEARTBEAT;
         while Instant::now() < until {
             let is_exhausted = self.reader.bytes_read > self.read_bytes_max;
@@ -79,29 +86,30 @@ impl Tail {
             }
             let busy = self.idle_at.saturating_duration_since(Instant::now());
             let allowed = ((1.0 - busy.as_secs_f64()) * RECORDS_PER_SECOND_MAX).max(1.0) as usize;
-            let (filter, skipped) = (&mut self.filter, &mut self.skipped);
-            let poll = self.reader.poll(|record| {
-                if filter.matches(record) {
-                    newest.push_back(Excerpt::new(record, LISTED_BYTES_MAX));
-                }
-                if newest.len() > allowed {
-                    newest.pop_front();
-                    *skipped += 1;
-                }
-            });
-            timeout_at(until, poll).await.unwrap_or(Ok(())).map_err(|error| Failure::from(error).message)?;
+            let keep = Keep {
+                end: End::Newest,
+                records: allowed,
+                bytes: EVENT_BYTES_MAX,
+                part_bytes: LISTED_BYTES_MAX,
+            };
+            newest.extend(self.reader.poll(keep).await.map_err(reason)?);
+            while newest.len() > allowed || newest.iter().map(Entry::bytes).sum::<usize>() > EVENT_BYTES_MAX {
+                newest.pop_front();
+            }
             if !newest.is_empty() {
                 until = until.min(began + TICK);
             }
         }
         let cost = Duration::from_secs_f64(newest.len() as f64 / RECORDS_PER_SECOND_MAX);
         self.idle_at = self.idle_at.max(Instant::now()) + cost;
-        let rows = newest.iter().rev().map(|excerpt| RecordView::new(excerpt, self.format).to_string());
+        self.sent += newest.iter().filter(|entry| matches!(entry, Entry::Record(_))).count();
+        let (format, skipped) = (self.format, self.reader.records_matched - self.sent);
+        let rows = self.console.offload(move || content::rows(newest.into_iter().rev(), format));
+        let rows = rows.await.map_err(reason)?;
         let mut status = format!("{} read", units::plural(self.reader.records_read, "new record"));
-        if self.skipped > 0 {
-            status +=
-                &format!(", {} not shown because they arrived too fast", units::count(self.skipped as i64));
+        if skipped > 0 {
+            status += &format!(", {} not shown because they arrived too fast", units::count(skipped as i64));
         }
-        Ok(vec![("rows", rows.collect()), ("status", status)])
+        Ok(vec![("rows", rows), ("status", status)])
     }
 }

@@ -3,21 +3,16 @@
 //! Both read all selected records first. If those exceed a limit, nothing is exported or copied, so a result is never
 //! silently incomplete.
 
-use std::borrow::Cow;
-use std::io;
-
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use ottla_admin::envelope;
 use ottla_admin::units;
-use ottla_admin::utc::Timestamp;
 use ottla_client::{ConsumerRecord, Header, Record};
 
 use super::browse::download;
+use super::excerpt::{Entry, HEADERS_MAX};
+use super::file::FileFormat;
 use super::produce::producer;
-use super::query::{Origin, Query, format_cursor};
-use super::scan::{self, Budget, Found, Limit};
+use super::query::{Cursor, Origin, Query, format_cursor};
+use super::scan::{self, Budget, Limit};
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::Notice;
@@ -27,6 +22,13 @@ use crate::visit::{Outcome, Reply, Visit};
 
 const RECORDS_DEFAULT: usize = 1000;
 const RECORDS_MAX: usize = 100_000;
+
+/// The records of an export or a copy, with the oldest first.
+struct Selected {
+    records: Vec<ConsumerRecord>,
+    /// Where reading started in each partition.
+    start: Cursor,
+}
 
 /// Adds the fields that select the records.
 fn with_selection<'a>(visit: &Visit, form: Form<'a>) -> Form<'a> {
@@ -45,9 +47,9 @@ fn with_selection<'a>(visit: &Visit, form: Form<'a>) -> Form<'a> {
     fields.fold(form, |form, field| form.field(field.half())).field(uncommitted)
 }
 
-/// Reads the selected records, and returns them with the oldest first.
-async fn read(visit: &Visit, topic: &Topic) -> Result<Found, Failure> {
-    let (mut query, limits) = (Query::parse(&visit.params, topic)?, &visit.console.config.limits);
+/// Reads the selected records.
+async fn read(visit: &Visit, topic: &Topic) -> Result<Selected, Failure> {
+    let (query, limits) = (Query::parse(&visit.params, topic)?, &visit.console.config.limits);
     if let Some(omission) = query.omission() {
         return Err(Failure::invalid(omission));
     }
@@ -61,8 +63,8 @@ async fn read(visit: &Visit, topic: &Topic) -> Result<Found, Failure> {
     let (memory_bytes, read_bytes) = (limits.transfer_bytes_max, limits.read_bytes_max);
     let time = visit.admin().client().api_timeout() * 3;
     let budget = Budget { records, part_bytes: usize::MAX, memory_bytes, read_bytes, time };
-    let mut found = scan::run(visit, topic, &mut query, budget).await?;
-    let is_large = found.records.iter().map(|excerpt| excerpt.bytes).sum::<usize>() > memory_bytes;
+    let mut found = scan::run(visit, topic, &query, budget).await?;
+    let is_large = found.records.iter().map(Entry::bytes).sum::<usize>() > memory_bytes;
     let excess = match found.limit.or(is_large.then_some(Limit::Memory)) {
         Some(Limit::Memory) => format!("The records need more than {}", units::bytes(memory_bytes as f64)),
         Some(Limit::Read) => format!("The search has read more than {}", units::bytes(read_bytes as f64)),
@@ -71,11 +73,25 @@ async fn read(visit: &Visit, topic: &Topic) -> Result<Found, Failure> {
             if query.origin == Origin::Newest {
                 found.records.reverse();
             }
-            return Ok(found);
+            let records = found.records.into_iter().map(whole).collect::<Result<_, _>>()?;
+            return Ok(Selected { records, start: found.start });
         }
     };
     let message = format!("{excess}. Select fewer records, or use ottla consume.");
     Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Too many records", message))
+}
+
+/// Returns a record, unless a part of it was not read.
+fn whole(entry: Entry) -> Result<ConsumerRecord, Failure> {
+    let excerpt = entry.into_record()?;
+    let ConsumerRecord { partition, offset, .. } = excerpt.record;
+    if excerpt.lacks_headers {
+        return Err(Failure::too_large(format!(
+            "Offset {offset} of partition {partition} has more than {}. Read it with ottla consume.",
+            units::plural(HEADERS_MAX, "header")
+        )));
+    }
+    Ok(excerpt.record)
 }
 
 /// Shows the form, or with `file` sends the records in that format.
@@ -86,7 +102,7 @@ pub async fn export(visit: &Visit) -> Outcome {
     if visit.params.has("file") {
         let _permit = visit.console.transfers.acquire().await;
         match read(visit, &topic).await {
-            Ok(found) => return file(&topic, found, visit.params.get("file") == "csv").await,
+            Ok(found) => return file(visit, &topic, found.records).await,
             Err(failure) if failure.is_authentication => return Err(failure),
             Err(failure) => {
                 page = page
@@ -102,58 +118,17 @@ pub async fn export(visit: &Visit) -> Outcome {
     Ok(page.with(with_selection(visit, form)).into())
 }
 
-async fn file(topic: &Topic, found: Found, is_csv: bool) -> Outcome {
-    let write = move || {
-        let (mut records, mut out) = (found.records.into_iter().map(|excerpt| excerpt.record), Vec::new());
-        match is_csv {
-            true => write_csv(records, &mut out),
-            false => records.try_for_each(|record| envelope::write(&record, &mut out)),
-        }
-        .map(|()| out)
+async fn file(visit: &Visit, topic: &Topic, records: Vec<ConsumerRecord>) -> Outcome {
+    let (format, extension, content_type) = match visit.params.get("file") {
+        "csv" => (FileFormat::Csv, "csv", "text/csv; charset=utf-8"),
+        _ => (FileFormat::JsonLines, "jsonl", "application/jsonl"),
     };
-    let content = tokio::task::spawn_blocking(write).await.map_err(io::Error::other).flatten();
+    let bytes_max = visit.console.config.limits.unsent_bytes_max as usize;
+    let content = visit.console.offload(move || format.write(records, bytes_max)).await?;
     let content = content.map_err(|error| {
-        Failure::new(StatusCode::INTERNAL_SERVER_ERROR, "Export failed", error.to_string())
+        Failure::too_large(format!("{error}. Select fewer records, or use ottla consume."))
     })?;
-    let (extension, content_type) =
-        if is_csv { ("csv", "text/csv; charset=utf-8") } else { ("jsonl", "application/jsonl") };
-    Ok(Reply::Other(download(&format!("{}.{extension}", topic.name), content_type, content.into())))
-}
-
-fn write_csv(records: impl Iterator<Item = ConsumerRecord>, out: &mut Vec<u8>) -> io::Result<()> {
-    // The byte order mark makes spreadsheets read UTF-8, and quoting keeps them from splitting a field at a semicolon.
-    out.extend_from_slice(ottla_model::text::UTF8_MARK);
-    let mut csv = csv::WriterBuilder::new().quote_style(csv::QuoteStyle::Always).from_writer(out);
-    csv.write_record(["partition", "offset", "timestamp", "key", "value", "headers"])?;
-    for record in records {
-        let headers = record
-            .headers
-            .iter()
-            .map(|(name, value)| format!("{}={}", text(Some(name)), text(value.as_deref())));
-        csv.write_record([
-            record.partition.to_string(),
-            record.offset.to_string(),
-            inert(&Timestamp(record.timestamp.0).to_string()),
-            inert(&text(record.key.as_deref())),
-            inert(&text(record.value.as_deref())),
-            inert(&headers.collect::<Vec<_>>().join("\n")),
-        ])?;
-    }
-    csv.flush()
-}
-
-fn text(bytes: Option<&[u8]>) -> Cow<'_, str> {
-    let bytes = bytes.unwrap_or_default();
-    let text = std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.map_or_else(|| format!("base64:{}", STANDARD.encode(bytes)).into(), Cow::from)
-}
-
-/// Prefixes an apostrophe to a field that a spreadsheet would evaluate as a formula.
-fn inert(field: &str) -> String {
-    let start = field.trim_start_matches(|it: char| it.is_whitespace() || it.is_control());
-    let is_formula =
-        field.starts_with(['\t', '\r']) || start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    if is_formula { format!("'{field}") } else { field.to_owned() }
+    download(visit, &format!("{}.{extension}", topic.name), content_type, content.into())
 }
 
 pub async fn copy(visit: &Visit) -> Outcome {
@@ -187,11 +162,11 @@ pub async fn copy(visit: &Visit) -> Outcome {
 }
 
 /// Rejects a copy that would fail halfway for a reason that is known now.
-fn check_copy(visit: &Visit, found: &Found, target: &Topic) -> Result<(), Failure> {
+fn check_copy(visit: &Visit, found: &Selected, target: &Topic) -> Result<(), Failure> {
     if found.records.is_empty() {
         return Err(Failure::invalid("No record matches the selection."));
     }
-    for record in found.records.iter().map(|excerpt| &excerpt.record) {
+    for record in &found.records {
         let ConsumerRecord { partition, offset, .. } = record;
         if visit.params.has("same-partitions")
             && target.metadata.partition(&target.name, *partition).is_none()
@@ -207,12 +182,11 @@ fn check_copy(visit: &Visit, found: &Found, target: &Topic) -> Result<(), Failur
     Ok(())
 }
 
-async fn send(visit: &Visit, found: &Found, target: &Topic) -> Result<(), Failure> {
+async fn send(visit: &Visit, found: &Selected, target: &Topic) -> Result<(), Failure> {
     let (keeps_partitions, keeps_times) =
         (visit.params.has("same-partitions"), !visit.params.has("new-timestamps"));
     let (producer, mut receipts, mut failure) = (producer(visit)?, Vec::new(), None);
-    for excerpt in &found.records {
-        let source = &excerpt.record;
+    for source in &found.records {
         let headers = source.headers.iter();
         let headers: Vec<_> = headers
             .map(|(name, value)| Header {

@@ -3,6 +3,7 @@
 mod browser;
 mod cluster;
 mod groups;
+mod limits;
 mod records;
 mod security;
 mod topics;

@@ -38,7 +38,7 @@ async fn uneven(world: &World) -> Vec<(i32, i64)> {
 }
 
 /// Returns the records of all pages from `url` on, and the number of pages.
-async fn all_pages(browser: &mut Browser, url: &str) -> (Vec<(i32, i64)>, usize) {
+pub async fn all_pages(browser: &mut Browser, url: &str) -> (Vec<(i32, i64)>, usize) {
     let (mut next, mut records, mut pages) = (Some(url.to_owned()), Vec::new(), 0);
     while let Some(url) = next {
         let page = browser.get(&url).await;

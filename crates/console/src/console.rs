@@ -1,0 +1,86 @@
+//! The state that all requests share, and the budgets that keep the console from harming the node that serves it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::config::ConsoleConfig;
+use crate::failure::Failure;
+use crate::session::Sessions;
+
+/// A response of at most this size is not counted, so that ordinary pages always work.
+const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
+
+/// The state that all requests share. Each semaphore enforces one of the [`Limits`](crate::Limits).
+pub struct Console {
+    pub config: ConsoleConfig,
+    pub sessions: Sessions,
+    pub logins: Semaphore,
+    pub pages: Semaphore,
+    pub scans: Semaphore,
+    pub transfers: Semaphore,
+    pub streams: Arc<Semaphore>,
+    pub tails: Arc<Semaphore>,
+    /// Sessions take their samples one after the other.
+    pub sampling: Semaphore,
+    offloading: Arc<Semaphore>,
+    unsent: Arc<Semaphore>,
+}
+
+impl Console {
+    pub fn new(config: ConsoleConfig) -> Self {
+        let limits = &config.limits;
+        Self {
+            sessions: Sessions::new(limits.clone()),
+            logins: Semaphore::new(limits.logins_max),
+            pages: Semaphore::new(limits.pages_max),
+            scans: Semaphore::new(limits.scans_max),
+            transfers: Semaphore::new(limits.transfers_max),
+            streams: Arc::new(Semaphore::new(limits.streams_max)),
+            tails: Arc::new(Semaphore::new(limits.tails_max)),
+            sampling: Semaphore::new(1),
+            offloading: Arc::new(Semaphore::new(1)),
+            unsent: Arc::new(Semaphore::new(limits.unsent_bytes_max as usize)),
+            config,
+        }
+    }
+
+    /// Runs work on records on another thread, because the console shares its own with the health checks. Only one
+    /// piece of work runs at a time, even if its request is cancelled.
+    pub async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> ottla_client::Result<T> {
+        let permit = self.offloading.clone().acquire_owned().await;
+        let running = tokio::task::spawn_blocking(move || {
+            let _held = permit;
+            work()
+        });
+        // The runtime is shutting down.
+        running.await.map_err(|_| ottla_client::Error::Closed)
+    }
+
+    /// Counts the body of a response until it has been sent. One that exceeds the limit by itself is sent alone.
+    pub fn count_unsent(&self, body: Bytes) -> Result<Bytes, Failure> {
+        if body.len() <= UNCOUNTED_BYTES_MAX {
+            return Ok(body);
+        }
+        let limit = self.config.limits.unsent_bytes_max as usize;
+        match self.unsent.clone().try_acquire_many_owned(body.len().min(limit) as u32) {
+            Ok(_permit) => Ok(Bytes::from_owner(Unsent { body, _permit })),
+            Err(_) => Err(Failure::busy(limit >> 20, "MiB of pages and files that are being sent")),
+        }
+    }
+}
+
+struct Unsent {
+    body: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
