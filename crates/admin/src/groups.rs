@@ -8,6 +8,7 @@ use ottla_client::admin::{
     Committed, GroupDescription, GroupListing, GroupMember, GroupType, MemberName, OffsetSpec, ShareOffset,
     StreamsGroupDescription,
 };
+use ottla_client::metadata::Metadata;
 use ottla_model::{ErrorCode, TopicPartition};
 
 use crate::offsets::{self, Leaderless};
@@ -115,6 +116,8 @@ pub struct PartitionLag<'a> {
     /// The end offset; `None` if the partition has no leader or was deleted.
     pub end: Option<i64>,
     lag: Option<i64>,
+    /// Whether the group has a position in the partition, even if it could not be read.
+    has_position: bool,
 }
 
 impl PartitionLag<'_> {
@@ -123,6 +126,12 @@ impl PartitionLag<'_> {
     pub fn lag(&self) -> Option<i64> {
         self.lag
     }
+}
+
+/// Returns the existing partitions in which a group has a lag that could not be read. A sum of `rows` lacks them.
+pub fn unknown_lags(metadata: &Metadata, rows: &[PartitionLag<'_>]) -> Vec<TopicPartition> {
+    let unknown = rows.iter().filter(|row| row.has_position && row.lag.is_none()).map(|row| &row.partition);
+    unknown.filter(|of| metadata.partition(&of.topic, of.partition).is_some()).cloned().collect()
 }
 
 /// Returns the partitions that are assigned to a member or have a committed offset. They are grouped by member, with
@@ -145,7 +154,14 @@ pub async fn lag<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<P
     let rows = rows.into_iter().map(|(partition, owner)| {
         let (committed, end) = (committed.get(partition).cloned(), ends[partition].map(|end| end.offset.0));
         let lag = end.zip(committed.as_ref()).map(|(end, committed)| end - committed.offset.0);
-        PartitionLag { partition: partition.clone(), owner, committed, end, lag }
+        PartitionLag {
+            partition: partition.clone(),
+            owner,
+            has_position: committed.is_some(),
+            committed,
+            end,
+            lag,
+        }
     });
     Ok(rows.collect())
 }
@@ -168,6 +184,8 @@ async fn share_lag<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec
             }),
             end: ends[partition].map(|end| end.offset.0),
             lag: offset.and_then(|offset| offset.lag),
+            has_position: offsets.contains_key(partition)
+                && offset.is_none_or(|offset| offset.start.is_some()),
         }
     });
     Ok(rows.collect())

@@ -16,6 +16,7 @@ pub mod offsets;
 pub mod partition_file;
 pub mod pattern;
 pub mod quorum;
+pub mod reach;
 pub mod reassign;
 pub mod reset;
 pub mod selection;

@@ -12,8 +12,8 @@ use futures_util::future::{join, join_all};
 use futures_util::stream::FuturesUnordered;
 use ottla_client::admin::{GroupListing, GroupType, LogDir, OffsetSpec};
 use ottla_client::metadata::Metadata;
-use ottla_client::{Admin, CallOptions, Client, Result, Target};
-use ottla_model::{NodeId, TopicPartition};
+use ottla_client::{Admin, CallOptions, Client, Error, Result, Target};
+use ottla_model::{ErrorCode, NodeId, TopicPartition};
 use ottla_protocol::api::describe_log_dirs::{DescribableLogDirTopic, DescribeLogDirsRequest};
 use ottla_protocol::api::find_coordinator::FindCoordinatorRequest;
 use ottla_protocol::api::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -28,8 +28,8 @@ const SINGLE_FETCHES_MAX: usize = 16;
 /// An offset for each partition.
 pub type Offsets = HashMap<TopicPartition, i64>;
 
-/// A number for each partition of each group.
-type ByGroup = HashMap<String, Vec<(TopicPartition, i64)>>;
+/// A number for each partition of each group; `None` if it could not be read.
+type ByGroup = HashMap<String, Vec<(TopicPartition, Option<i64>)>>;
 
 /// Returns the result of `future`, or a timeout error after `timeout`.
 pub(crate) async fn within<T>(
@@ -186,26 +186,38 @@ impl Progress {
         partitions.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
-    /// Returns the lag of each group in each partition whose end offset is known. It is never negative.
-    pub fn lags<'a>(&'a self, ends: &'a Offsets) -> impl Iterator<Item = (&'a str, &'a TopicPartition, i64)> {
-        let flat = |groups: &'a ByGroup| {
-            groups
-                .iter()
-                .flat_map(|(id, values)| values.iter().map(move |(of, value)| (id.as_str(), of, *value)))
-        };
-        let committed =
-            flat(&self.commits).filter_map(|(id, of, at)| Some((id, of, (ends.get(of)? - at).max(0))));
-        committed.chain(flat(&self.share_lags).filter(|(_, of, _)| ends.contains_key(*of)))
+    /// Returns a group's lag in each existing topic that it reads, which is never negative. A topic's lag is `None`
+    /// unless it is known in every partition, and the result is `None` if the group's offsets are unknown.
+    pub fn lags(
+        &self,
+        group: &str,
+        metadata: &Metadata,
+        ends: &Offsets,
+    ) -> Option<HashMap<&str, Option<i64>>> {
+        let (commits, mut lags) = (self.commits.get(group), HashMap::new());
+        let values = commits.or(self.share_lags.get(group))?;
+        for (of, value) in
+            values.iter().filter(|(of, _)| metadata.partition(&of.topic, of.partition).is_some())
+        {
+            let lag = match commits {
+                Some(_) => ends.get(of).zip(*value).map(|(end, at)| (end - at).max(0)),
+                None => *value,
+            };
+            let sum = lags.entry(&*of.topic).or_insert(Some(0));
+            *sum = sum.zip(lag).map(|(sum, lag)| lag.saturating_add(sum));
+        }
+        Some(lags)
     }
 
-    /// Returns the sum of each group's [lags](Self::lags).
-    pub fn by_group<'a>(&'a self, ends: &'a Offsets) -> HashMap<&'a str, i64> {
-        let mut sums = HashMap::new();
-        for (group, _, lag) in self.lags(ends) {
-            *sums.entry(group).or_default() += lag;
-        }
-        sums
+    /// Returns the sum of a group's [lags](Self::lags), if all are known. It is 0 for a group without offsets.
+    pub fn lag(&self, group: &str, metadata: &Metadata, ends: &Offsets) -> Option<i64> {
+        self.lags(group, metadata, ends)?.into_values().sum()
     }
+}
+
+/// Returns whether an error means that a group has no offsets that this client could ever read.
+fn hides_group(error: &Error) -> bool {
+    matches!(error.code(), Some(ErrorCode::GroupAuthorizationFailed | ErrorCode::GroupIdNotFound))
 }
 
 async fn fetch_commits(admin: &Admin, groups: &[&GroupListing], found: &mut ByGroup) -> Result<()> {
@@ -231,6 +243,8 @@ async fn fetch_together(client: &Client, groups: &[&GroupListing], found: &mut B
             let group =
                 OffsetFetchRequestGroup { group_id: located.key, member_epoch: -1, ..Default::default() };
             by_coordinator.entry(NodeId(located.node_id)).or_default().push(group);
+        } else if hides_group(&Error::from_code(located.error_code)) {
+            found.insert(located.key.as_str().to_owned(), Vec::new());
         }
     }
     // Version 10 names topics by id.
@@ -240,15 +254,17 @@ async fn fetch_together(client: &Client, groups: &[&GroupListing], found: &mut B
         let request = OffsetFetchRequest { groups, ..Default::default() };
         calls.push(client.call_with(Target::Node(node), request, options));
     }
+    let is_final = |code| code == 0 || hides_group(&Error::from_code(code));
     while let Some(response) = calls.next().await {
-        for group in response.into_iter().flat_map(|it| it.groups).filter(|group| group.error_code == 0) {
+        for group in response.into_iter().flat_map(|it| it.groups).filter(|group| is_final(group.error_code))
+        {
             let mut offsets = Vec::new();
             for topic in group.topics {
                 let name: Arc<str> = topic.name.as_str().into();
-                for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0)
+                for it in topic.partitions.iter().filter(|it| it.error_code != 0 || it.committed_offset >= 0)
                 {
-                    offsets
-                        .push((TopicPartition::new(name.clone(), it.partition_index), it.committed_offset));
+                    let offset = (it.error_code == 0).then_some(it.committed_offset);
+                    offsets.push((TopicPartition::new(name.clone(), it.partition_index), offset));
                 }
             }
             found.insert(group.group_id.as_str().to_owned(), offsets);
@@ -262,8 +278,10 @@ async fn fetch_singly(admin: &Admin, groups: &[&GroupListing], found: &mut ByGro
         let calls: Vec<_> = chunk.iter().map(|group| admin.committed_offsets(&group.id)).collect();
         let results = join_all(calls).await;
         for (group, committed) in chunk.iter().zip(results) {
-            let Ok(committed) = committed else { continue };
-            found.insert(group.id.clone(), committed.into_iter().map(|(of, at)| (of, at.offset.0)).collect());
+            if committed.as_ref().err().is_none_or(hides_group) {
+                let offsets = committed.into_iter().flatten().map(|(of, at)| (of, Some(at.offset.0)));
+                found.insert(group.id.clone(), offsets.collect());
+            }
         }
     }
 }
@@ -273,8 +291,13 @@ async fn fetch_share_lags(admin: &Admin, groups: &[&GroupListing], found: &mut B
         let calls: Vec<_> = chunk.iter().map(|group| admin.share_offsets(&group.id)).collect();
         let results = join_all(calls).await;
         for (group, offsets) in chunk.iter().zip(results) {
-            let lags = offsets.into_iter().flatten().filter_map(|(of, offset)| Some((of, offset.ok()?.lag?)));
-            found.insert(group.id.clone(), lags.collect());
+            if offsets.as_ref().err().is_none_or(hides_group) {
+                let started = offsets.into_iter().flatten().map(|(of, offset)| (of, offset.ok()));
+                let started =
+                    started.filter(|(_, offset)| offset.is_none_or(|offset| offset.start.is_some()));
+                let lags = started.map(|(of, offset)| (of, offset.and_then(|offset| offset.lag)));
+                found.insert(group.id.clone(), lags.collect());
+            }
         }
     }
 }

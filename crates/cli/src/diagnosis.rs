@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use ottla_admin::health::{Health, NodeState, Quorum};
+use ottla_admin::reach::{Coordinated, Reach};
 use ottla_client::{Admin, ClientConfig, Peers};
+use ottla_model::TopicPartition;
 
 use crate::print::{self, Remarks};
 
@@ -11,6 +13,8 @@ use crate::print::{self, Remarks};
 const TIMEOUT: Duration = Duration::from_millis(2700);
 /// The most problems that are reported.
 const PROBLEMS_MAX: usize = 4;
+/// The most partitions that a warning names.
+const NAMED_MAX: usize = 10;
 
 /// Returns the problems of the cluster. It uses its own connections, because those of the command may be blocked.
 pub async fn problems(config: &ClientConfig) -> Vec<String> {
@@ -26,13 +30,35 @@ pub async fn warn_if_stale<T>(admin: &Admin, command: impl Future<Output = T>) -
         return command.await;
     }
     let (output, health) = tokio::join!(command, Health::check(admin, TIMEOUT));
-    if let Ok(health) = health
-        && (matches!(health.quorum, Quorum::Missing) || unreachable(&health).next().is_some())
-    {
-        explain(&health, &[]).iter().for_each(|problem| warning!("{problem}"));
-        warning!("this output may be out of date; see `ottla cluster health`");
+    match health.map(|health| (Reach::of(&health), health)) {
+        Ok((reach, _)) if reach.is_complete() => return output,
+        Ok((reach, health)) => {
+            explain(&health, &[]).iter().for_each(|problem| warning!("{problem}"));
+            let partitions = reach.unreachable_partitions(&health.metadata);
+            if !partitions.is_empty() {
+                warning!("unavailable, because the listed leader is unreachable: {}", named(&partitions));
+            }
+        }
+        Err(error) => warning!("cannot check the brokers and the quorum: {error}"),
     }
+    warning!("this output may be out of date; see `ottla cluster health`");
     output
+}
+
+/// Warns if a list from the coordinators may be incomplete.
+pub fn warn_if_incomplete(admin: &Admin, list: Coordinated) {
+    if let Some(omission) = list.omission(&admin.client().metadata()) {
+        warning!("{omission}");
+    }
+}
+
+/// Names the first partitions, and counts the others.
+pub fn named(partitions: &[TopicPartition]) -> String {
+    let names: Vec<_> = partitions.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    match partitions.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
 }
 
 /// Returns the id, the advertised address and the failure of each node that does not respond.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use ottla_admin::groups::{self, OffsetDeletion};
 use ottla_admin::pattern::Glob;
+use ottla_admin::reach::Coordinated;
 use ottla_admin::selection::Selection;
 use ottla_admin::units::plural;
 use ottla_client::Admin;
@@ -17,6 +18,7 @@ use ottla_model::TopicPartition;
 use self::reset::Reset;
 use crate::confirm::Consent;
 use crate::connect::Actions;
+use crate::diagnosis::warn_if_incomplete;
 use crate::outcomes::Outcomes;
 use crate::select;
 use crate::table::{Format, Table};
@@ -80,18 +82,21 @@ pub enum Action {
 }
 
 pub fn run(args: Args) -> Result<()> {
-    args.run(async |admin, action, format| match action {
-        Action::List { groups, state, types } => {
-            list(&admin, &groups, &GroupFilter { states: Vec::from_iter(state), types }, format).await
-        }
-        Action::Describe { groups, members } => describe::run(&admin, &groups, members, format).await,
-        Action::Delete { groups, consent } => delete(&admin, &groups, &consent, format).await,
-        Action::Reset(reset) => reset::run(&admin, &reset, format).await,
-        Action::DeleteOffsets { group, topics, consent } => {
-            delete_offsets(&admin, &group, &topics, &consent, format).await
-        }
-        Action::RemoveMembers { group, members, consent, .. } => {
-            remove_members(&admin, &group, &members, &consent, format).await
+    args.run(async |admin, action, format| {
+        warn_if_incomplete(&admin, Coordinated::Groups);
+        match action {
+            Action::List { groups, state, types } => {
+                list(&admin, &groups, &GroupFilter { states: Vec::from_iter(state), types }, format).await
+            }
+            Action::Describe { groups, members } => describe::run(&admin, &groups, members, format).await,
+            Action::Delete { groups, consent } => delete(&admin, &groups, &consent, format).await,
+            Action::Reset(reset) => reset::run(&admin, &reset, format).await,
+            Action::DeleteOffsets { group, topics, consent } => {
+                delete_offsets(&admin, &group, &topics, &consent, format).await
+            }
+            Action::RemoveMembers { group, members, consent, .. } => {
+                remove_members(&admin, &group, &members, &consent, format).await
+            }
         }
     })
 }

@@ -10,6 +10,7 @@ use ottla_model::{Millis, TopicPartition};
 use serde_json::Value;
 
 use crate::connect::{self, Options};
+use crate::diagnosis::named;
 use crate::select;
 use crate::table::{Severity, Table};
 use crate::utc::Timestamp;
@@ -75,6 +76,11 @@ pub fn run(args: Args) -> Result<()> {
                 for (of, stable) in offsets::last_stable(&admin, &led).await? {
                     ranges.entry(of).and_modify(|(_, end)| *end = Some(stable.0));
                 }
+            }
+            let unknown = ranges.iter().filter(|(_, (_, end))| end.is_none());
+            let unknown: Vec<_> = unknown.map(|(of, _)| of.clone()).collect();
+            if !unknown.is_empty() {
+                warning!("the records of {} are not counted, because no leader responds", named(&unknown));
             }
             for (of, (begin, end)) in ranges {
                 let count: Value = end.zip(begin).map(|(end, begin)| end - begin).into();

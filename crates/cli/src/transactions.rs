@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::builder::PossibleValuesParser;
 use ottla_admin::pattern::Glob;
+use ottla_admin::reach::Coordinated;
 use ottla_admin::selection::{self, Selection};
 use ottla_admin::transactions::{self, Listed, ONGOING, Open, STATES};
 use ottla_client::Admin;
@@ -10,6 +11,7 @@ use ottla_model::{NodeId, TopicPartition};
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
+use crate::diagnosis::warn_if_incomplete;
 use crate::exit::{Failures, usage};
 use crate::outcomes::Outcomes;
 use crate::select;
@@ -100,10 +102,12 @@ async fn list(admin: &Admin, filter: &Filter, format: Format) -> Result<()> {
             transaction.producer_id.0.into(),
         ]);
     }
+    warn_if_incomplete(admin, Coordinated::Transactions);
     table.print_or(format, NO_MATCH)
 }
 
 async fn describe(admin: &Admin, filter: &Filter, format: Format) -> Result<()> {
+    warn_if_incomplete(admin, Coordinated::Transactions);
     let mut table = Table::new(&[
         "transactional_id",
         "state",

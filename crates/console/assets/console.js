@@ -6,7 +6,7 @@
   /** The pause in typing after which a list is searched. */
   const SEARCH_DELAY_MS = 200;
   /** The parts of a live page that are reloaded after each sample. */
-  const LIVE_PARTS = "#summary, #figures, #charts, #brokers, #quorum, #list-rows";
+  const LIVE_PARTS = "#warning, #summary, #figures, #charts, #brokers, #quorum, #list-rows";
   const root = document.documentElement;
 
   /** @param {string} id */
@@ -79,8 +79,8 @@
     const page = parse(await response.text());
     const isCurrent = response.ok && !response.redirected;
     showLive(isCurrent ? "Live" : "Out of date", isCurrent ? "good" : "warn");
-    // A search may have changed the list in the meantime.
-    for (const fresh of isCurrent && url === location.href ? page.querySelectorAll(LIVE_PARTS) : []) {
+    // A search may have changed the list in the meantime. The page of an error still has the cluster's problems.
+    for (const fresh of page.querySelectorAll(isCurrent && url === location.href ? LIVE_PARTS : "#warning")) {
       const shown = byId(fresh.id);
       if (shown && !shown.isEqualNode(fresh) && !isInUse(shown)) {
         const left = shown.querySelector(".scroll")?.scrollLeft ?? 0;

@@ -122,6 +122,7 @@ async fn read(
         path: head.uri.path().to_owned(),
         params: Params { captures, fields },
         cookies,
+        checked: Default::default(),
     };
     Ok((visit, head.headers))
 }
@@ -199,7 +200,13 @@ async fn admit(visit: &mut Visit, access: Access, handler: Handler, headers: &He
     let limit: Duration = session.admin.client().api_timeout() * API_TIMEOUTS_MAX;
     let work = async {
         let _permit = console.pages.acquire().await;
-        handler(visit).await
+        let outcome = handler(visit).await;
+        let is_page = !matches!(outcome, Ok(Reply::Redirect { .. } | Reply::Other(_)));
+        // The layout warns of a cluster with problems. A page that has never reached the cluster says so itself.
+        if is_page && (outcome.is_ok() || !session.admin.client().metadata().brokers.is_empty()) {
+            visit.health().await;
+        }
+        outcome
     };
     let outcome =
         timeout(limit, work).await.unwrap_or_else(|_| Err(Failure::timed_out(limit, visit.is_post)));

@@ -10,6 +10,7 @@
 //! | `pages`, `records` | the handlers |
 //! | `ui` | the parts of a page. Their templates escape all text, and no handler writes HTML |
 //! | `console` | the shared state, and the budgets of memory and processor time |
+//! | `health` | the health check behind every page |
 //! | `session`, `history` | one client per login, and the samples that it takes for the charts |
 
 #![warn(missing_docs)]
@@ -19,6 +20,7 @@ mod config;
 mod console;
 mod failure;
 mod guard;
+mod health;
 mod history;
 mod live;
 mod login;

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::config::Limits;
 use crate::failure::Failure;
+use crate::health::{Checked, HealthChecks};
 use crate::history::History;
 
 /// The key of the shared session. No token is empty.
@@ -42,6 +43,7 @@ pub struct Session {
     pub admin: Admin,
     pub history: watch::Sender<History>,
     pub is_sampling: AtomicBool,
+    checks: HealthChecks,
     started: Instant,
     used: Mutex<Instant>,
 }
@@ -65,6 +67,7 @@ impl Session {
             admin,
             history,
             is_sampling: AtomicBool::new(false),
+            checks: HealthChecks::default(),
             started: now,
             used: Mutex::new(now),
         })
@@ -73,6 +76,10 @@ impl Session {
     /// Returns how long to wait for figures that a page can do without.
     pub fn detail_timeout(&self) -> Duration {
         self.admin.client().api_timeout() * 3 / 10
+    }
+
+    pub async fn check_health(&self) -> Checked {
+        self.checks.check(&self.admin, self.detail_timeout()).await
     }
 
     pub fn has_ended(&self) -> bool {

@@ -10,13 +10,16 @@ use axum::http::uri::Authority;
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_admin::reach::Reach;
 use ottla_admin::utc::Timestamp;
 use ottla_auth::Secret;
 use ottla_client::Admin;
 use ottla_model::Millis;
+use tokio::sync::OnceCell;
 
 use crate::console::Console;
 use crate::failure::Failure;
+use crate::health::{self, Checked};
 use crate::session::Session;
 use crate::ui::page::Page;
 use crate::ui::url::Url;
@@ -38,6 +41,8 @@ pub struct Visit {
     pub cookies: Cookies,
     /// The CSRF token of this browser, which is also the key of its session.
     pub token: String,
+    /// The result of [`Self::health`].
+    pub checked: OnceCell<Checked>,
 }
 
 impl Visit {
@@ -52,6 +57,16 @@ impl Visit {
     /// Returns how long a page waits for figures that it can do without.
     pub fn detail_timeout(&self) -> Duration {
         self.session().detail_timeout()
+    }
+
+    /// Checks the cluster, once per request.
+    pub async fn health(&self) -> &Checked {
+        self.checked.get_or_init(|| self.session().check_health()).await
+    }
+
+    /// Returns how far the metadata on this page is confirmed.
+    pub async fn reach(&self) -> Reach {
+        health::reach(self.health().await)
     }
 
     pub fn is_read_only(&self) -> bool {

@@ -83,7 +83,9 @@ fn survey_reports_offsets_sizes_and_the_lag_of_many_groups() {
         let ends = survey::offsets(&admin, &metadata, &topics, OffsetSpec::Latest, TIMEOUT).await;
         assert_eq!((starts[&full], ends[&full], ends[&empty], ends.len()), (2, 10, 0, 2));
         let (_, progress) = Progress::of_all(&admin, TIMEOUT).await.unwrap();
-        assert_eq!(progress.by_group(&ends), [("behind", 6), ("ahead", 0)].into());
+        let lags = ["behind", "ahead", "not fetched"].map(|group| progress.lag(group, &metadata, &ends));
+        assert_eq!(lags, [Some(6), Some(0), None]);
+        assert_eq!(progress.lag("behind", &metadata, &[(empty.clone(), 0)].into()), None);
         let sizes = Storage::fetch(&admin, &metadata, Some(&topics), TIMEOUT).await.partition_bytes();
         assert!(sizes[&full] > 0 && sizes[&empty] == 0 && sizes.len() == 2, "{sizes:?}");
     });

@@ -10,6 +10,7 @@ use ottla_client::admin::{GroupDescription, GroupListing, GroupMember, TaskId};
 use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
+use crate::diagnosis::named;
 use crate::exit::Failures;
 use crate::table::{Format, Severity, Table, print_json};
 
@@ -80,7 +81,16 @@ impl Described {
         let view = GroupView::fetch(admin, &listed.id, groups::type_of(listed)).await?;
         let mut partitions = Table::new(PARTITION);
         let mut total = None;
-        for row in view.lag(admin).await? {
+        let rows = view.lag(admin).await?;
+        let unknown = groups::unknown_lags(&admin.client().metadata(), &rows);
+        if !unknown.is_empty() {
+            warning!(
+                "the lag of group {} is incomplete: it is unknown in {}",
+                listed.id.escape_debug(),
+                named(&unknown)
+            );
+        }
+        for row in rows {
             let lag = row.lag().map(|lag| lag.max(0));
             total = lag.map(|lag| lag + total.unwrap_or(0)).or(total);
             let word = |field: fn(&GroupMember) -> &str| row.owner.map(field).into();

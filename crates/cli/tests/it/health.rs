@@ -4,7 +4,7 @@ use ottla_client::blocking::block_on;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::Value;
 
-use crate::commands::{prints, run, with_notes};
+use crate::commands::{prints, remarks, run, with_notes};
 use crate::{stderr, stdout};
 
 #[test]
@@ -23,8 +23,11 @@ fn health_succeeds_only_with_a_quorum_and_enough_brokers() {
         stdout(&few)
     );
 
+    prints(&bootstrap, "topics create t --assignment 1,2");
+    prints(&bootstrap, "produce t -p 0 --value v");
     block_on(cluster.broker(2).kill());
     block_on(cluster.broker(3).kill());
+    remarks(&bootstrap, "topics list", 0, "the listed leader is unreachable: t-1\n");
     let lost = run(&bootstrap, "cluster health --output json");
     let report: Value = serde_json::from_slice(&lost.stdout).unwrap();
     assert_eq!(

@@ -256,6 +256,8 @@ fn search_reports_partitions_and_coordinators_without_a_leader() {
     while prints(&bootstrap, "topics describe t --unavailable").is_empty() {
         block_on(cluster.advance(Duration::from_millis(500)));
     }
+    assert!(stderr(&run(&bootstrap, "transactions list")).contains("so transactions may be missing"));
+    assert!(stderr(&run(&bootstrap, "offsets t")).contains("the records of t-1 are not counted"));
     let output = run(&bootstrap, "transactions find-hanging t");
     let expected = "error: t-1: not checked, because it has no leader\n";
     assert_eq!((output.status.code(), stderr(&output)), (Some(1), expected));

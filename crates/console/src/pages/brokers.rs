@@ -1,6 +1,7 @@
 //! The list of brokers, and the log directories and configs of one.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ottla_admin::health::{Health, NodeState, Quorum};
 use ottla_admin::selection;
@@ -30,13 +31,9 @@ pub const COLUMNS: &[Column] = &[
 ];
 
 /// Checks the brokers, and describes the log directories of those that respond.
-pub async fn survey(visit: &Visit) -> Result<(Health, Storage), Failure> {
+pub async fn survey(visit: &Visit) -> Result<(Arc<Health>, Storage), Failure> {
     let (admin, timeout) = (visit.admin(), visit.detail_timeout());
-    // A new session's first connection may take longer than the health check allows.
-    if admin.client().metadata().brokers.is_empty() {
-        admin.metadata().await?;
-    }
-    let health = Health::check(admin, timeout).await?;
+    let health = visit.health().await.clone()?;
     let mut reachable = (*health.metadata).clone();
     reachable.brokers.retain(|id, _| health.nodes.get(id).is_some_and(|node| node.state == NodeState::Up));
     let storage = Storage::fetch(admin, &reachable, None, timeout).await;

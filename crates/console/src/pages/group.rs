@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_admin::groups::{self as views, GroupView, type_of};
 use ottla_admin::units;
+use ottla_admin::utc::Timestamp;
 use ottla_client::admin::{GroupListing, GroupType, ResourceType, TaskId};
 use ottla_model::{ErrorCode, TopicPartition};
 
@@ -54,14 +55,11 @@ async fn describe(visit: &Visit, current: &str) -> Result<(GroupView, Page), Fai
     Ok((view, page))
 }
 
-fn chart(session: &Session, id: &str) -> Charts {
-    Charts {
-        charts: vec![Chart::new(
-            "Lag",
-            Unit::Records,
-            &history::points(session, Subject::Group(id.to_owned())),
-        )],
-    }
+/// Returns the chart of the samples. It ends with the page's own figure, so that the page shows only one.
+fn chart(session: &Session, id: &str, lag: Option<i64>) -> Charts {
+    let mut points = history::points(session, Subject::Group(id.to_owned()));
+    points.push((Timestamp::now().0, lag.map(|lag| lag as f64)));
+    Charts { charts: vec![Chart::new("Lag", Unit::Records, &points)] }
 }
 
 pub async fn offsets(visit: &Visit) -> Outcome {
@@ -69,8 +67,11 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     let partitions = view.lag(visit.admin()).await?;
     let topics: BTreeSet<_> = partitions.iter().map(|row| &row.partition.topic).collect();
     let lags = partitions.iter().filter_map(|row| Some(row.lag()?.max(0)));
+    let unknown = views::unknown_lags(&visit.admin().client().metadata(), &partitions).len();
+    let lag = lags.reduce(i64::saturating_add).filter(|_| unknown == 0);
+    let caveat = (unknown > 0).then(|| format!("unknown in {}", units::plural(unknown, "partition")));
     let figures = Figures::default()
-        .with("Lag", Cell::count(lags.reduce(i64::saturating_add)))
+        .with("Lag", Cell::count(lag).note(caveat.unwrap_or_default()))
         .with("Members", Cell::count(view.group.members.len() as i64))
         .with("Topics", Cell::count(topics.len() as i64))
         .with("Partitions", Cell::count(partitions.len() as i64));
@@ -91,7 +92,7 @@ pub async fn offsets(visit: &Visit) -> Outcome {
                 Cell::link(units::count(at), next).sorted_as(Cell::count(at).key())
             }),
             Cell::count(row.end),
-            Cell::count(row.lag()),
+            Cell::count(row.lag().map(|lag| lag.max(0))),
         ]
     });
     let position = if view.kind == GroupType::Share { "Start offset" } else { "Committed offset" };
@@ -105,7 +106,7 @@ pub async fn offsets(visit: &Visit) -> Outcome {
     ];
     let empty = Empty::new("groups", "No offsets", "The group has neither offsets nor assigned partitions.");
     let (table, id) = (List::new(visit, "partition", &columns).table(rows.collect(), empty), &view.group.id);
-    Ok(page.with(figures).with(chart(visit.session(), id)).with(table).live().into())
+    Ok(page.with(figures).with(chart(visit.session(), id, lag)).with(table).live().into())
 }
 
 pub async fn members(visit: &Visit) -> Outcome {

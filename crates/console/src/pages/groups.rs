@@ -69,9 +69,12 @@ pub async fn list(visit: &Visit) -> Outcome {
     let progress = Progress::fetch(admin, &listed, limit).await;
     let topics =
         Vec::from_iter(BTreeSet::from_iter(listed.iter().flat_map(|group| progress.topics_of(&group.id))));
-    let ends = survey::offsets(admin, &admin.client().metadata(), &topics, OffsetSpec::Latest, limit).await;
-    let lags = progress.by_group(&ends);
-    let lag = |group: &GroupListing| Cell::count(lags.get(group.id.as_str()).copied());
+    let metadata = admin.client().metadata();
+    let ends = survey::offsets(admin, &metadata, &topics, OffsetSpec::Latest, limit).await;
+    let lag = |group: &GroupListing| {
+        let has_offsets = !progress.topics_of(&group.id).is_empty();
+        Cell::count(progress.lag(&group.id, &metadata, &ends).filter(|_| has_offsets))
+    };
     match list.sorted_by() {
         "Lag" => list.cut(&mut listed, |group| lag(group).key()),
         "Topics" => list.cut(&mut listed, |group| topic_names(&progress, group).key()),

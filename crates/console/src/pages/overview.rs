@@ -1,14 +1,14 @@
 //! The overview: health, key figures, throughput, brokers and the metadata quorum.
 
-use ottla_admin::health::{Health, Quorum, Status};
+use ottla_admin::health::{Health, Quorum};
 use ottla_admin::quorum::{QuorumView, Role};
+use ottla_admin::reach::Reach;
 use ottla_admin::selection;
 use ottla_admin::survey::Storage;
 use ottla_admin::units;
 
 use super::brokers;
 use crate::history::{self, Subject};
-use crate::live;
 use crate::session::Session;
 use crate::ui::blocks::{Figures, Notice};
 use crate::ui::cell::{Cell, Tone};
@@ -17,13 +17,14 @@ use crate::ui::page::{OVERVIEW, Page};
 use crate::ui::table::Column::{Id, Number, Text};
 use crate::ui::table::{ROWS_PER_PAGE, Table};
 use crate::visit::{Outcome, Visit};
-
-/// The most problems that the overview lists.
-const PROBLEMS_MAX: usize = 10;
+use crate::{health, live};
 
 pub async fn page(visit: &Visit) -> Outcome {
     let (health, storage) = brokers::survey(visit).await?;
-    let page = Page::of(OVERVIEW).with(status(&health)).with(figures(&health)).with(charts(visit.session()));
+    let page = Page::of(OVERVIEW)
+        .with(status(visit.health().await))
+        .with(figures(&health))
+        .with(charts(visit.session()));
     let page = page.with(broker_table(&health, &storage)).live();
     Ok(match &health.quorum {
         Quorum::Active(view) => page.with(quorum(view)),
@@ -39,24 +40,12 @@ pub async fn page(visit: &Visit) -> Outcome {
 pub async fn updates(visit: &Visit) -> Outcome {
     live::updates(visit, |session| {
         let health = session.history.borrow().health.clone();
-        match health {
-            Some(Ok(health)) => status(&health).to_string(),
-            Some(Err(failure)) => {
-                Notice::new(Tone::Bad, failure.title).lines([failure.message]).id("health").to_string()
-            }
-            None => String::new(),
-        }
+        health.map(|checked| status(&checked).to_string()).unwrap_or_default()
     })
 }
 
-fn status(health: &Health) -> Notice {
-    let (tone, title) = match health.status() {
-        Status::Healthy => (Tone::Good, "The cluster is healthy"),
-        Status::Degraded => (Tone::Warn, "The cluster is degraded"),
-        Status::Unavailable => (Tone::Bad, "The cluster is not fully available"),
-    };
-    let problems = health.problems().into_iter().take(PROBLEMS_MAX).map(|(_, text)| text);
-    Notice::new(tone, title).lines(problems).id("health")
+fn status(checked: &health::Checked) -> Notice {
+    health::status(checked).id("health")
 }
 
 fn figures(health: &Health) -> Figures {
@@ -68,16 +57,19 @@ fn figures(health: &Health) -> Figures {
         let note = if internal > 0 { format!("+ {internal} internal") } else { String::new() };
         Cell::count((all - internal) as i64).note(note)
     };
-    Figures::default()
+    let figures = Figures::default()
         .toned(
             "Brokers online",
             Cell::text(up).note(format!("of {all}")),
             if up < all { Tone::Bad } else { Tone::Neutral },
         )
         .with("Topics", count(health.metadata.topics.len(), topics))
-        .with("Partitions", count(health.partitions(), partitions))
-        .alarm("Under-replicated", health.under_replicated.len(), Tone::Warn)
-        .alarm("Offline partitions", health.offline.len(), Tone::Bad)
+        .with("Partitions", count(health.partitions(), partitions));
+    health::with_alarms(
+        figures,
+        &Reach::of(health),
+        health.metadata.topics.values().flat_map(|topic| &topic.partitions),
+    )
 }
 
 fn charts(session: &Session) -> Charts {

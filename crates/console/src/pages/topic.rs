@@ -1,8 +1,8 @@
 //! One topic: the heading that its pages share, and its partitions, groups and configs.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_admin::reach::Reach;
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Progress};
 use ottla_admin::units;
@@ -12,6 +12,7 @@ use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 use super::groups;
 use super::topics::{self, Usage};
 use crate::failure::Failure;
+use crate::health;
 use crate::history::{self, Subject};
 use crate::session::Session;
 use crate::ui::blocks::{Empty, Figures};
@@ -52,10 +53,10 @@ impl Topic {
     }
 
     /// Returns the heading and the tabs. `current` is the end of the current tab's path.
-    pub fn page(&self, current: &str) -> Page {
-        let topic = self.known();
+    pub async fn page(&self, visit: &Visit, current: &str) -> Page {
+        let (topic, reach) = (self.known(), visit.reach().await);
         let page = Page::under(TOPICS, &self.name)
-            .summary(topics::state(topic))
+            .summary(topics::state(&reach, topic))
             .summary(Cell::text(units::plural(topic.partitions.len(), "partition")))
             .summary(Cell::text(format!("Replication factor {}", topics::replication_factor(topic))))
             .button(Button::Danger, "Delete", self.url("/delete"))
@@ -75,7 +76,7 @@ impl Topic {
 pub async fn partitions(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
     let (usage, ()) = Usage::fetch(visit, &topic.metadata, std::slice::from_ref(&topic.name), async {}).await;
-    let known = topic.known();
+    let (known, reach) = (topic.known(), visit.reach().await);
     let rows = selection::partitions_of(known).zip(&known.partitions).map(|(of, partition)| {
         let (start, end) = (usage.starts.get(&of).copied(), usage.ends.get(&of).copied());
         let ids: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
@@ -85,7 +86,7 @@ pub async fn partitions(visit: &Visit) -> Outcome {
             Cell::link(of.partition, topic.url("").with("partition", of.partition))
                 .sorted_as(Key::Number(of.partition.into())),
             partition.leader.map_or(Cell::badge("No leader", Tone::Bad), |id| Cell::id(i64::from(id.0))),
-            replicas(partition),
+            replicas(&reach, partition),
             Cell::count(start),
             Cell::count(end),
             Cell::count(end.zip(start).map(|(end, start)| end - start)),
@@ -104,24 +105,20 @@ pub async fn partitions(visit: &Visit) -> Outcome {
         Actions,
     ];
     let empty = Empty::new("topics", "No partitions", "The broker reports no partitions for this topic yet.");
-    let count = |is: fn(&&PartitionMetadata) -> bool| known.partitions.iter().filter(is).count();
     let figures = Figures::default()
         .with("Records", Cell::count(usage.records(known)))
-        .with("Size without replication", Cell::bytes(usage.size(known)))
-        .alarm(
-            "Under-replicated",
-            count(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()),
-            Tone::Warn,
-        )
-        .alarm("Offline partitions", count(|it| it.leader.is_none()), Tone::Bad);
-    let page = topic.page("/partitions").with(figures).with(chart(visit.session(), &topic.name));
+        .with("Size without replication", Cell::bytes(usage.size(known)));
+    let figures = health::with_alarms(figures, &reach, known.partitions.iter());
+    let page = topic.page(visit, "/partitions").await.with(figures).with(chart(visit.session(), &topic.name));
     Ok(page.with(List::new(visit, "partition", &columns).table(rows.collect(), empty)).live().into())
 }
 
-fn replicas(partition: &PartitionMetadata) -> Cell {
+fn replicas(reach: &Reach, partition: &PartitionMetadata) -> Cell {
     partition.replicas.iter().fold(Cell::default(), |cell, id| match () {
+        () if reach.unreachable.contains(id) => cell.and_replica(id, Tone::Bad, "unreachable"),
         () if partition.leader == Some(*id) => cell.and_replica(id, Tone::Info, "leader"),
         () if partition.offline.contains(id) => cell.and_replica(id, Tone::Bad, "offline"),
+        () if !reach.has_controller => cell.and_replica(id, Tone::Warn, "unknown"),
         () if partition.isr.contains(id) => cell.and_replica(id, Tone::Neutral, "in sync"),
         () => cell.and_replica(id, Tone::Warn, "out of sync"),
     })
@@ -138,21 +135,21 @@ pub async fn groups(visit: &Visit) -> Outcome {
     let names = [topic.name.clone()];
     let ends =
         survey::offsets(admin, &topic.metadata, &names, OffsetSpec::Latest, visit.detail_timeout()).await;
-    let lags: HashMap<_, _> = progress.by_group(&ends);
     let readers = listed.iter().filter(|group| progress.topics_of(&group.id).contains(&topic.name));
     let rows = readers.map(|group| {
-        let lag = Cell::count(lags.get(group.id.as_str()).copied());
+        let lags = progress.lags(&group.id, &topic.metadata, &ends);
+        let lag = Cell::count(lags.and_then(|lags| *lags.get(&*topic.name)?));
         vec![groups::link(group), groups::kind(group), groups::state(&group.state), lag]
     });
     let list =
         List::new(visit, "group", &[Text("Group"), Text("Type"), Text("State"), Number("Lag in this topic")]);
     let empty = Empty::new("groups", "No groups", "No group that you may see has an offset in this topic.");
-    Ok(topic.page("/groups").with(list.table(rows.collect(), empty)).live().into())
+    Ok(topic.page(visit, "/groups").await.with(list.table(rows.collect(), empty)).live().into())
 }
 
 pub async fn configs(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
-    let (page, resource) = (topic.page("/configs"), topic.resource());
+    let (page, resource) = (topic.page(visit, "/configs").await, topic.resource());
     Ok(match visit.admin().describe_configs(&resource).await {
         Ok(configs) => page.with(config_list(visit, &resource, &configs)),
         Err(error) => Failure::from(error).on(page),

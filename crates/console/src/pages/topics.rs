@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::join4;
+use futures_util::future::{join, join4};
+use ottla_admin::reach::{Condition, Coordinated, Reach};
 use ottla_admin::selection;
 use ottla_admin::survey::{self, Offsets, Progress, Storage};
 use ottla_admin::units;
-use ottla_client::admin::OffsetSpec;
+use ottla_client::admin::{GroupListing, OffsetSpec};
 use ottla_client::metadata::{Metadata, TopicMetadata};
 
 use crate::ui::blocks::Empty;
@@ -70,25 +71,39 @@ pub fn replication_factor(topic: &TopicMetadata) -> i64 {
     topic.partitions.iter().map(|partition| partition.replicas.len() as i64).max().unwrap_or(0)
 }
 
-/// Returns the state of a topic's worst partition.
-fn condition(topic: &TopicMetadata) -> (&'static str, Tone) {
-    if topic.partitions.iter().any(|partition| partition.leader.is_none()) {
-        ("Offline", Tone::Bad)
-    } else if topic.partitions.iter().any(|partition| partition.isr.len() < partition.replicas.len()) {
-        ("Under-replicated", Tone::Warn)
-    } else {
-        ("Healthy", Tone::Good)
-    }
+/// Returns the badge of a topic's state. The worst state sorts first.
+pub fn state(reach: &Reach, topic: &TopicMetadata) -> Cell {
+    let condition = reach.topic(topic);
+    let (label, tone) = match condition {
+        Condition::Healthy => ("Healthy", Tone::Good),
+        Condition::UnderReplicated => ("Under-replicated", Tone::Warn),
+        Condition::Unknown => ("Unknown", Tone::Warn),
+        Condition::Unreachable => ("Unreachable", Tone::Bad),
+        Condition::Offline => ("Offline", Tone::Bad),
+    };
+    Cell::badge(label, tone).sorted_as(Key::Number(-(condition as i64)))
 }
 
-/// Returns the badge of a topic's state. The worst state sorts first.
-pub fn state(topic: &TopicMetadata) -> Cell {
-    let (label, tone) = condition(topic);
-    Cell::badge(label, tone).sorted_as(Key::Number(-(tone as i64)))
+/// Returns the largest lag in each topic, or `None` if the offsets of any group are unknown.
+fn max_lags<'a>(
+    groups: &[GroupListing],
+    progress: &'a Progress,
+    metadata: &Metadata,
+    ends: &Offsets,
+) -> Option<HashMap<&'a str, Option<i64>>> {
+    let mut largest = HashMap::new();
+    for group in groups {
+        for (topic, lag) in progress.lags(&group.id, metadata, ends)? {
+            let max = largest.entry(topic).or_insert(Some(0));
+            *max = max.zip(lag).map(|(max, lag)| lag.max(max));
+        }
+    }
+    Coordinated::Groups.omission(metadata).is_none().then_some(largest)
 }
 
 pub async fn list(visit: &Visit) -> Outcome {
-    let metadata = visit.admin().metadata().await?;
+    let (metadata, reach) = join(visit.admin().metadata(), visit.reach()).await;
+    let metadata = metadata?;
     let filters = [("", "Topics"), ("problems", "With problems"), ("internal", "Internal")];
     let mut list = List::new(visit, "topic", COLUMNS).filters(visit, &filters);
     let show = visit.params.get("show");
@@ -96,14 +111,14 @@ pub async fn list(visit: &Visit) -> Outcome {
     topics.retain(|topic| {
         list.matches(&topic.name)
             && match show {
-                "problems" => condition(topic).1 != Tone::Good,
+                "problems" => reach.topic(topic) != Condition::Healthy,
                 "internal" => selection::is_internal(topic),
                 _ => !selection::is_internal(topic),
             }
     });
     match list.sorted_by() {
         "Name" => list.cut(&mut topics, |topic| Key::text(&topic.name)),
-        "State" => list.cut(&mut topics, |topic| state(topic).key()),
+        "State" => list.cut(&mut topics, |topic| state(&reach, topic).key()),
         "Partitions" => list.cut(&mut topics, |topic| Key::Number(topic.partitions.len() as i64)),
         "Replicas" => list.cut(&mut topics, |topic| Key::Number(replication_factor(topic))),
         _ => {}
@@ -111,23 +126,20 @@ pub async fn list(visit: &Visit) -> Outcome {
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     let progress = Progress::of_all(visit.admin(), visit.detail_timeout());
     let (usage, progress) = Usage::fetch(visit, &metadata, &names, progress).await;
-    let progress = progress.unwrap_or_default().1;
-    let mut lags = HashMap::<&str, HashMap<&str, i64>>::new();
-    for (group, partition, lag) in progress.lags(&usage.ends) {
-        *lags.entry(&partition.topic).or_default().entry(group).or_default() += lag;
-    }
+    let (groups, progress) = progress.unwrap_or_default();
+    let lags = max_lags(&groups, &progress, &metadata, &usage.ends).unwrap_or_default();
     let history = visit.session().history.borrow();
     let rows = topics.iter().map(|topic| {
         let rate = history.rates.get(&topic.name).map(|rate| (rate * 100.0) as i64);
         vec![
             Cell::link(&topic.name, Url::topic(&topic.name, "")),
-            state(topic),
+            state(&reach, topic),
             Cell::count(topic.partitions.len() as i64),
             Cell::count(replication_factor(topic)),
             Cell::count(usage.records(topic)),
             Cell::bytes(usage.size(topic)),
             Cell::number(rate, |hundredths| units::short(hundredths as f64 / 100.0)),
-            Cell::count(lags.get(&*topic.name).and_then(|groups| groups.values().copied().max())),
+            Cell::count(lags.get(&*topic.name).copied().flatten()),
         ]
     });
     let empty = Empty::new("topics", "No topics", "The cluster has no topic that you may see.");

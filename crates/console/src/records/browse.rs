@@ -58,12 +58,13 @@ fn budget(visit: &Visit, records: usize, part_bytes: usize) -> Budget {
 pub async fn list(visit: &Visit) -> Outcome {
     let topic = Topic::find(visit).await?;
     if let Err(hidden) = visit.check_record_access() {
-        return Ok(topic.page("").with(hidden.block()).into());
+        return Ok(topic.page(visit, "").await.with(hidden.block()).into());
     }
     let [text, part, origin, at, partition, uncommitted] = Query::fields();
     let format = Field::select("format", "View", Format::CHOICES);
     let fields = [text, part, origin, at, partition, format, uncommitted].map(|field| field.filled(visit));
-    let page = topic.page("").with(QueryForm { path: topic.url("").into(), fields: fields.into() });
+    let page =
+        topic.page(visit, "").await.with(QueryForm { path: topic.url("").into(), fields: fields.into() });
     let search = async {
         let query = Query::parse(&visit.params, &topic)?;
         let _permit = visit.console.scans.acquire().await;

@@ -29,6 +29,11 @@ impl Unit {
         if self == Self::BytesPerSecond { units::bytes(value) } else { units::short(value) }
     }
 
+    /// Formats the latest value. A number of records is exact, as it is elsewhere on the page.
+    fn figure(self, value: f64) -> String {
+        if self == Self::Records { units::count(value as i64) } else { self.label(value) }
+    }
+
     fn suffix(self) -> &'static str {
         match self {
             Self::Records => "records",
@@ -73,23 +78,27 @@ impl Chart {
         let now = points.last().map_or_else(|| Timestamp::now().0, |(time, _)| *time);
         let span = points.first().map_or(0, |(time, _)| now - time).max(SPAN_MS_MIN);
         let clock = |time| units::time(time).get(11..19).unwrap_or_default().to_owned();
-        let top = unit.ceiling(points.iter().map(|(_, value)| *value).fold(0.0, f64::max));
+        let top = unit.ceiling(points.iter().filter_map(|(_, value)| *value).fold(0.0, f64::max));
         let x = |time: i64| WIDTH * (1.0 - (now - time) as f64 / span as f64);
-        let mut line = String::new();
-        for (time, value) in points {
-            let (x, y) = (x(*time), HEIGHT * (1.0 - value / top));
+        let (mut line, mut area) = (String::new(), String::new());
+        for run in points.split(|(_, value)| value.is_none()) {
+            let mut run =
+                run.iter().filter_map(|(time, value)| Some((x(*time), HEIGHT * (1.0 - (*value)? / top))));
+            let Some((left, y)) = run.next() else { continue };
             // Starting with a segment makes a single point visible.
-            let _ = if line.is_empty() {
-                write!(line, "M{x:.1} {y:.1}h0")
-            } else {
-                write!(line, "L{x:.1} {y:.1}")
-            };
+            let mut path = format!("M{left:.1} {y:.1}h0");
+            for (x, y) in run {
+                let _ = write!(path, "L{x:.1} {y:.1}");
+            }
+            let _ = write!(area, "{path}V{HEIGHT}H{left:.1}Z");
+            line += &path;
         }
-        let area = points.first().map(|(time, _)| format!("{line}V{HEIGHT}H{:.1}Z", x(*time)));
         let tooltips = points.chunks(points.len().div_ceil(TOOLTIPS_MAX).max(1)).scan(None, |left, chunk| {
             let (time, value) = *chunk.last()?;
             let from = left.replace(x(time)).unwrap_or(x(chunk[0].0) - 4.0);
-            let text = format!("{} {} at {} UTC", unit.label(value), unit.suffix(), clock(time));
+            let value =
+                value.map_or("Unknown".to_owned(), |it| format!("{} {}", unit.label(it), unit.suffix()));
+            let text = format!("{value} at {} UTC", clock(time));
             Some(Tooltip {
                 x: format!("{from:.1}"),
                 width: format!("{:.1}", (x(time) - from).max(0.0)),
@@ -99,10 +108,14 @@ impl Chart {
         Self {
             title,
             unit,
-            latest: points.last().map(|(_, value)| unit.label(*value)).unwrap_or_default(),
+            latest: points
+                .last()
+                .and_then(|(_, value)| *value)
+                .map(|value| unit.figure(value))
+                .unwrap_or_default(),
             levels: [top, top / 2.0, 0.0].map(|level| unit.label(level)),
             times: [now - span, now - span / 2, now].map(clock),
-            area: area.unwrap_or_default(),
+            area,
             tooltips: tooltips.collect(),
             line,
         }
@@ -121,11 +134,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn unknown_value_leaves_a_gap() {
+        let points = [(0, Some(2.0)), (20_000, None), (40_000, Some(1.0)), (60_000, None)];
+        let chart = Chart::new("", Unit::Records, &points);
+        assert_eq!((&*chart.line, &*chart.latest), ("M0.0 0.0h0M400.0 50.0h0", ""));
+    }
+
+    #[test]
     fn axis_ends_at_a_round_number_above_the_highest_value() {
         assert_eq!([0.0, 2.5, 100.0, 810.0].map(|it| Unit::Records.ceiling(it)), [2.0, 3.0, 100.0, 1000.0]);
         assert_eq!(Unit::BytesPerSecond.ceiling(35_000.0), 40.0 * 1024.0);
         let now = 1_700_000_000_000;
-        let chart = Chart::new("", Unit::Records, &[(now - 30_000, 0.0), (now, 100.0)]);
+        let chart = Chart::new("", Unit::Records, &[(now - 30_000, Some(0.0)), (now, Some(100.0))]);
         assert_eq!((&*chart.line, &*chart.latest), ("M300.0 100.0h0L600.0 0.0", "100"));
         assert_eq!(chart.times, ["22:12:20", "22:12:50", "22:13:20"]);
     }

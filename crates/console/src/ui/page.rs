@@ -3,9 +3,10 @@
 use askama::Template;
 use axum::http::StatusCode;
 
+use super::blocks::Notice;
 use super::cell::Cell;
-use crate::assets;
 use crate::visit::Visit;
+use crate::{assets, health};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,6 +91,7 @@ struct Layout<'a> {
     user: &'a str,
     token: &'a str,
     notice: &'a str,
+    warning: Option<Notice>,
     is_read_only: bool,
 }
 
@@ -185,6 +187,8 @@ impl Page {
             user: session.and_then(|session| session.user.as_deref()).unwrap_or_default(),
             token: &visit.token,
             notice: &visit.cookies.notice,
+            // The overview always shows the status.
+            warning: visit.checked.get().filter(|_| visit.path != OVERVIEW.path).and_then(health::warning),
             is_read_only,
         };
         layout.to_string()

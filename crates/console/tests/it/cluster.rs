@@ -1,7 +1,9 @@
 //! The overview, brokers, reassignments and quotas.
 
+use std::time::Duration;
+
 use ottla_client::admin::NewTopic;
-use ottla_client::{Admin, ClientConfig};
+use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_testing::TestCluster;
 
 use crate::browser::{Browser, World};
@@ -45,6 +47,37 @@ async fn overview_and_reassignments_follow_a_stopped_broker() {
     list.shows(200, "+3 (being added)").shows(200, "−1 (to be removed)");
     browser.fill(&list.link("Cancel").unwrap(), &[]).await.shows(200, "No reassignments");
     browser.confirm("/reassignments/start", &form("2, 1")).await.shows(200, "Started to reassign wide-0.");
+}
+
+#[tokio::test]
+async fn no_topic_is_healthy_and_every_page_warns_without_a_quorum() {
+    let mut cluster = TestCluster::start().await;
+    let client = ClientConfig::new(&cluster.broker(1).bootstrap_servers());
+    let admin = Admin::new(&client).unwrap();
+    for (name, replicas) in [("lost", vec![2, 3]), ("near", vec![1])] {
+        let topic = NewTopic { name: name.into(), assignments: vec![replicas], ..Default::default() };
+        admin.create_topic(&topic).await.unwrap();
+    }
+    // Broker 1 has applied both topics once it leads the second.
+    Producer::new(&client).unwrap().send(Record::to("near")).await.unwrap().await.unwrap();
+    cluster.broker(2).kill().await;
+    cluster.broker(3).kill().await;
+    let mut browser = Browser::of(&client, |config| {
+        config.client.set("default.api.timeout.ms", 10_000).unwrap();
+        config.limits.sample_interval = Duration::from_millis(100);
+    });
+    browser.events("/live").await.unwrap().until(|html| html.contains("no active controller; 1 of 3")).await;
+    for (path, expected) in [
+        ("/topics?show=problems", &["lost Unreachable", "near Unknown"][..]),
+        ("/topics/lost/partitions", &["2 (unreachable) 3 (unreachable)"]),
+        ("/", &["Under-replicated – Offline partitions 1"]),
+        ("/new-topic", &[]),
+    ] {
+        let page = browser.get(path).await;
+        for text in expected.iter().chain(&["The cluster is not fully available no active controller"]) {
+            page.shows(200, text);
+        }
+    }
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use ottla_client::protocol::api::streams_group_heartbeat::{
 };
 use ottla_client::{Consumer, CoordinatorKey, Record, ShareConsumer, Target};
 use ottla_model::{Offset, TopicPartition};
-use ottla_testing::TestBroker;
+use ottla_testing::{ApiKey, ErrorCode, Fault, TestBroker};
 
 use crate::browser::{World, text};
 
@@ -168,5 +168,37 @@ async fn charts_follow_the_lag_and_the_throughput() {
     tokio::select! {
         () = produce => {}
         () = reload_until("/", &has_rates) => {}
+    }
+}
+
+#[tokio::test]
+async fn page_of_a_group_shows_one_lag_between_samples() {
+    let world = world().await;
+    let mut browser = world.console(|_| {});
+    for (offset, lag) in [(4, 6), (7, 3)] {
+        commit(&world, "g", offset).await;
+        let page = browser.get("/group?id=g").await;
+        page.shows(200, &format!("Lag {lag} Members")).shows(200, &format!("Lag {lag} records"));
+    }
+}
+
+#[tokio::test]
+async fn incomplete_sample_leaves_a_gap_instead_of_a_lower_figure() {
+    for (api, code, figures) in [
+        (ApiKey::ListOffsets, ErrorCode::NotLeaderOrFollower, "Records in –"),
+        (ApiKey::OffsetFetch, ErrorCode::NotCoordinator, "Records in 0"),
+    ] {
+        let world = world().await;
+        commit(&world, "g", 4).await;
+        let mut browser = world.console(|config| config.limits.sample_interval = Duration::from_millis(10));
+        let mut samples = browser.events("/live").await.unwrap();
+        samples.next().await;
+        browser.get("/").await.shows(200, "Lag of all groups 6 records");
+        let _fault = world.broker.inject(Fault::on(api).error(code));
+        // The first two events may belong to samples that began before the fault.
+        for _ in 0..3 {
+            samples.next().await;
+        }
+        browser.get("/").await.shows(200, "Lag of all groups –").shows(200, figures);
     }
 }
