@@ -27,5 +27,6 @@ pub mod topics;
 pub mod transactions;
 pub mod units;
 pub mod utc;
+pub mod withheld;
 
 pub use error::{Error, Result};

@@ -55,6 +55,29 @@ pub async fn offsets(
     spec: OffsetSpec,
     timeout: Duration,
 ) -> Offsets {
+    const READ_UNCOMMITTED: i8 = 0;
+    list_offsets(admin, metadata, topics, spec, READ_UNCOMMITTED, timeout).await
+}
+
+/// Returns the last stable offset of every partition of these topics.
+pub async fn stable_offsets(
+    admin: &Admin,
+    metadata: &Metadata,
+    topics: &[Arc<str>],
+    timeout: Duration,
+) -> Offsets {
+    const READ_COMMITTED: i8 = 1;
+    list_offsets(admin, metadata, topics, OffsetSpec::Latest, READ_COMMITTED, timeout).await
+}
+
+async fn list_offsets(
+    admin: &Admin,
+    metadata: &Metadata,
+    topics: &[Arc<str>],
+    spec: OffsetSpec,
+    isolation_level: i8,
+    timeout: Duration,
+) -> Offsets {
     let mut by_leader = BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new();
     for topic in topics.iter().filter_map(|name| metadata.topic(name)) {
         for (partition_index, partition) in (0..).zip(&topic.partitions) {
@@ -72,7 +95,7 @@ pub async fn offsets(
     }
     let (client, timeout_ms) = (admin.client(), i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX));
     let calls = by_leader.into_iter().map(|(leader, topics)| {
-        let request = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms };
+        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms };
         within(client, timeout, "ListOffsets", client.call(Target::Node(leader), request))
     });
     let responses = join_all(calls).await;

@@ -30,7 +30,7 @@ use self::range::{Range, Stop};
 use crate::connect::{self, Options};
 use crate::exit::usage;
 use crate::interrupt::Interrupt;
-use crate::select;
+use crate::{select, withheld};
 
 const BEGINNING: Start = Start::Spec(OffsetSpec::Earliest);
 
@@ -140,9 +140,16 @@ pub fn run(args: Args) -> Result<()> {
         }
         let admin = args.connection.admin_with(&config).await?;
         let consumer = Consumer::with_client(admin.client().clone(), &config)?;
-        let (reading, total) = Reading::begin(&args, range, &admin, consumer).await?;
-        let output = Output::open(&args, total, reading.until_end)?;
-        reading.run(output).await
+        let wanted = selection::resolve(&admin, &args.topics).await?;
+        let is_committed = config.text("isolation.level") == "read_committed";
+        let noted = if is_committed { withheld::note(&admin, &wanted).await } else { Vec::new() };
+        let (reading, total) = Reading::begin(&args, range, &admin, consumer, wanted.clone()).await?;
+        let (output, is_endless) = (Output::open(&args, total, reading.until_end)?, !reading.until_end);
+        tokio::select! {
+            biased;
+            read = reading.run(output) => read,
+            never = withheld::keep_noting(&admin, &wanted, noted), if is_committed && is_endless => match never {},
+        }
     })
 }
 
@@ -198,8 +205,8 @@ impl Reading {
         range: Range,
         admin: &Admin,
         mut consumer: Consumer,
+        wanted: Vec<TopicPartition>,
     ) -> Result<(Self, Option<u64>)> {
-        let wanted = selection::resolve(admin, &args.topics).await?;
         let stop = range.stop.or(args.until_end.then_some(Stop::End));
         let mut ends = BTreeMap::new();
         let mut total = args.count;

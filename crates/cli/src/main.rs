@@ -55,6 +55,7 @@ mod table;
 mod terminal_log;
 mod text;
 mod waiting;
+mod withheld;
 
 use std::process::ExitCode;
 

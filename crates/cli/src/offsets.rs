@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use crate::connect::{self, Options};
 use crate::diagnosis::named;
-use crate::select;
 use crate::table::{Severity, Table};
 use crate::utc::Timestamp;
+use crate::{select, withheld};
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -73,6 +73,7 @@ pub fn run(args: Args) -> Result<()> {
             let mut ranges = offsets::ranges(&admin, &partitions, Leaderless::Skip).await?;
             if args.read_committed {
                 let led: Vec<_> = partitions.into_iter().filter(|of| ranges[of].1.is_some()).collect();
+                withheld::note(&admin, &led).await;
                 for (of, stable) in offsets::last_stable(&admin, &led).await? {
                     ranges.entry(of).and_modify(|(_, end)| *end = Some(stable.0));
                 }

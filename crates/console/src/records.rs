@@ -12,3 +12,4 @@ mod file;
 mod query;
 mod reader;
 mod scan;
+mod withheld;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use ottla_client::blocking::block_on;
+use ottla_client::blocking::{Producer, block_on};
+use ottla_client::{ClientConfig, Record};
 use ottla_protocol::ApiKey;
 use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
 
-use crate::commands::{broker, file, json, prints, remarks, run};
+use crate::commands::{broker, file, json, prints, remarks, run, with_notes};
 use crate::stderr;
 
 /// Starts a broker with the topic `t`, whose first of two partitions has two records.
@@ -39,6 +40,25 @@ fn change_without_an_effect_is_reported_as_unchanged() {
         "share.version is already at level 2\n"
     );
     note("records delete t --before end --yes", "note: there was nothing to delete in 1 partition of t\n");
+}
+
+#[test]
+fn records_that_wait_for_an_open_transaction_get_a_note() {
+    let (_broker, bootstrap) = with_topic();
+    let config = ClientConfig::new(&bootstrap).with("transactional.id", "import").unwrap();
+    let producer = Producer::new(&config.with("transaction.timeout.ms", 600_000).unwrap()).unwrap();
+    producer.init_transactions().unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(Record::to("t").partition(0).value("open")).unwrap().wait().unwrap();
+    prints(&bootstrap, "produce t -p 0 --value later");
+    let note = "note: 2 newer records wait for transaction import, open for ";
+    for words in ["consume t -e --read-committed", "consume t -n 2 -g g -X isolation.level=read_committed"] {
+        assert_eq!(remarks(&bootstrap, words, 0, note), "a\nb\n");
+    }
+    remarks(&bootstrap, "offsets t --read-committed", 0, note);
+    for words in ["consume t -e", "consume t:1 -e --read-committed"] {
+        assert!(!stderr(&with_notes(&bootstrap, words).output().unwrap()).contains("transaction"), "{words}");
+    }
 }
 
 #[test]

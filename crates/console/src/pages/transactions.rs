@@ -14,7 +14,7 @@ use crate::ui::table::List;
 use crate::ui::url::Url;
 use crate::visit::{Outcome, Reply, Visit};
 
-fn url(id: &str, page: &str) -> Url {
+pub fn url(id: &str, page: &str) -> Url {
     Url::new(&format!("/transaction{page}")).with("id", id)
 }
 

@@ -9,6 +9,7 @@ use super::content::{self, Format, RecordView};
 use super::excerpt::Entry;
 use super::query::{Origin, Query, format_cursor};
 use super::scan::{self, Budget, Found};
+use super::withheld;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::{Empty, Notice};
@@ -79,6 +80,8 @@ pub async fn list(visit: &Visit) -> Outcome {
         result => result?,
     };
     let page = query.omission().into_iter().fold(page, |page, text| page.with(Notice::new(Tone::Warn, text)));
+    // A live tail keeps this note current in its status.
+    let page = if listing.tail.is_empty() { withheld::note(visit, &query, page).await } else { page };
     Ok(page.with(listing).into())
 }
 

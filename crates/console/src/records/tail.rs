@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use ottla_admin::units;
+use ottla_admin::withheld::Withheld;
 use tokio::time::Instant;
 
 use super::browse::LISTED_BYTES_MAX;
@@ -14,10 +15,12 @@ use super::decoder::{End, Keep};
 use super::excerpt::Entry;
 use super::query::Query;
 use super::reader::Reader;
+use super::withheld;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::live::{self, Message};
 use crate::pages::topic::Topic;
+use crate::session::Session;
 use crate::visit::{Outcome, Visit};
 
 /// The time for which records are collected into one event.
@@ -26,8 +29,9 @@ const TICK: Duration = Duration::from_millis(250);
 const RECORDS_PER_SECOND_MAX: f64 = 100.0;
 /// The most bytes of records in one event.
 const EVENT_BYTES_MAX: usize = 512 << 10;
-/// The time after which an event is sent even without records, so that a closed connection is noticed.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+/// The time after which an event is sent even without records, so that a closed connection is noticed. Open
+/// transactions are looked up as often.
+const HEARTBEAT: Duration = Duration::from_secs(5);
 const FETCH_WAIT_MS: u32 = 500;
 
 struct Tail {
@@ -40,6 +44,11 @@ struct Tail {
     sent: usize,
     /// The time at which the records sent so far no longer count against the rate.
     idle_at: Instant,
+    session: Arc<Session>,
+    query: Query,
+    withheld: Vec<Withheld>,
+    /// When `withheld` was looked up; `None` before the first event.
+    withheld_at: Option<Instant>,
 }
 
 /// Sends the events `rows` with HTML, `status` with a text, and finally `end` with the reason.
@@ -57,6 +66,10 @@ pub async fn stream(visit: &Visit) -> Outcome {
         read_bytes_max: limits.read_bytes_max,
         sent: 0,
         idle_at: Instant::now(),
+        session: visit.session().clone(),
+        query,
+        withheld: Vec::new(),
+        withheld_at: None,
     };
     let events = stream::unfold(Some(tail), |tail| async {
         let mut tail = tail?;
@@ -73,7 +86,7 @@ impl Tail {
     async fn next(&mut self) -> Result<Vec<Message>, String> {
         let (began, mut newest) = (Instant::now(), VecDeque::new());
         let reason = |error: ottla_client::Error| Failure::from(error).message;
-        let mut until = began + HEARTBEAT;
+        let mut until = began + if self.withheld_at.is_some() { HEARTBEAT } else { TICK };
         while Instant::now() < until {
             let is_exhausted = self.reader.bytes_read > self.read_bytes_max;
             if is_exhausted || Instant::now() >= self.end {
@@ -110,6 +123,11 @@ impl Tail {
         if skipped > 0 {
             status += &format!(", {} not shown because they arrived too fast", units::count(skipped as i64));
         }
+        if self.withheld_at.is_none_or(|at| at.elapsed() >= HEARTBEAT) {
+            self.withheld = withheld::find(&self.session, &self.query).await;
+            self.withheld_at = Some(Instant::now());
+        }
+        status.extend(self.withheld.iter().map(|withheld| format!("; {withheld}")));
         Ok(vec![("rows", rows), ("status", status)])
     }
 }

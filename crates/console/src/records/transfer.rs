@@ -13,6 +13,7 @@ use super::file::FileFormat;
 use super::produce::producer;
 use super::query::{Cursor, Origin, Query, format_cursor};
 use super::scan::{self, Budget, Limit};
+use super::withheld;
 use crate::failure::Failure;
 use crate::pages::topic::Topic;
 use crate::ui::blocks::Notice;
@@ -110,6 +111,8 @@ pub async fn export(visit: &Visit) -> Outcome {
                     .with(Notice::new(Tone::Bad, failure.title).lines([failure.message]))
             }
         }
+    } else if let Ok(query) = Query::parse(&visit.params, &topic) {
+        page = withheld::note(visit, &query, page).await;
     }
     let formats =
         [("jsonl", "JSON lines, which ottla produce --json reads back"), ("csv", "CSV, for spreadsheets")];
@@ -145,6 +148,8 @@ pub async fn copy(visit: &Visit) -> Outcome {
         check_copy(visit, &found, &target)?;
         let count = units::plural(found.records.len(), "record");
         if !visit.is_confirmed() {
+            let page =
+                withheld::note(visit, &Query::parse(params, &topic)?, topic.subpage("Copy records")).await;
             // The cursor keeps "newest" from moving on before the confirmation.
             return Form::review(visit, "Copy records", topic.url(""))
                 .hidden("cursor", format_cursor(&found.start))
@@ -153,7 +158,7 @@ pub async fn copy(visit: &Visit) -> Outcome {
                 .fact("Records", Cell::count(found.records.len() as i64))
                 .fact("From", Cell::code(&topic.name))
                 .fact("To", Cell::code(&target.name))
-                .confirm_on(topic.subpage("Copy records"), None);
+                .confirm_on(page, None);
         }
         send(visit, &found, &target).await?;
         Reply::done(target.url(""), format!("Copied {count} from {}.", topic.name))

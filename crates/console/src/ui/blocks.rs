@@ -12,15 +12,21 @@ pub struct Notice {
     tone: Tone,
     title: String,
     lines: Vec<String>,
+    links: Vec<(&'static str, String)>,
 }
 
 impl Notice {
     pub fn new(tone: Tone, title: impl Into<String>) -> Self {
-        Self { id: "", tone, title: title.into(), lines: Vec::new() }
+        Self { id: "", tone, title: title.into(), lines: Vec::new(), links: Vec::new() }
     }
 
     pub fn lines(self, lines: impl IntoIterator<Item = String>) -> Self {
         Self { lines: lines.into_iter().collect(), ..self }
+    }
+
+    pub fn link(mut self, label: &'static str, href: impl Into<String>) -> Self {
+        self.links.push((label, href.into()));
+        self
     }
 
     /// Sets the id by which live updates replace the notice.

@@ -121,6 +121,16 @@ async fn aborted_and_open_transactions_are_shown_only_on_request() {
     );
     browser.get("/topics/t/record?partition=0&at=1").await.shows(404, "no readable record at offset 1");
 
+    world.send(Record::to("t").value("not transactional")).await;
+    let note = "2 newer records wait for transaction a/../<b>, open for ";
+    for path in ["/topics/t", "/topics/t?q=open&from=oldest", "/topics/t/export"] {
+        let page = browser.get(path).await;
+        browser.get(&page.shows(200, note).link("Show the transaction").unwrap()).await.shows(200, "Ongoing");
+        assert!(!browser.get(&page.link("Include uncommitted").unwrap()).await.text().contains("wait for"));
+    }
+    browser.fill("/topics/t/copy", &[("target", "t")]).await.shows(200, note);
+    browser.events("/topics/t/tail").await.unwrap().until(|status| status.contains(note)).await;
+
     let list = browser.get("/transactions?show=open").await;
     let page = browser.get(&list.link("a/../&#60;b&#62;").unwrap()).await;
     assert_eq!(page.shows(200, "Ongoing").rows(), ["t 0"]);
