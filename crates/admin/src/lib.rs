@@ -15,6 +15,7 @@ pub mod json;
 pub mod offsets;
 pub mod partition_file;
 pub mod pattern;
+pub mod quantity;
 pub mod quorum;
 pub mod reach;
 pub mod reassign;

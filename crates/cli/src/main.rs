@@ -49,7 +49,6 @@ mod node_label;
 mod outcomes;
 mod password;
 mod progress;
-mod quantity;
 mod select;
 mod table;
 mod terminal_log;
@@ -60,7 +59,7 @@ mod withheld;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use ottla_admin::utc;
+use ottla_admin::{quantity, utc};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
