@@ -1,11 +1,16 @@
 //! Views and changes of the configs of topics, brokers, broker loggers, groups and client metrics subscriptions.
 
+mod plan;
+mod risks;
+
 use std::collections::BTreeSet;
 
 use ottla_client::admin::{ConfigChange, ConfigEntry, ConfigResourceType as Kind, Resource};
 use ottla_client::{Admin, Peers};
 use ottla_protocol::ApiKey;
 
+pub use self::plan::{ConfigPlan, ValueChange};
+pub use self::risks::risks_of_new_topic;
 use crate::{Error, Result, selection};
 
 /// Which configs of a resource [`describe`] returns.
@@ -50,9 +55,23 @@ pub async fn alter(
     set: &[(String, String)],
     delete: &[String],
 ) -> Result<()> {
+    Ok(admin.alter_configs(resource, &changes(set, delete)).await?)
+}
+
+/// Returns the error with which [`alter`] would fail, and changes nothing.
+pub async fn validate(
+    admin: &Admin,
+    resource: &Resource,
+    set: &[(String, String)],
+    delete: &[String],
+) -> Result<()> {
+    Ok(admin.validate_configs(resource, &changes(set, delete)).await?)
+}
+
+fn changes(set: &[(String, String)], delete: &[String]) -> Vec<(String, ConfigChange)> {
     let delete = delete.iter().map(|name| (name.clone(), ConfigChange::Delete));
     let set = set.iter().map(|(name, value)| (name.clone(), ConfigChange::Set(value.clone())));
-    Ok(admin.alter_configs(resource, &delete.chain(set).collect::<Vec<_>>()).await?)
+    delete.chain(set).collect()
 }
 
 /// Returns the names of the resources of one kind that exist or have configs.

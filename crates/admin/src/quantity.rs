@@ -50,6 +50,9 @@ pub fn rate(text: &str) -> Result<u64, String> {
 /// Converts a value with a unit to the number that Kafka expects, if the name of the config or quota says that it is in
 /// milliseconds or bytes. Any other value is returned as it is, for the broker to judge.
 pub fn config_value(name: &str, value: &str) -> String {
+    if ["retention.ms", "log.retention.ms"].contains(&name) && value == "forever" {
+        return "-1".to_owned();
+    }
     let number = if name.ends_with(".ms") {
         // `1M` could be a month.
         scaled(value, DURATIONS_MS)
@@ -72,6 +75,7 @@ mod tests {
         for (name, value, expected) in [
             ("retention.ms", "7d", "604800000"),
             ("retention.ms", "1.5 h", "5400000"),
+            ("retention.ms", "forever", "-1"),
             ("retention.bytes", "1GB", "1000000000"),
             ("segment.bytes", "1.5gib", "1610612736"),
             ("producer_byte_rate", "2MiB/s", "2097152"),

@@ -1,15 +1,15 @@
 //! `ottla configs`: describes, sets and deletes the configs of topics, brokers, groups and other resources.
 
 use anyhow::Result;
-use ottla_admin::configs::{self, Scope};
+use ottla_admin::configs::{self, ConfigPlan, Scope};
 use ottla_client::Admin;
 use ottla_client::admin::{ConfigEntry, ConfigResourceType, Resource};
 
 use crate::confirm::Consent;
 use crate::connect::Actions;
 use crate::outcomes::Outcomes;
-use crate::select;
 use crate::table::{Format, Table};
+use crate::{print, select};
 
 pub type Args = Actions<Action>;
 
@@ -30,6 +30,8 @@ pub enum Action {
         /// The configs; a size or a period may have a unit, as in log.retention.ms=3d
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = select::config)]
         configs: Vec<(String, String)>,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Delete dynamic configs of a resource
     Delete {
@@ -78,16 +80,11 @@ impl ResourceName {
 pub fn run(args: Args) -> Result<()> {
     args.run_anywhere(async |admin, action, format| match action {
         Action::Describe { resource, all } => describe(&admin, &resource.resource(), all, format).await,
-        Action::Set { resource, configs } => {
-            alter(&admin, &resource.resource(), &resource.name, &configs, &[], format).await
+        Action::Set { resource, configs, consent } => {
+            alter(&admin, &resource.resource(), &resource.name, &configs, &[], &consent, format).await
         }
         Action::Delete { resource, configs, consent } => {
-            consent.confirm(&format!(
-                "delete the configs {} of {}",
-                configs.join(", "),
-                subject(&resource.resource())
-            ))?;
-            alter(&admin, &resource.resource(), &resource.name, &[], &configs, format).await
+            alter(&admin, &resource.resource(), &resource.name, &[], &configs, &consent, format).await
         }
     })
 }
@@ -138,15 +135,25 @@ fn subject(resource: &Resource) -> String {
     }
 }
 
-/// Changes configs and prints the outcome under `name`.
+/// Changes configs and prints the outcome under `name`. A deletion needs consent. Setting a value needs it only on a
+/// terminal, and only if that can delete records or make writes fail.
 pub async fn alter(
     admin: &Admin,
     resource: &Resource,
     name: &str,
     set: &[(String, String)],
     delete: &[String],
+    consent: &Consent,
     format: Format,
 ) -> Result<()> {
+    let subject = subject(resource);
+    let question = match delete {
+        [] => format!("change the configs of {subject}"),
+        _ => format!("delete the configs {} of {subject}", delete.join(", ")),
+    };
+    if !delete.is_empty() && !consent.is_open() {
+        consent.confirm(&question)?;
+    }
     configs::require(admin, resource).await?;
     // A broker accepts the deletion of a config that is not set. It is sent anyway, because this lookup may be stale.
     let mut unset = Vec::new();
@@ -155,10 +162,25 @@ pub async fn alter(
     {
         unset.extend(delete.iter().filter(|name| own.iter().all(|config| config.name != **name)));
     }
-    let (altered, subject) = (configs::alter(admin, resource, set, delete).await, subject(resource));
-    if altered.is_ok() {
+    let plan = ConfigPlan::new(admin, resource, set, delete).await;
+    let explain = || {
         unset.iter().for_each(|name| note!("{name} was not set on {subject}"));
-    }
+        let changes = plan.changes.iter().filter(|change| !unset.contains(&&change.name));
+        // `--quiet` does not hide the values of a risky change.
+        changes.for_each(|change| {
+            print::labelled(if plan.risks.is_empty() { "note" } else { "warning" }, change)
+        });
+        plan.risks.iter().for_each(|risk| warning!("{risk}"));
+    };
+    let altered = if !consent.is_open() || (delete.is_empty() && plan.risks.is_empty()) {
+        configs::alter(admin, resource, set, delete).await.inspect(|()| explain())
+    } else if let Err(invalid) = configs::validate(admin, resource, set, delete).await {
+        Err(invalid)
+    } else {
+        explain();
+        consent.confirm(&question)?;
+        configs::alter(admin, resource, set, delete).await
+    };
     let done = if set.is_empty() && unset.len() == delete.len() { "unchanged" } else { "altered" };
     let mut outcomes = Outcomes::of(kind(resource));
     outcomes.add_line(name, done, format!("{done} {subject}"), altered);

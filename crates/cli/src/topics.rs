@@ -3,6 +3,7 @@
 mod describe;
 
 use anyhow::Result;
+use ottla_admin::configs::risks_of_new_topic;
 use ottla_admin::pattern::Glob;
 use ottla_admin::selection;
 use ottla_admin::topics::{self, Health, TopicView};
@@ -86,6 +87,8 @@ pub enum Action {
         /// The configs; a size or a period may have a unit, as in retention.bytes=10GiB
         #[arg(required = true, value_name = "NAME=VALUE", value_parser = select::config)]
         configs: Vec<(String, String)>,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Delete config overrides of a topic
     Unset {
@@ -138,10 +141,11 @@ pub fn run(args: Args) -> Result<()> {
             outcomes.add_line(&topic, "grown", line, grown);
             outcomes.print(format)
         }
-        Action::Set { topic, configs } => alter(&admin, topic, &configs, &[], format).await,
+        Action::Set { topic, configs, consent } => {
+            alter(&admin, topic, &configs, &[], &consent, format).await
+        }
         Action::Unset { topic, configs, consent } => {
-            consent.confirm(&format!("delete the configs {} of {topic}", configs.join(", ")))?;
-            alter(&admin, topic, &[], &configs, format).await
+            alter(&admin, topic, &[], &configs, &consent, format).await
         }
     })
 }
@@ -183,7 +187,12 @@ async fn create(
 ) -> Result<()> {
     let mut outcomes = Outcomes::new();
     for name in names {
-        match admin.create_topic(&NewTopic { name: name.clone(), ..like.clone() }).await {
+        let topic = NewTopic { name: name.clone(), ..like.clone() };
+        let created = admin.create_topic(&topic).await;
+        if created.is_ok() {
+            risks_of_new_topic(&topic).iter().for_each(|risk| warning!("{risk}"));
+        }
+        match created {
             Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
                 outcomes.add(name, "exists", Ok::<_, anyhow::Error>(()));
             }
@@ -223,10 +232,11 @@ async fn alter(
     topic: String,
     set: &[(String, String)],
     delete: &[String],
+    consent: &Consent,
     format: Format,
 ) -> Result<()> {
     let resource = Resource { kind: ConfigResourceType::Topic, name: topic };
-    crate::configs::alter(admin, &resource, &resource.name, set, delete, format).await
+    crate::configs::alter(admin, &resource, &resource.name, set, delete, consent, format).await
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 mod clusters;
 mod commands;
+mod configs;
 mod console;
 mod corruption;
 mod damage;

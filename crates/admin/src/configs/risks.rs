@@ -1,0 +1,201 @@
+//! The config changes that can delete records or make writes fail. A value that is unknown counts as the worst case.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::admin::NewTopic;
+
+use crate::topics::{PartitionView, TopicView};
+use crate::units;
+
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+const POLICY: &str = "cleanup.policy";
+/// The most topics that a risk names.
+const NAMED_MAX: usize = 5;
+
+/// The limits that are risky to lower: the config, the cleanup policy under which it applies, and the consequence.
+const LIMITS: [(&str, Option<&str>, &str); 7] = [
+    ("retention.ms", Some("delete"), "records older than {} will be deleted"),
+    ("retention.bytes", Some("delete"), "the oldest records beyond {} per partition will be deleted"),
+    ("delete.retention.ms", Some("compact"), "tombstones will be deleted after {}"),
+    ("min.compaction.lag.ms", Some("compact"), "the earlier records of a key can be deleted after {}"),
+    ("max.message.bytes", None, "writes of batches larger than {} will fail"),
+    ("message.timestamp.before.max.ms", None, "writes with timestamps more than {} in the past will fail"),
+    ("message.timestamp.after.max.ms", None, "writes with timestamps more than {} in the future will fail"),
+];
+
+/// The values that are risky to choose: the config, the value or list entry, and the consequence.
+const CHOICES: [(&str, &str, &str); 4] = [
+    (
+        POLICY,
+        "compact",
+        "all but the latest record of each key will be deleted, and writes without a key will fail",
+    ),
+    ("unclean.leader.election.enable", "true", "an election can lose acknowledged records"),
+    ("acks.durability", "kafka", "a power failure of all replicas can lose acknowledged records"),
+    (
+        "remote.log.delete.on.disable",
+        "true",
+        "tiered records will be deleted when tiered storage is disabled",
+    ),
+];
+
+/// The known values in effect, by name.
+pub(super) type Values = BTreeMap<String, String>;
+
+/// The configs of a topic, or a broker's defaults for them, before and after a change.
+pub(super) struct Transition {
+    pub old: Values,
+    pub new: Values,
+    /// The configs that are set or deleted.
+    pub changed: BTreeSet<String>,
+}
+
+impl Transition {
+    /// Describes the risks for a topic, or else for all that inherit the values. `min.insync.replicas` is compared with
+    /// the partitions of `topics`.
+    pub fn risks(&self, topic: Option<&str>, topics: &[TopicView]) -> Vec<String> {
+        let mut risks = Vec::new();
+        let mut add = |cause: &str, consequence: &str| {
+            risks.push(match topic {
+                Some(topic) => format!("in {topic}, {consequence}"),
+                None => format!("in every topic without its own {cause}, {consequence}"),
+            });
+        };
+        for (name, policy, consequence) in LIMITS {
+            let (old, new) = (limit(&self.old, name), limit(&self.new, name));
+            // Topics that inherit a limit may have any policy.
+            let applies =
+                topic.is_none() || policy.is_none_or(|it| has(&self.new, POLICY, it) != Some(false));
+            let is_lowered = self.changed.contains(name) && new.unwrap_or(0) < old.unwrap_or(i64::MAX);
+            let starts = policy == Some("delete") && self.chooses(POLICY, "delete") && new != Some(i64::MAX);
+            if starts || (applies && is_lowered) {
+                let amount =
+                    new.map_or_else(|| format!("the brokers' default for {name}"), |new| amount(name, new));
+                add(if starts { POLICY } else { name }, &consequence.replace("{}", &amount));
+            }
+        }
+        for (name, _, consequence) in CHOICES.into_iter().filter(|(name, value, _)| self.chooses(name, value))
+        {
+            add(name, consequence);
+        }
+        if let Some(min) = limit(&self.new, MIN_ISR).filter(|new| Some(*new) > limit(&self.old, MIN_ISR)) {
+            risks.extend(min_isr_risks(min as usize, topics));
+        }
+        risks
+    }
+
+    /// Returns whether the change may give a config this value or list entry, which it does not have now.
+    fn chooses(&self, name: &str, value: &str) -> bool {
+        self.changed.contains(name)
+            && has(&self.old, name, value) != Some(true)
+            && has(&self.new, name, value) != Some(false)
+    }
+}
+
+/// Returns a limit, with `i64::MAX` for the negative values that mean unlimited.
+fn limit(values: &Values, name: &str) -> Option<i64> {
+    values.get(name)?.parse().ok().map(|limit| if limit < 0 { i64::MAX } else { limit })
+}
+
+fn has(values: &Values, name: &str, entry: &str) -> Option<bool> {
+    Some(values.get(name)?.split(',').any(|other| other.trim().eq_ignore_ascii_case(entry)))
+}
+
+fn amount(name: &str, number: i64) -> String {
+    if name.ends_with(".ms") { units::period(number) } else { units::bytes(number as f64) }
+}
+
+/// Formats a value with its unit, also a small one: that reveals a unit that was forgotten.
+pub(super) fn readable(name: &str, value: &str) -> String {
+    match (units::config(name, value), value.parse()) {
+        (form, _) if !form.is_empty() => format!("{value} ({form})"),
+        (_, Ok(number @ 1..)) if name.ends_with(".ms") || name.ends_with(".bytes") => {
+            format!("{value} ({})", amount(name, number))
+        }
+        _ if value.is_empty() => "empty".to_owned(),
+        _ => value.escape_debug().to_string(),
+    }
+}
+
+fn min_isr_risks(min: usize, topics: &[TopicView]) -> impl Iterator<Item = String> + use<> {
+    let named = |is_affected: &dyn Fn(&PartitionView) -> bool| {
+        let mut affected = topics.iter().filter(|topic| topic.partitions.iter().any(is_affected));
+        let names: Vec<_> = affected.by_ref().take(NAMED_MAX).map(|topic| topic.name.as_str()).collect();
+        match affected.count() {
+            0 => (!names.is_empty()).then(|| names.join(", ")),
+            more => Some(format!("{} and {more} more", names.join(", "))),
+        }
+    };
+    let failing = named(&|it| it.isr.len() < min.min(it.replicas.len())).map(|names| {
+        format!("in {names}, writes with acks=all will fail, because fewer than {min} replicas are in sync")
+    });
+    named(&|it| it.replicas.len() < min).map(|names| exceeds_replicas(min, &names)).into_iter().chain(failing)
+}
+
+/// Brokers cap the minimum at the replication factor, so these writes do not fail at once.
+fn exceeds_replicas(min: usize, topics: &str) -> String {
+    format!(
+        "in {topics}, {MIN_ISR}={min} exceeds the replication factor: writes with acks=all will fail as soon as one \
+         replica is out of sync"
+    )
+}
+
+/// Describes the configs of a new topic that are probably mistakes.
+pub fn risks_of_new_topic(topic: &NewTopic) -> Vec<String> {
+    let (values, mut risks) = (Values::from_iter(topic.configs.clone()), Vec::new());
+    for (name, _, consequence) in LIMITS.into_iter().filter(|(_, policy, _)| *policy == Some("delete")) {
+        // Such a number has lost its unit.
+        if let Some(small @ ..1000) = limit(&values, name)
+            && has(&values, POLICY, "delete") != Some(false)
+        {
+            risks.push(format!("in {}, {}", topic.name, consequence.replace("{}", &amount(name, small))));
+        }
+    }
+    let replicas =
+        topic.assignments.first().map(|ids| ids.len() as i64).or(topic.replication_factor.map(i64::from));
+    if let Some((min, _)) = limit(&values, MIN_ISR).zip(replicas).filter(|(min, replicas)| min > replicas) {
+        risks.push(exceeds_replicas(min as usize, &topic.name));
+    }
+    risks
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_model::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_changes_that_can_lose_records_or_fail_writes_are_risks() {
+        let values = |text: &str| -> Values {
+            text.split(' ').filter_map(|it| it.split_once('=')).map(|(a, b)| (a.into(), b.into())).collect()
+        };
+        let partitions =
+            vec![PartitionView { replicas: vec![1, 2, 3], isr: vec![1, 2], ..Default::default() }];
+        let topics =
+            [TopicView { name: "t".into(), id: Uuid::ZERO, is_internal: false, partitions, configs: vec![] }];
+        for (old, set, expected) in [
+            ("", "retention.ms=7", &["older than 7 ms"][..]),
+            ("", "retention.ms=-1 retention.bytes=-1", &[]),
+            ("", "retention.ms=60001", &[]),
+            ("retention.ms=-1", "retention.ms=86400000", &["older than 1 d"]),
+            ("", "retention.bytes=1024", &["beyond 1 KiB"]),
+            ("cleanup.policy=compact", "retention.ms=7", &[]),
+            ("cleanup.policy=compact", "cleanup.policy=compact,delete", &["older than 1 min"]),
+            ("cleanup.policy=compact", "cleanup.policy=delete retention.ms=-1", &[]),
+            ("", "cleanup.policy=compact", &["latest record of each key"]),
+            ("", "cleanup.policy=", &[]),
+            ("", "unclean.leader.election.enable=TRUE", &["can lose"]),
+            ("", "max.message.bytes=100", &["larger than 100 B"]),
+            ("", "min.insync.replicas=2", &[]),
+            ("", "min.insync.replicas=3", &["fewer than 3"]),
+            ("", "min.insync.replicas=5", &["exceeds the replication factor", "fewer than 5"]),
+        ] {
+            let old = format!("cleanup.policy=delete retention.ms=60000 retention.bytes=-1 {old}");
+            let (new, changed) = (values(&format!("{old} {set}")), values(set).into_keys().collect());
+            let risks = Transition { old: values(&old), new, changed }.risks(Some("t"), &topics);
+            assert_eq!(risks.len(), expected.len(), "{set}: {risks:?}");
+            assert!(risks.iter().zip(expected).all(|(risk, text)| risk.contains(text)), "{set}: {risks:?}");
+        }
+    }
+}
