@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_admin::units;
+use ottla_admin::{quantity, units};
 use ottla_client::admin::QuotaEntity;
 
 use super::propagation::settle;
@@ -25,8 +25,8 @@ const TYPES: [(&str, &str, &str, &str); 3] = [
 
 /// Each quota, its label and its unit.
 const KINDS: [(&str, &str, &str); 5] = [
-    ("producer_byte_rate", "Produce", "Bytes per second and broker."),
-    ("consumer_byte_rate", "Fetch", "Bytes per second and broker."),
+    ("producer_byte_rate", "Produce", "Bytes per second and broker, such as 10MiB."),
+    ("consumer_byte_rate", "Fetch", "Bytes per second and broker, such as 10MiB."),
     ("request_percentage", "Request time", "Percent of one thread."),
     ("controller_mutation_rate", "Mutations", "Partitions created or deleted per second."),
     ("connection_creation_rate", "Connections", "New connections per second; only for an IP address."),
@@ -144,7 +144,11 @@ pub async fn set(visit: &Visit) -> Outcome {
     let change = async {
         let mut changes = Vec::new();
         for (name, label, _) in KINDS {
-            let wanted: Option<f64> = visit.params.number(name, label)?;
+            let wanted: Option<f64> =
+                match quantity::config_value(name, visit.params.get(name).trim()).parse() {
+                    Ok(number) => Some(number),
+                    Err(_) => visit.params.number(name, label)?,
+                };
             if wanted.is_some_and(|wanted| !wanted.is_finite()) {
                 return Err(Failure::invalid(format!("{label} must be a finite number.")));
             }

@@ -1,14 +1,17 @@
 //! Creating, configuring, growing and deleting a topic. Each change is confirmed before it is made.
 
+use axum::http::StatusCode;
+use ottla_admin::configs::{self, ConfigPlan};
 use ottla_admin::units;
-use ottla_admin::{configs, selection, utc};
+use ottla_admin::{quantity, selection, utc};
 use ottla_client::admin::{ConfigEntry, NewTopic};
 
 use super::propagation::settle;
 use super::topic::{Topic, config_value};
 use super::topics::Usage;
 use crate::failure::Failure;
-use crate::ui::cell::Cell;
+use crate::ui::blocks::Notice;
+use crate::ui::cell::{Cell, Tone};
 use crate::ui::form::{Field, Form};
 use crate::ui::page::{Page, TOPICS};
 use crate::ui::table::Column::Text;
@@ -47,6 +50,7 @@ pub async fn create(visit: &Visit) -> Outcome {
     let change = async {
         let topic = new_topic(&visit.params)?;
         if !visit.is_confirmed() {
+            check(visit.admin().validate_topic(&topic).await)?;
             let or_default = |number: Option<i64>| number.map_or(Cell::muted("Cluster default"), Cell::count);
             let rows = topic
                 .configs
@@ -57,7 +61,10 @@ pub async fn create(visit: &Visit) -> Outcome {
                 .fact("Name", Cell::code(&topic.name))
                 .fact("Partitions", or_default(topic.partitions.map(i64::from)))
                 .fact("Replication factor", or_default(topic.replication_factor.map(i64::from)))
-                .confirm_on(page(), (!topic.configs.is_empty()).then_some(configs));
+                .confirm_on(
+                    with_risks(page(), &configs::risks_of_new_topic(&topic)),
+                    (!topic.configs.is_empty()).then_some(configs),
+                );
         }
         visit.admin().create_topic(&topic).await?;
         settle(visit, || visit.admin().metadata(), |metadata| metadata.topic(&topic.name).is_some()).await;
@@ -66,24 +73,49 @@ pub async fn create(visit: &Visit) -> Outcome {
     form.submit(page(), change).await
 }
 
+/// Fails a review whose change the cluster finds invalid. A person who may not make a change can still review it.
+fn check(validated: Result<(), impl Into<Failure>>) -> Result<(), Failure> {
+    match validated.map_err(Into::into) {
+        Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(()),
+        validated => validated,
+    }
+}
+
+fn with_risks(page: Page, risks: &[String]) -> Page {
+    match risks.is_empty() {
+        true => page,
+        false => page.with(
+            Notice::new(Tone::Warn, "This change can lose records or make writes fail").lines(risks.to_vec()),
+        ),
+    }
+}
+
+/// Adds the new value of a config to the form that confirms it.
+fn with_plan<'a>(form: Form<'a>, plan: &ConfigPlan) -> Form<'a> {
+    let new = plan.changes.first().and_then(|it| Some(config_value(&it.name, Some(it.new.as_deref()?))));
+    let form = form.fact("New value", new.unwrap_or_else(|| Cell::muted("The default")));
+    if plan.risks.is_empty() { form } else { form.dangerous() }
+}
+
 fn new_topic(params: &Params) -> Result<NewTopic, Failure> {
     let mut configs = Vec::new();
     if params.has("cleanup") {
         configs.push(("cleanup.policy".to_owned(), params.get("cleanup").to_owned()));
     }
-    match params.get("retention").trim() {
-        "" => {}
-        "forever" => configs.push(("retention.ms".to_owned(), "-1".to_owned())),
-        text => {
-            let period =
-                utc::period(text).map_err(|reason| Failure::invalid(format!("Retention: {reason}.")))?;
-            configs.push(("retention.ms".to_owned(), period.as_millis().to_string()));
-        }
+    let retention = params.get("retention").trim();
+    if !retention.is_empty() {
+        let ms = match quantity::config_value("retention.ms", retention) {
+            converted if converted != retention => Ok(converted),
+            _ => utc::period(retention).map(|period| period.as_millis().to_string()),
+        };
+        let ms = ms.map_err(|reason| Failure::invalid(format!("Retention: {reason}.")))?;
+        configs.push(("retention.ms".to_owned(), ms));
     }
     for (name, value) in params.pairs("configs", "Other configs")? {
         if configs.iter().any(|(other, _)| *other == name) {
             return Err(Failure::invalid(format!("The config {name} is set twice.")));
         }
+        let value = quantity::config_value(&name, &value);
         configs.push((name, value));
     }
     Ok(NewTopic {
@@ -112,28 +144,26 @@ pub async fn configure(visit: &Visit) -> Outcome {
         configs.iter().find(|it| it.name == name && it.is_own(resource.kind))?.value.clone()
     };
     if visit.params.has("reset") {
-        let inherited = config.synonyms.iter().find(|(source, ..)| *source != "DYNAMIC_TOPIC_CONFIG");
-        let inherited = inherited
-            .map_or(Cell::muted("The default"), |(_, name, value)| config_value(name, value.as_deref()));
+        let delete = [name.to_owned()];
+        let plan = ConfigPlan::new(visit.admin(), &resource, &[], &delete).await;
         let change = async {
-            configs::alter(visit.admin(), &resource, &[], &[name.to_owned()]).await?;
+            configs::alter(visit.admin(), &resource, &[], &delete).await?;
             settle(visit, describe, |now| own_value(&now).is_none()).await;
             Reply::done(back.clone(), format!("Reset {name}."))
         };
-        return form("Reset config")
-            .fact("New value", inherited)
-            .submit(topic.subpage("Reset a config"), change)
-            .await;
+        let page = with_risks(topic.subpage("Reset a config"), &plan.risks);
+        return with_plan(form("Reset config"), &plan).submit(page, change).await;
     }
     let change = async {
-        let value = visit.params.get("value").trim();
+        let value = &*quantity::config_value(name, visit.params.get("value").trim());
+        let set = [(name.to_owned(), value.to_owned())];
         if !visit.is_confirmed() {
-            let review = facts(Form::review(visit, "Change config", back.clone()));
-            return review
-                .fact("New value", config_value(name, Some(value)))
-                .confirm_on(topic.subpage("Change a config"), None);
+            check(configs::validate(visit.admin(), &resource, &set, &[]).await)?;
+            let plan = ConfigPlan::new(visit.admin(), &resource, &set, &[]).await;
+            let review = with_plan(facts(Form::review(visit, "Change config", back.clone())), &plan);
+            return review.confirm_on(with_risks(topic.subpage("Change a config"), &plan.risks), None);
         }
-        configs::alter(visit.admin(), &resource, &[(name.to_owned(), value.to_owned())], &[]).await?;
+        configs::alter(visit.admin(), &resource, &set, &[]).await?;
         // A broker may spell the value differently, so any other value than the old one counts.
         let old = own_value(&described);
         if old.as_deref() != Some(value) {
@@ -142,7 +172,12 @@ pub async fn configure(visit: &Visit) -> Outcome {
         Reply::done(back.clone(), format!("Set {name} to {value}."))
     };
     let value = Field::text("value", "New value").value(config.value.as_deref().unwrap_or_default());
-    form("Review").field(value).submit(topic.subpage("Change a config"), change).await
+    let help = match name.rsplit('.').next() {
+        Some("ms") => "Milliseconds, or a period such as 12h or 7d.",
+        Some("bytes") => "Bytes, or a size such as 50MB or 1GiB.",
+        _ => "",
+    };
+    form("Review").field(value.help(help)).submit(topic.subpage("Change a config"), change).await
 }
 
 pub async fn grow(visit: &Visit) -> Outcome {

@@ -101,7 +101,7 @@ async fn quotas_are_added_edited_and_deleted() {
     let with = |name, value| [entity[0], entity[1], (name, value)];
     browser.fill("/quotas/set", &entity).await.shows(400, "No quota was entered");
     browser.fill("/quotas/set", &with("request_percentage", "NaN")).await.shows(400, "finite");
-    browser.fill("/quotas/set", &with("producer_byte_rate", "1048576")).await;
+    browser.fill("/quotas/set", &with("producer_byte_rate", "1 MiB/s")).await;
     let list = browser.fill("/quotas/set", &with("request_percentage", "50")).await;
     assert_eq!(list.rows(), ["<default> Default – 1 MiB/s – 50 % – – Edit Delete"]);
     let edited = browser

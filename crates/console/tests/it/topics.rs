@@ -9,12 +9,8 @@ use crate::browser::World;
 async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
     let world = World::start().await;
     let mut browser = world.console(|_| {});
-    let fields = [
-        ("name", "orders"),
-        ("partitions", "2"),
-        ("retention", "12h"),
-        ("configs", "segment.ms = 60000\r\n"),
-    ];
+    let fields =
+        [("name", "orders"), ("partitions", "2"), ("retention", "12h"), ("configs", "segment.ms = 1min\r\n")];
     let review = browser.fill("/new-topic", &fields).await;
     assert_eq!(review.rows(), ["retention.ms 43200000 12 h", "segment.ms 60000 1 min"]);
     browser.get("/topics").await.shows(200, "No topics");
@@ -23,8 +19,8 @@ async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
 
     let configs = "/topics/orders/configs?q=segment.ms";
     let edit = browser.get(configs).await.link("Edit").unwrap();
-    browser.confirm(&edit, &[("value", "soon")]).await.shows(400, "INVALID_CONFIG");
-    browser.confirm(&edit, &[("value", "3600000")]).await.shows(200, "Set segment.ms to 3600000.");
+    browser.fill(&edit, &[("value", "soon")]).await.shows(400, "INVALID_CONFIG");
+    browser.confirm(&edit, &[("value", "1h")]).await.shows(200, "Set segment.ms to 3600000.");
     let page = browser.get(configs).await;
     assert_eq!(page.rows(), ["segment.ms 3600000 1 h Topic Reset Edit"]);
     browser.fill(&page.link("Reset").unwrap(), &[]).await.shows(200, "segment.ms 604800000 7 d Default");
@@ -37,6 +33,30 @@ async fn topic_is_created_changed_and_deleted_only_after_confirmation() {
         .shows(400, "Nothing was deleted.");
     browser.fill("/topics/orders/delete", &[("confirmation", "orders")]).await.shows(200, "No topics");
     browser.get("/topics/orders").await.shows(404, "topic orders does not exist");
+}
+
+#[tokio::test]
+async fn review_rejects_invalid_values_and_warns_of_shorter_retention() {
+    let world = World::start().await;
+    world.topic("t", 1).await;
+    let mut browser = world.console(|_| {});
+    browser
+        .fill("/new-topic", &[("name", "u"), ("configs", "segment.ms=soon")])
+        .await
+        .shows(400, "INVALID_CONFIG");
+    browser.fill("/new-topic", &[("name", "u"), ("replicas", "9")]).await.shows(400, "INVALID_REPLICATION");
+    let edit = "/topics/t/configure?name=retention.ms";
+    browser.fill(edit, &[("value", "3 d")]).await.shows(200, "records older than 3 d will be deleted");
+    let reset = browser.get(&format!("{edit}&reset=yes")).await;
+    reset.shows(200, "Current value -1 unlimited New value 604800000 7 d").shows(200, "older than 7 d");
+    assert!(
+        !browser
+            .fill(edit, &[("value", "forever")])
+            .await
+            .shows(200, "New value -1")
+            .text()
+            .contains("deleted")
+    );
 }
 
 #[tokio::test]
