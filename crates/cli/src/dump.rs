@@ -134,7 +134,9 @@ impl Dump {
                 (true, None) => is_partition,
                 // A `.log` file beside the partitions is some program's output, not a segment.
                 (false, Some(_)) => {
-                    ![LOCK, names::RESERVE].contains(&name) && kind.is_none_or(|kind| kind == Kind::Segment)
+                    name != LOCK
+                        && !name.starts_with(names::RESERVE)
+                        && kind.is_none_or(|kind| kind == Kind::Segment)
                 }
                 (false, None) => is_partition && kind.is_none() && !name.ends_with(names::UNSYNCED),
             };

@@ -81,6 +81,9 @@ pub trait Disk: Send + Sync + Debug {
 
     /// (total, usable) bytes of the file system under `path`.
     fn space(&self, path: &Path) -> io::Result<(u64, u64)>;
+
+    /// Returns the number of files that can still be created under `path`, or `None` if there is no fixed limit.
+    fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>>;
 }
 
 /// One open file. Dropping the last reference closes it.

@@ -45,6 +45,7 @@ pub use log::{
 };
 pub use log_dir::{Disposition, LoadedDir, LogDir, METADATA_TOPIC, OpenDirError, read_meta_properties};
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
+pub use reserve::Priority;
 pub use segment::Segment;
 pub use tail::TailBudget;
 pub use view::{FirstBatch, LogView, ReadLimit, ReadPart, ReadPlan};

@@ -102,13 +102,15 @@ impl LogDir {
         let path = path.into();
         let disk = context.files.disk();
         disk.create_dir(&path).during("create", || path.clone())?;
+        // The lock file may need a reserved inode.
+        let reserve = context.files.reserve_for(&path);
         let lock_path = path.join(LOCK);
         let Some(lock) = disk.lock(&lock_path).during("lock", || lock_path)? else {
             return Err(OpenDirError::Locked(path));
         };
         Ok(Self {
             shared: Arc::new(DirShared {
-                reserve: context.files.reserve_for(&path),
+                reserve,
                 deleted_dirs: Mutex::default(),
                 path,
                 context,
@@ -152,8 +154,8 @@ impl LogDir {
         self.shared.reserve.establish().during("write", || self.path().join(names::RESERVE))
     }
 
-    /// Returns whether a write has found the disk full, and [`Self::check_space`] has not found free space since. Only
-    /// the metadata log and the coordinators' topics accept appends in this state.
+    /// Returns whether a write has found no free blocks or inodes, and [`Self::check_space`] has not found any since.
+    /// [`Priority`] describes the writes that continue in this state.
     pub fn is_full(&self) -> bool {
         self.shared.reserve.is_full()
     }
@@ -372,7 +374,7 @@ impl LogDir {
         config: LogConfig,
         now: Millis,
     ) -> Result<Log, StorageError> {
-        if !self.shared.reserve.admits(Priority::Coordinator) {
+        if !self.shared.reserve.admits_new_files(Priority::Coordinator) {
             return Err(StorageError::Full(self.path().to_owned()));
         }
         let path = self.path().join(partition.to_string());

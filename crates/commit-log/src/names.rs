@@ -13,7 +13,8 @@ pub const SWAP: &str = ".swap";
 pub const UNSYNCED: &str = ".unsynced";
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// The file that holds a log directory's reserved disk space. Apache Kafka ignores it.
+/// The file that holds a log directory's reserved disk space, and the prefix of the empty files that hold its
+/// reserved inodes. Apache Kafka ignores them.
 pub const RESERVE: &str = ".ottla-reserve";
 
 /// The longest file name that file systems allow. Longer names are shortened.

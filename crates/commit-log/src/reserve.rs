@@ -1,89 +1,32 @@
-//! The disk space that a log directory keeps for the time when its disk is full.
+//! The blocks and inodes that a log directory keeps for the time when its disk is full.
 //!
-//! The reserve is a file of allocated blocks. When a write fails for lack of space, the directory is marked as full,
-//! and the file is shortened until the write succeeds, as far as the write's [`Priority`] allows. A full directory
-//! accepts no records from producers, so they cannot use the released space. It stops being full when
-//! [`Reserve::refill`] has restored the file and has found more space beyond it.
+//! When a write fails for lack of space, the directory is marked as full, and the reserve is released until the write
+//! succeeds, as far as the write's [`Priority`] allows. Producers cannot use what is released: a directory without
+//! blocks accepts none of their records, and one without inodes none that need a new segment. It stops being full when
+//! [`Reserve::refill`] has restored the reserve and has found a margin beyond it.
 
+mod blocks;
 mod disk;
+mod inodes;
+mod priority;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tracing::{error, info};
 
+use self::blocks::{Headroom, ReservedBlocks, STEP_BYTES};
 pub(crate) use self::disk::ReservingDisk;
-use crate::disk::{Disk, DiskFile, OpenMode};
+use self::inodes::ReservedInodes;
+pub use self::priority::Priority;
+use crate::disk::Disk;
 use crate::error::is_out_of_space;
-use crate::log_dir::METADATA_TOPIC;
-use crate::names::{self, PartitionDir};
 
-/// The size of the reserve, unless that is more than one part in [`DISK_PARTS`] of the file system.
-const BYTES_MAX: u64 = 32 << 20;
-const DISK_PARTS: u64 = 16;
-/// The smallest amount by which the file shrinks or grows.
-const STEP_BYTES: u64 = 16 << 10;
-/// The topics without whose writes consumers in a group cannot read.
-const COORDINATOR_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
-/// How much of the reserve a write may use.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Priority {
-    /// The output of compaction. It uses nothing, and its failure does not mark the directory as full.
-    Optional,
-    /// Records of producers use nothing.
-    Records,
-    /// Records of coordinators use up to half. New logs are created for as long as they are admitted.
-    Coordinator,
-    /// Indexes, snapshots and new files use up to three quarters. Retention needs them to roll a segment.
-    Derived,
-    /// The metadata log, the quorum state and the checkpoints use all of it.
-    Essential,
-}
-
-impl Priority {
-    /// Returns the priority of a topic's records.
-    pub fn of_topic(topic: &str) -> Self {
-        match topic {
-            METADATA_TOPIC => Self::Essential,
-            _ if COORDINATOR_TOPICS.contains(&topic) => Self::Coordinator,
-            _ => Self::Records,
-        }
-    }
-
-    /// Returns the priority of writes to `path`, which is relative to the log directory.
-    fn of_file(path: &Path) -> Self {
-        let Some((dir, name)) = path.to_str().and_then(|path| path.split_once('/')) else {
-            return Self::Essential;
-        };
-        let records = match PartitionDir::parse(dir) {
-            Some(PartitionDir::Live(partition) | PartitionDir::Future(partition)) => {
-                Self::of_topic(&partition.topic)
-            }
-            _ => Self::Records,
-        };
-        if name.ends_with(names::CLEANED) {
-            Self::Optional
-        } else if name.ends_with(names::LOG) || records == Self::Essential && !name.contains(".checkpoint") {
-            records
-        } else {
-            Self::Derived
-        }
-    }
-
-    /// Returns how much of a reserve of `size` bytes is left to higher priorities.
-    fn floor(self, size: u64) -> u64 {
-        match self {
-            Self::Optional | Self::Records => size,
-            Self::Coordinator => size / 2,
-            Self::Derived => size / 4,
-            Self::Essential => 0,
-        }
-    }
-}
+/// With this much free space, a lack of blocks cannot be the reason why a file is not created.
+const NEW_FILE_BYTES_MAX: u64 = 256 << 10;
 
 /// The reserve of one log directory, and whether the directory is full.
 #[derive(Debug)]
@@ -91,140 +34,147 @@ pub(crate) struct Reserve {
     dir: PathBuf,
     /// The underlying disk, which does not draw on any reserve.
     disk: Arc<dyn Disk>,
-    is_full: AtomicBool,
-    /// `None` until [`Self::establish`] has succeeded.
-    file: Mutex<Option<ReserveFile>>,
-}
-
-#[derive(Debug)]
-struct ReserveFile {
-    file: Arc<dyn DiskFile>,
-    len: u64,
-    /// The length of the complete reserve.
-    size: u64,
+    lacks_blocks: AtomicBool,
+    lacks_inodes: AtomicBool,
+    /// `None` until the file has been opened.
+    blocks: Mutex<Option<ReservedBlocks>>,
+    inodes: Mutex<ReservedInodes>,
 }
 
 impl Reserve {
+    fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
+        let (lacks_blocks, lacks_inodes, blocks, inodes) = Default::default();
+        Self { dir, disk, lacks_blocks, lacks_inodes, blocks, inodes }
+    }
+
+    /// Returns whether the directory lacks blocks or inodes.
     pub fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+        self.lacks_blocks() || self.lacks_inodes()
     }
 
-    /// Returns whether records of this priority may be appended now.
+    pub fn lacks_blocks(&self) -> bool {
+        self.lacks_blocks.load(Ordering::Relaxed)
+    }
+
+    fn lacks_inodes(&self) -> bool {
+        self.lacks_inodes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether records of this priority may be appended to an existing file now.
     pub fn admits(&self, priority: Priority) -> bool {
-        !self.is_full()
-            || priority == Priority::Essential
-            || self.file.lock().as_ref().is_some_and(|file| file.len > priority.floor(file.size))
+        !self.lacks_blocks() || priority == Priority::Essential || self.available(priority) > 0
     }
 
-    /// Creates the file, or takes over that of an earlier run. If there is no space for it, the directory is full.
+    /// Like [`Self::admits`], for a write that creates files.
+    pub fn admits_new_files(&self, priority: Priority) -> bool {
+        self.admits(priority) && (!self.lacks_inodes() || priority == Priority::Essential)
+    }
+
+    /// Returns whether `bytes` fit into the free space and the part of the reserve for this priority.
+    pub fn has_room(&self, priority: Priority, bytes: u64) -> bool {
+        let missing = bytes.saturating_sub(self.available(priority));
+        missing == 0 || !self.lacks_blocks() && self.usable_bytes().is_none_or(|usable| usable >= missing)
+    }
+
+    fn available(&self, priority: Priority) -> u64 {
+        self.blocks.lock().as_ref().map_or(0, |blocks| blocks.available(priority))
+    }
+
+    fn usable_bytes(&self) -> Option<u64> {
+        self.disk.space(&self.dir).ok().map(|(_, usable)| usable)
+    }
+
+    /// Returns whether hardly any inodes are free. A few may have been freed since a call has failed.
+    fn has_few_inodes(&self) -> bool {
+        matches!(self.disk.free_inodes(&self.dir), Ok(Some(..inodes::FILES)))
+    }
+
+    /// Creates the reserve, or takes over that of an earlier run. If there is no space for it, the directory is full.
     pub fn establish(&self) -> io::Result<()> {
-        if !self.grow(Headroom::None)? {
-            self.mark_full();
-        }
-        Ok(())
+        self.grow(Headroom::None)
     }
 
     /// Restores the reserve of a full directory as far as possible, and ends the full state if there is more space.
     pub fn refill(&self) -> io::Result<()> {
-        if self.is_full() && self.grow(Headroom::Required)? && self.is_full.swap(false, Ordering::Relaxed) {
-            info!(dir = %self.dir.display(), "the log directory has free space again: accepting writes");
+        if self.is_full() { self.grow(Headroom::Required) } else { Ok(()) }
+    }
+
+    fn grow(&self, headroom: Headroom) -> io::Result<()> {
+        let dir = self.dir.display();
+        let mut blocks = self.blocks.lock();
+        let is_new = blocks.is_none();
+        let blocks = match &mut *blocks {
+            Some(blocks) => blocks,
+            none => match ReservedBlocks::open(&*self.disk, &self.dir) {
+                Err(error) if is_out_of_space(&error) => {
+                    if !self.blame_inodes() {
+                        self.mark_lacking_blocks();
+                    }
+                    return Ok(());
+                }
+                opened => none.insert(opened?),
+            },
+        };
+        if is_new || self.lacks_blocks() {
+            if !blocks.grow(headroom)? {
+                self.mark_lacking_blocks();
+            } else if self.lacks_blocks.swap(false, Ordering::Relaxed) {
+                info!(%dir, "the log directory has free space again: accepting writes");
+            }
+        }
+        if !self.inodes.lock().grow(&*self.disk, &self.dir)? {
+            self.blame_inodes();
+        } else if !self.has_few_inodes() && self.lacks_inodes.swap(false, Ordering::Relaxed) {
+            info!(%dir, "the log directory has free inodes again: creating files");
         }
         Ok(())
     }
 
-    /// Extends the file as far as the free space allows. Returns whether it is complete.
-    fn grow(&self, headroom: Headroom) -> io::Result<bool> {
-        let mut file = self.file.lock();
-        let file = match &mut *file {
-            Some(file) => file,
-            none => match ReserveFile::open(&*self.disk, &self.dir) {
-                Err(error) if is_out_of_space(&error) => return Ok(false),
-                opened => none.insert(opened?),
-            },
-        };
-        // Allocating the headroom is the only test that covers disk quotas and the blocks that are reserved for root.
-        let wanted = file.size + if headroom == Headroom::Required { file.size / 4 } else { 0 };
-        let mut step = wanted;
-        while file.len < wanted && step >= STEP_BYTES.min(wanted - file.len) {
-            let len = wanted.min(file.len + step);
-            match file.file.extend(len) {
-                Ok(()) => file.len = len,
-                Err(error) if is_out_of_space(&error) => {
-                    // A failed allocation may keep a part of the blocks.
-                    file.file.set_len(file.len)?;
-                    step = (len - file.len) / 2;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let is_complete = file.len >= wanted;
-        if file.len > file.size {
-            file.file.set_len(file.size)?;
-            file.len = file.size;
-        }
-        Ok(is_complete)
-    }
-
-    /// Handles a write that has failed for lack of space. Releases up to `bytes` and returns whether it released any.
-    fn release(&self, priority: Priority, bytes: u64) -> bool {
+    /// Handles a write that has failed for lack of space, after `failures` earlier attempts. Returns whether it has
+    /// released any blocks. The amount doubles with each attempt.
+    pub fn release_for_write(&self, priority: Priority, failures: u32) -> bool {
         if priority == Priority::Optional {
             return false;
         }
-        self.mark_full();
-        let mut file = self.file.lock();
-        let Some(file) = &mut *file else { return false };
-        let len = file.len.saturating_sub(bytes).max(priority.floor(file.size));
-        let is_released = len < file.len && file.file.set_len(len).is_ok();
-        if is_released {
-            file.len = len;
-        }
-        is_released
+        let mut blocks = self.blocks.lock();
+        self.mark_lacking_blocks();
+        blocks.as_mut().is_some_and(|blocks| blocks.release(priority, STEP_BYTES << failures.min(20)))
     }
 
-    fn mark_full(&self) {
-        if !self.is_full.swap(true, Ordering::Relaxed) {
+    /// Like [`Self::release_for_write`], for the creation of a file or a directory, which also needs an inode.
+    fn release_for_name(&self, priority: Priority, failures: u32) -> bool {
+        if priority == Priority::Optional {
+            return false;
+        }
+        let release_inode = || self.inodes.lock().release(&*self.disk, &self.dir, priority);
+        if self.blame_inodes() {
+            return release_inode();
+        }
+        // XFS reports no free inodes when it has no blocks for them, so either may help.
+        let has_inode = self.has_few_inodes() && release_inode();
+        self.release_for_write(priority, failures) || has_inode
+    }
+
+    /// Returns whether only a lack of inodes explains why a file was not created, and marks the directory if so.
+    fn blame_inodes(&self) -> bool {
+        let is_cause = self.has_few_inodes() && self.usable_bytes() >= Some(NEW_FILE_BYTES_MAX);
+        if is_cause && !self.lacks_inodes.swap(true, Ordering::Relaxed) {
+            error!(
+                dir = %self.dir.display(),
+                "the file system of the log directory has no free inodes: rejecting writes that need a new file; \
+                 delete topics or other files, or lower the retention"
+            );
+        }
+        is_cause
+    }
+
+    fn mark_lacking_blocks(&self) {
+        if !self.lacks_blocks.swap(true, Ordering::Relaxed) {
             error!(
                 dir = %self.dir.display(),
                 "the disk of the log directory is full: rejecting writes until there is free space; delete topics or \
                  records, lower their retention, or enlarge the disk"
             );
-        }
-    }
-}
-
-/// Whether there must be free space beyond the complete reserve.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Headroom {
-    None,
-    Required,
-}
-
-impl ReserveFile {
-    fn open(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
-        let (total, _) = disk.space(dir)?;
-        let size = (total / DISK_PARTS).min(BYTES_MAX);
-        let file = disk.open(&dir.join(names::RESERVE), OpenMode::Create)?;
-        Ok(Self { len: file.len()?, file, size: size - size % STEP_BYTES })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn priority_follows_from_the_path() {
-        for (path, expected) in [
-            ("recovery-point-offset-checkpoint.tmp", Priority::Essential),
-            ("__cluster_metadata-0/00000000000000000000.log", Priority::Essential),
-            ("__cluster_metadata-0/quorum-state.tmp", Priority::Essential),
-            ("__cluster_metadata-0/00000000000000000007-0000000001.checkpoint.part", Priority::Derived),
-            ("orders-0/00000000000000000000.index", Priority::Derived),
-            ("__consumer_offsets-7/00000000000000000000.log", Priority::Coordinator),
-            ("orders-0/00000000000000000000.log", Priority::Records),
-            ("__consumer_offsets-7/00000000000000000000.log.cleaned", Priority::Optional),
-        ] {
-            assert_eq!(Priority::of_file(Path::new(path)), expected, "{path}");
         }
     }
 }

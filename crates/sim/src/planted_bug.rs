@@ -226,6 +226,10 @@ impl Disk for LyingDisk {
     fn space(&self, path: &Path) -> io::Result<(u64, u64)> {
         self.disk.space(path)
     }
+
+    fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.disk.free_inodes(path)
+    }
 }
 
 #[derive(Debug)]

@@ -160,7 +160,9 @@ impl<'a> Directories<'a> {
         for Directory { path, .. } in self.all.iter().rev() {
             let is_temporary =
                 |name: &str| matches!(name.strip_suffix(".tmp"), Some(META_PROPERTIES | BACKUP));
-            remove(disk, path, |name| [METADATA_LOG, names::RESERVE].contains(&name) || is_temporary(name))?;
+            remove(disk, path, |name| {
+                name == METADATA_LOG || name.starts_with(names::RESERVE) || is_temporary(name)
+            })?;
             remove(disk, path, |name| name == BACKUP)?;
         }
         Ok(self.all.iter().map(|directory| directory.path.clone()).collect())

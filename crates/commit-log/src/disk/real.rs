@@ -130,6 +130,11 @@ impl Disk for RealDisk {
         let stat = rustix::fs::statvfs(path)?;
         Ok((stat.f_blocks.saturating_mul(stat.f_frsize), stat.f_bavail.saturating_mul(stat.f_frsize)))
     }
+
+    fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>> {
+        let stat = rustix::fs::statvfs(path)?;
+        Ok((stat.f_files > 0).then_some(stat.f_favail))
+    }
 }
 
 /// Files that this process has locked.

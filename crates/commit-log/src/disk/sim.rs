@@ -44,6 +44,8 @@ pub enum SimFault {
     FailWrite(u64),
     /// The disk holds this many bytes. A write that needs more fails after the bytes that fit.
     Full(u64),
+    /// The disk has room for this many more files and directories than it holds now.
+    InodesLeft(usize),
     /// No file is opened while this many are open.
     OpenFilesMax(usize),
 }
@@ -67,6 +69,7 @@ struct State {
     fail_sync: Option<u64>,
     fail_write: Option<u64>,
     full_at: Option<u64>,
+    names_max: Option<usize>,
     /// The inode of each open descriptor.
     open_files: Vec<u64>,
     open_files_max: Option<usize>,
@@ -131,6 +134,7 @@ impl SimDisk {
             SimFault::FailSync(n) => state.fail_sync = Some(n),
             SimFault::FailWrite(n) => state.fail_write = Some(n),
             SimFault::Full(bytes) => state.full_at = Some(bytes),
+            SimFault::InodesLeft(count) => state.names_max = Some(state.names.len() + count),
             SimFault::OpenFilesMax(count) => state.open_files_max = Some(count),
         }
     }
@@ -173,7 +177,7 @@ impl SimDisk {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         (state.stop_at, state.fail_sync, state.fail_write, state.full_at) = (None, None, None, None);
-        (state.open_files_max, state.sick_dir) = (None, None);
+        (state.names_max, state.open_files_max, state.sick_dir) = (None, None, None);
     }
 
     /// The disk as the next process finds it. This one stays as it is.
@@ -250,6 +254,14 @@ impl State {
         });
         let live: BTreeSet<&u64> = named.chain(&self.open_files).collect();
         live.into_iter().map(|id| self.inodes[id].len()).sum()
+    }
+
+    fn free_inodes(&self) -> Option<u64> {
+        self.names_max.map(|max| max.saturating_sub(self.names.len()) as u64)
+    }
+
+    fn check_inode_left(&self) -> io::Result<()> {
+        if self.free_inodes() == Some(0) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     fn free(&self) -> u64 {
@@ -353,6 +365,7 @@ impl Disk for SimDisk {
                 if !path.parent().is_some_and(|dir| state.names.get(dir) == Some(&Node::Dir)) {
                     return Err(error);
                 }
+                state.check_inode_left()?;
                 let id = state.next_inode;
                 state.next_inode += 1;
                 let modified_ms = state.clock_ms;
@@ -394,6 +407,7 @@ impl Disk for SimDisk {
         for dir in ancestors.into_iter().rev() {
             if !state.names.contains_key(&dir) {
                 state.operate(&dir)?;
+                state.check_inode_left()?;
                 state.change_name(NameChange::Put(dir, Node::Dir));
             }
         }
@@ -482,6 +496,10 @@ impl Disk for SimDisk {
         let state = self.state.lock();
         let total = state.full_at.unwrap_or(1 << 40);
         Ok((total, total.saturating_sub(state.used())))
+    }
+
+    fn free_inodes(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(self.state.lock().free_inodes())
     }
 }
 

@@ -183,10 +183,10 @@ impl Log {
         now: Millis,
     ) -> Result<(), StorageError> {
         let header = batch.header;
-        self.check_may_append()?;
+        self.check_may_append(&header)?;
         self.assert_follows(&header);
         let size = batch.size_bytes() as u64;
-        if self.is_roll_due(&header, size, now) {
+        if self.is_roll_due(&header, size, now) && self.may_roll(&header, size)? {
             self.write_staged()?;
             let rolled = self.roll_at(header.base_offset, now);
             self.or_discard(rolled)?;
@@ -256,6 +256,17 @@ impl Log {
             || self.is_index_full()
     }
 
+    /// Returns whether a roll that is due takes place. Without room for new files, a marker extends the active segment
+    /// as far as its format allows, and any other batch fails.
+    fn may_roll(&self, header: &BatchHeader, size: u64) -> Result<bool, StorageError> {
+        if self.may_create_files() {
+            return Ok(true);
+        }
+        let span = header.last_offset() - self.active.segment.base_offset;
+        let fits = i32::try_from(span).is_ok() && i32::try_from(self.active.size + size).is_ok();
+        if header.is_control() && fits { Ok(false) } else { Err(StorageError::Full(self.dir.path.clone())) }
+    }
+
     fn is_index_full(&self) -> bool {
         // Staged entries count too. The index only needs to be queried when it may be nearly full.
         let entries_max = self.config.segment_index_bytes as usize / 12;
@@ -283,7 +294,10 @@ impl Log {
         if self.staged.batches.is_empty() {
             return Ok(AppendInfo { log_end_offset: self.log_end_offset(), written_bytes: 0 });
         }
-        let written = self.write_batches();
+        let (mut written, mut failures) = (self.write_batches(), 0);
+        while written.as_ref().is_err_and(StorageError::is_full) && self.release_for_markers(failures) {
+            (written, failures) = (self.write_batches(), failures + 1);
+        }
         let written_bytes = self.or_discard(written)?;
         self.publish_written();
         self.shared.dirty_bytes.fetch_add(written_bytes, Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! A log on a full disk: it rejects appends, undoes an append that found no space, and stays online.
 
 use ottla_model::Millis;
+use ottla_record::BatchHeader;
 
 use super::Log;
 use crate::error::{IoContext, StorageError};
@@ -17,12 +18,32 @@ impl Log {
         self.dir.check_space()
     }
 
-    /// Fails if the directory is full and the records of this log may not use its reserve.
-    pub(super) fn check_may_append(&self) -> Result<(), StorageError> {
-        match self.is_disk_full() && !self.dir.reserve.admits(Priority::of_topic(&self.partition().topic)) {
-            true => Err(StorageError::Full(self.dir.path.clone())),
-            false => Ok(()),
-        }
+    /// Returns whether a write of `bytes` would find space, in the reserve if necessary.
+    pub fn has_room(&self, priority: Priority, bytes: u64) -> bool {
+        self.dir.reserve.has_room(priority, bytes)
+    }
+
+    /// Fails if the directory has no free blocks and the batch may not use its reserve.
+    ///
+    /// A marker may, because consumers and its producer wait for it. Their number is bounded, since no transaction can
+    /// begin in a full partition.
+    pub(super) fn check_may_append(&self, header: &BatchHeader) -> Result<(), StorageError> {
+        let reserve = &self.dir.reserve;
+        let is_admitted = !reserve.lacks_blocks()
+            || reserve.admits(Priority::of_topic(&self.partition().topic))
+            || header.is_control() && reserve.admits(Priority::Coordinator);
+        if is_admitted { Ok(()) } else { Err(StorageError::Full(self.dir.path.clone())) }
+    }
+
+    /// Returns whether the directory has room for a new segment or a checkpoint of this log.
+    pub(super) fn may_create_files(&self) -> bool {
+        self.dir.reserve.admits_new_files(Priority::of_topic(&self.partition().topic))
+    }
+
+    /// Releases reserved space if the write that has found none holds only markers. Returns whether to repeat it.
+    pub(super) fn release_for_markers(&self, failures: u32) -> bool {
+        self.staged.batches.iter().all(|batch| batch.header.is_control())
+            && self.dir.reserve.release_for_write(Priority::Coordinator, failures)
     }
 
     /// Returns the result of a write or a roll. If the disk was full, the staged batches are discarded. Any other error

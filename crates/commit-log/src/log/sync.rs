@@ -305,7 +305,7 @@ impl Log {
     /// What has to be synced now; `None` if nothing. Call it after [`Log::write_staged`]; jobs of a log may overlap.
     pub fn sync_job(&mut self, kind: SyncKind) -> Option<SyncJob> {
         // A checkpoint needs space for indexes and a snapshot, and the reserve is better spent on retention.
-        let kind = if self.check_may_append().is_ok() { kind } else { SyncKind::Commit };
+        let kind = if self.may_create_files() { kind } else { SyncKind::Commit };
         self.new_sync_job(kind, false)
     }
 

@@ -90,6 +90,12 @@ impl Log {
         for segment in removed {
             self.schedule_removal(segment, now)?;
         }
+        // The new segment may need the inodes of the old ones.
+        if self.is_disk_full()
+            && let Some(job) = self.delete_job(now)
+        {
+            job.run()?;
+        }
         let segment = Arc::new(Segment::create(&self.dir.context.files, &self.path, offset, now)?);
         self.segments.push(segment.clone());
         self.publish_segments();

@@ -4,12 +4,11 @@ use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::{Priority, Reserve, STEP_BYTES};
+use super::{Priority, Reserve};
 use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::error::is_out_of_space;
 
@@ -23,38 +22,45 @@ pub(crate) struct ReservingDisk {
 #[derive(Debug, Default)]
 struct Reserves(Mutex<Vec<Weak<Reserve>>>);
 
+/// The kinds of calls that need space.
+#[derive(Clone, Copy)]
+enum Call {
+    Write,
+    Rename,
+    CreateFile,
+    CreateDir,
+}
+
 impl Reserves {
-    /// Calls `attempt` until it succeeds or the reserve has nothing left for it. `priority` receives `path` relative to
-    /// its log directory.
-    fn retry<T>(
-        &self,
-        path: &Path,
-        priority: fn(&Path) -> Priority,
-        mut attempt: impl FnMut() -> io::Result<T>,
-    ) -> io::Result<T> {
-        let mut step = STEP_BYTES;
+    /// Calls `attempt` until it succeeds or the reserve has nothing left for it.
+    fn retry<T>(&self, path: &Path, call: Call, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut failures = 0;
         loop {
             match attempt() {
-                Err(error) if is_out_of_space(&error) && self.release(path, priority, step) => {
-                    step = step.saturating_mul(2);
-                }
+                Err(error) if is_out_of_space(&error) && self.release(path, call, failures) => failures += 1,
                 result => return result,
             }
         }
     }
 
     #[cold]
-    fn release(&self, path: &Path, priority: fn(&Path) -> Priority, bytes: u64) -> bool {
+    fn release(&self, path: &Path, call: Call, failures: u32) -> bool {
         let reserves: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         let found =
             reserves.iter().filter_map(|reserve| Some((reserve, path.strip_prefix(&reserve.dir).ok()?)));
         // One log directory may be inside another.
         let innermost = found.min_by_key(|(_, relative)| relative.as_os_str().len());
-        innermost.is_some_and(|(reserve, relative)| reserve.release(priority(relative), bytes))
+        innermost.is_some_and(|(reserve, relative)| match call {
+            Call::Write => reserve.release_for_write(Priority::of_file(relative), failures),
+            // A failed rename would interrupt a deletion or the swap of a compacted segment.
+            Call::Rename => reserve.release_for_write(Priority::Essential, failures),
+            Call::CreateFile => reserve.release_for_name(priority_of_name(relative), failures),
+            Call::CreateDir => reserve.release_for_name(Priority::Derived, failures),
+        })
     }
 }
 
-/// Returns the priority of creating or renaming a file. An empty segment holds no records yet.
+/// Returns the priority of creating a file. An empty segment holds no records yet.
 fn priority_of_name(path: &Path) -> Priority {
     match Priority::of_file(path) {
         Priority::Records | Priority::Coordinator => Priority::Derived,
@@ -67,17 +73,12 @@ impl ReservingDisk {
         Arc::new(Self { disk, reserves: Arc::default() })
     }
 
-    /// Returns an empty reserve for the log directory `dir`, which replaces any earlier one.
+    /// Returns an empty reserve for the log directory `dir`, which takes precedence over any earlier one.
     pub fn reserve_for(&self, dir: &Path) -> Arc<Reserve> {
-        let reserve = Arc::new(Reserve {
-            dir: dir.to_owned(),
-            disk: self.disk.clone(),
-            is_full: AtomicBool::new(false),
-            file: Mutex::default(),
-        });
+        let reserve = Arc::new(Reserve::new(self.disk.clone(), dir.to_owned()));
         let mut reserves = self.reserves.0.lock();
-        reserves.retain(|known| known.upgrade().is_some_and(|known| known.dir != dir));
-        reserves.push(Arc::downgrade(&reserve));
+        reserves.retain(|known| known.strong_count() > 0);
+        reserves.insert(0, Arc::downgrade(&reserve));
         reserve
     }
 
@@ -88,7 +89,7 @@ impl ReservingDisk {
 
 impl Disk for ReservingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.reserves.retry(path, priority_of_name, || self.disk.open(path, mode))?;
+        let file = self.reserves.retry(path, Call::CreateFile, || self.disk.open(path, mode))?;
         Ok(if mode == OpenMode::Read { file } else { self.wrap(file, path) })
     }
 
@@ -101,12 +102,11 @@ impl Disk for ReservingDisk {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.reserves.retry(dir, |_| Priority::Derived, || self.disk.create_dir(dir))
+        self.reserves.retry(dir, Call::CreateDir, || self.disk.create_dir(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        // A failed rename would interrupt a deletion or the swap of a compacted segment.
-        self.reserves.retry(to, |_| Priority::Essential, || self.disk.rename(from, to))
+        self.reserves.retry(to, Call::Rename, || self.disk.rename(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -126,7 +126,7 @@ impl Disk for ReservingDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync + Debug>>> {
-        self.disk.lock(path)
+        self.reserves.retry(path, Call::CreateFile, || self.disk.lock(path))
     }
 
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {
@@ -139,6 +139,10 @@ impl Disk for ReservingDisk {
 
     fn space(&self, path: &Path) -> io::Result<(u64, u64)> {
         self.disk.space(path)
+    }
+
+    fn free_inodes(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.disk.free_inodes(path)
     }
 }
 
@@ -160,7 +164,7 @@ impl DiskFile for ReservingFile {
     }
 
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.reserves.retry(&self.path, Priority::of_file, || self.file.write_all_vectored_at(bufs, position))
+        self.reserves.retry(&self.path, Call::Write, || self.file.write_all_vectored_at(bufs, position))
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -13,6 +13,7 @@ use ottla_record::{Batch, StampedBatch, ValidBatch};
 use crate::support::*;
 
 const DISK_BYTES: u64 = 4 << 20;
+const RESERVE_BYTES: u64 = DISK_BYTES / 16;
 
 fn small_disk() -> (SimDisk, LogDir) {
     let disk = SimDisk::new();
@@ -32,6 +33,10 @@ fn free(disk: &SimDisk, dir: &LogDir) {
     disk.remove_file(Path::new("/data/filler")).unwrap();
     dir.check_space().unwrap();
     assert!(!dir.is_full());
+}
+
+fn reserved_bytes(disk: &SimDisk) -> u64 {
+    disk.open(Path::new("/data/.ottla-reserve"), OpenMode::Read).unwrap().len().unwrap()
 }
 
 fn try_append(log: &mut Log, batch: Batch) -> Result<Staged, AppendError> {
@@ -152,17 +157,74 @@ fn retention_and_deletion_free_a_full_disk_without_the_delete_delay() {
 }
 
 #[test]
-fn coordinators_use_half_of_the_reserve_and_the_metadata_log_the_rest() {
+fn coordinators_use_half_of_the_reserve_and_the_metadata_log_leaves_a_part_for_each_start() {
     let (disk, dir) = small_disk();
     let offsets = TopicPartition::new("__consumer_offsets", 0);
     let mut offsets = dir.create_log(&offsets, Uuid::from_u128(1 << 81), config(), NOW).unwrap();
     let mut metadata = dir.open_metadata_log(config(), NOW).unwrap();
     fill(&disk, 0);
-    for log in [&mut offsets, &mut metadata] {
+    for (log, share) in [(&mut offsets, RESERVE_BYTES / 2), (&mut metadata, RESERVE_BYTES * 3 / 8)] {
         append_until_full(log);
-        let half = DISK_BYTES / 16 / 2;
-        assert!(log.size_bytes().abs_diff(half) < 20_000, "{}: {}", log.partition(), log.size_bytes());
+        assert!(log.size_bytes().abs_diff(share) < 20_000, "{}: {}", log.partition(), log.size_bytes());
     }
+    assert_eq!(reserved_bytes(&disk), RESERVE_BYTES / 8);
+
+    let disk = disk.crash(CrashImage::ProcessKilled);
+    disk.inject(SimFault::Full(DISK_BYTES));
+    fill(&disk, 0);
+    let dir = open_dir(disk.clone(), DIR);
+    dir.reserve_space().unwrap();
+    let mut reopened = dir.open_metadata_log(config(), NOW).unwrap();
+    append_until_full(&mut reopened);
+    assert!(reopened.log_end_offset() > metadata.log_end_offset());
+    assert_eq!(reserved_bytes(&disk), RESERVE_BYTES / 16);
+}
+
+#[test]
+fn marker_ends_a_transaction_without_free_blocks_or_inodes() {
+    let faults: [fn(&SimDisk); 2] = [|disk| fill(disk, 0), |disk| disk.inject(SimFault::InodesLeft(0))];
+    for fault in faults {
+        let (disk, dir) = small_disk();
+        // Every batch is due for a new segment.
+        let mut log = create(&dir, &LogConfig { segment_bytes: 100, ..config() });
+        let mut replicate = |batch| {
+            let stamped = StampedBatch::restamp(batch, log.log_end_offset(), LeaderEpoch(0));
+            log.append_as_follower([Batch::parse(&stamped.to_bytes()).unwrap()], NOW)
+        };
+        replicate(producer_batch(7, 0, 0, 1, true)).unwrap();
+        fault(&disk);
+        dir.checkpoint_high_watermarks().unwrap();
+        fault(&disk);
+        replicate(producer_batch(7, 0, 1, 1, true)).unwrap_err();
+        replicate(marker(7, 0, TransactionResult::Abort)).unwrap();
+        replicate(producer_batch(8, 0, 0, 1, true)).unwrap_err();
+        log.set_high_watermark(Offset(2));
+        assert_eq!(log.last_stable_offset(), Offset(2));
+        assert_eq!(log.aborted_transactions(Offset(0), Offset(2)).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn lack_of_inodes_fails_only_writes_that_need_a_file() {
+    let (disk, dir) = small_disk();
+    let mut rolling = create(&dir, &LogConfig { segment_bytes: 15_000, ..config() });
+    let mut other = dir.create_log(&TopicPartition::new("other", 0), Uuid::ONE, config(), NOW).unwrap();
+    disk.inject(SimFault::InodesLeft(0));
+    append_until_full(&mut rolling);
+    for _ in 0..30 {
+        dir.checkpoint_high_watermarks().unwrap();
+        try_append(&mut rolling, batch(1, 10_000, NOW.0)).unwrap_err();
+        append(&mut other, batch(1, 10_000, NOW.0));
+        assert_eq!(reserved_bytes(&disk), RESERVE_BYTES);
+        dir.check_space().unwrap();
+        assert!(dir.is_full());
+    }
+    for start in [100, 200, 300] {
+        other.truncate_fully_and_start_at(Offset(start), NOW).unwrap();
+    }
+    disk.inject(SimFault::InodesLeft(100));
+    dir.check_space().unwrap();
+    append(&mut rolling, batch(1, 10_000, NOW.0));
 }
 
 #[test]
