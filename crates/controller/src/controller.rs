@@ -58,6 +58,7 @@ use crate::cluster::ClusterControl;
 use crate::configs::ConfigControl;
 use crate::directories::DirectoryControl;
 use crate::features::{FeatureControl, FeatureOutcome, min_isr_records};
+use crate::full_disks::FullDisks;
 use crate::heartbeats::{BrokerState, Heartbeats};
 use crate::outcome::code_and_message;
 use crate::producer_ids::ProducerIdControl;
@@ -87,6 +88,7 @@ pub struct Controller {
     tokens: TokenIndex,
     next_offset: Offset,
     heartbeats: Heartbeats,
+    full_disks: FullDisks,
     /// Offsets of the brokers' registration records.
     registered_at: BTreeMap<NodeId, Offset>,
     random: Random,
@@ -111,7 +113,18 @@ impl Controller {
         acls.update(&AclsImage::default(), &image.acls, image.acls.iter().map(|(id, _)| *id));
         let known_tokens = &image.delegation_tokens;
         tokens.update(&config.tokens, known_tokens, known_tokens.iter().map(|(id, _)| id));
-        Self { config, image, metric_names, acls, tokens, next_offset, heartbeats, registered_at, random }
+        Self {
+            config,
+            image,
+            metric_names,
+            acls,
+            tokens,
+            next_offset,
+            heartbeats,
+            full_disks: FullDisks::default(),
+            registered_at,
+            random,
+        }
     }
 
     pub fn image(&self) -> &MetadataImage {
@@ -188,6 +201,7 @@ impl Controller {
                 let id = NodeId(record.broker_id);
                 self.registered_at.remove(&id);
                 self.heartbeats.remove(id);
+                self.full_disks.remove(id);
             }
             MetadataRecord::BrokerRegistrationChange(record) if record.fenced != 0 => {
                 self.heartbeats.set_fenced(NodeId(record.broker_id), record.fenced == 1);
@@ -204,7 +218,11 @@ impl Controller {
         budget: &mut MutationBudget,
     ) -> Outcome<CreateTopicsResponse> {
         let state = State { image: &self.image, config: &self.config };
-        TopicControl { state, budget }.create(request, &self.metric_names, &mut self.random)
+        TopicControl { state, full_disks: &self.full_disks, budget }.create(
+            request,
+            &self.metric_names,
+            &mut self.random,
+        )
     }
 
     pub fn delete_topics(
@@ -212,7 +230,7 @@ impl Controller {
         request: &DeleteTopicsRequest,
         budget: &mut MutationBudget,
     ) -> Outcome<DeleteTopicsResponse> {
-        TopicControl { state: self.state(), budget }.delete(request)
+        TopicControl { state: self.state(), full_disks: &self.full_disks, budget }.delete(request)
     }
 
     pub fn create_partitions(
@@ -221,7 +239,8 @@ impl Controller {
         budget: &mut MutationBudget,
     ) -> Outcome<CreatePartitionsResponse> {
         let state = State { image: &self.image, config: &self.config };
-        TopicControl { state, budget }.create_partitions(request, &mut self.random)
+        TopicControl { state, full_disks: &self.full_disks, budget }
+            .create_partitions(request, &mut self.random)
     }
 
     pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Outcome<ElectLeadersResponse> {
@@ -342,7 +361,7 @@ impl Controller {
             false => Err(Rejection::bare(ErrorCode::UnsupportedVersion)),
         };
         match checked {
-            Ok(()) => DirectoryControl { state }.assign(request),
+            Ok(()) => DirectoryControl { state }.assign(request, &self.full_disks),
             Err(rejection) => Outcome::answer(AssignReplicasToDirsResponse {
                 error_code: rejection.code.code(),
                 ..Default::default()
@@ -398,6 +417,9 @@ impl Controller {
             }
         };
         self.heartbeats.touch(now, id, next.is_fenced(), Offset(request.current_metadata_offset));
+        if let Some(broker) = self.image.cluster.broker(id) {
+            self.full_disks.report(broker, &request.offline_log_dirs);
+        }
         if next == BrokerState::ControlledShutdown {
             let last = self.next_offset.0 + outcome.records.len() as i64 - 1;
             self.heartbeats.start_controlled_shutdown(id, Offset(last));

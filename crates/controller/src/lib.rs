@@ -19,6 +19,7 @@ mod configs;
 mod controller;
 mod directories;
 mod features;
+mod full_disks;
 mod heartbeats;
 mod mutation_budget;
 mod outcome;

@@ -14,6 +14,7 @@ use ottla_protocol::api::delete_topics::{DeletableTopicResult, DeleteTopicsReque
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use crate::configs::{ConfigChange, ConfigControl};
+use crate::full_disks::FullDisks;
 use crate::outcome::{RECORDS_PER_REQUEST_MAX, code_and_message, each_once};
 use crate::partition_change::ids;
 use crate::topic_names::MetricNames;
@@ -23,6 +24,7 @@ const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(crate) struct TopicControl<'a> {
     pub state: State<'a>,
+    pub full_disks: &'a FullDisks,
     pub budget: &'a mut MutationBudget,
 }
 
@@ -178,7 +180,8 @@ impl TopicControl<'_> {
         random: &mut Random,
     ) -> Result<Vec<NewPartition>, Rejection> {
         let reject = |why: &str| Rejection::new(ErrorCode::InvalidReplicationFactor, why);
-        let placed = placement::place(self.state.usable_brokers(), partitions, replication_factor, random)
+        let brokers = self.full_disks.usable_brokers(self.state, replication_factor.max(0) as usize);
+        let placed = placement::place(brokers, partitions, replication_factor, random)
             .map_err(|error| reject(&error.to_string()))?;
         let partition = |replicas| {
             self.new_partition(replicas)
@@ -239,7 +242,7 @@ impl TopicControl<'_> {
 
     fn new_partition(&self, replicas: Vec<NodeId>) -> Option<NewPartition> {
         let isr: Vec<NodeId> = replicas.iter().copied().filter(|&id| self.state.is_active(id)).collect();
-        let leader = *isr.first()?;
+        let leader = *isr.iter().min_by_key(|id| self.full_disks.is_full(self.state, **id))?;
         Some(NewPartition { replicas, isr, leader })
     }
 

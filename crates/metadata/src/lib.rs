@@ -9,6 +9,7 @@ mod image;
 
 pub mod configs;
 pub mod features;
+pub mod full_directory;
 
 pub use delta::{MetadataChanges, MetadataDelta, ReplayError, TopicChange, TopicChangeKind};
 pub use image::{

@@ -59,11 +59,21 @@ fn directory(number: i64) -> Uuid {
     Uuid::from_u128(1_000_000 + number as u128)
 }
 
+/// Parses `11`, `full:11` or `lost`.
+fn parse_directory(name: &str) -> Uuid {
+    match name.strip_prefix("full:") {
+        Some(number) => ottla_metadata::full_directory::id_of(parse_directory(number)),
+        None if name == "lost" => Uuid::LOST_DIRECTORY,
+        None => directory(name.parse().unwrap()),
+    }
+}
+
 fn directory_name(id: &Uuid) -> String {
     match *id {
         Uuid::ONE => "unassigned".into(),
         Uuid::ZERO => "migrating".into(),
         Uuid::LOST_DIRECTORY => "lost".into(),
+        id if ottla_metadata::full_directory::is_id(id) => "full".into(),
         id => (u128::from_be_bytes(id.0) - 1_000_000).to_string(),
     }
 }
@@ -185,8 +195,10 @@ impl World {
             want_shut_down: words.has("stop"),
             offline_log_dirs: words
                 .get("offline")
-                .map(|dirs| numbers(dirs).into_iter().map(|n| directory(n.into())).collect())
-                .unwrap_or_default(),
+                .iter()
+                .flat_map(|dirs| dirs.split(','))
+                .map(parse_directory)
+                .collect(),
             cordoned_log_dirs: None,
         };
         let outcome = self.cluster.controller.heartbeat(self.cluster.now, &request);
@@ -343,10 +355,7 @@ impl World {
         let topic_id = known.map_or(Uuid::from_u128(5_000_000), |topic| topic.id);
         let partitions = vec![AssignReplicasToDirsRequestPartitionData { partition_index: index }];
         let topics = vec![AssignReplicasToDirsRequestTopicData { topic_id, partitions }];
-        let id = match words.get("dir") {
-            Some("lost") => Uuid::LOST_DIRECTORY,
-            number => directory(number.unwrap().parse().unwrap()),
-        };
+        let id = parse_directory(words.get("dir").unwrap());
         let request = AssignReplicasToDirsRequest {
             broker_id,
             broker_epoch: words.number("epoch", self.epochs[&broker_id]),
