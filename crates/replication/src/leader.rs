@@ -460,6 +460,17 @@ impl Leader {
         self.high_watermark
     }
 
+    /// Returns whether an in-sync follower holds the high watermark below the start of this epoch. That follower has
+    /// every committed record, so no earlier leader had a higher one.
+    pub fn is_held_before_epoch(&self) -> bool {
+        let holds = |follower: &FollowerProgress| {
+            follower.eligible
+                && follower.log_end == self.high_watermark
+                && self.isr.contains(&follower.replica)
+        };
+        self.high_watermark < self.epoch_start && self.followers.iter().any(holds)
+    }
+
     /// Returns the committed ISR.
     pub fn isr(&self) -> &[NodeId] {
         &self.isr

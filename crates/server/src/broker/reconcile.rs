@@ -14,7 +14,7 @@ use ottla_commit_log::{Disposition, Log, StorageError};
 use ottla_coordinator::ImageUpdate;
 use ottla_metadata::configs::{self, BrokerTarget, Layers};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage};
-use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind};
+use ottla_metadata::{MetadataChanges, TopicChange, TopicChangeKind, full_directory};
 use ottla_model::{BrokerEpoch, ConfigResourceType, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use ottla_protocol::Str;
 use ottla_replication::Registration;
@@ -156,7 +156,7 @@ impl Reconciler {
         let registration = topic.and_then(|topic| topic.partitions.get(&name.partition));
         let known = registration.and_then(|known| known.directory(self.broker.node_id));
         let mut copies = [(index, log), other];
-        if !copies.iter().any(|(index, _)| Some(dirs[*index].id) == known) {
+        if !copies.iter().any(|(index, _)| dirs[*index].is_assigned(known)) {
             return Err(StorageError::Foreign {
                 path: copies[0].1.path().to_owned(),
                 reason: format!("the partition is also stored in {}", dirs[copies[1].0].dir.path().display()),
@@ -166,7 +166,7 @@ impl Reconciler {
         let have_epochs = copies.iter().all(|(_, log)| last_record(log).0.is_some());
         copies.sort_by_key(|(index, log)| {
             let (epoch, end) = last_record(log);
-            (epoch.filter(|_| have_epochs), end, Some(dirs[*index].id) == known)
+            (epoch.filter(|_| have_epochs), end, dirs[*index].is_assigned(known))
         });
         let [(from, aside), kept] = copies;
         let aside = dirs[from].dir.stray_log(aside)?;
@@ -182,7 +182,7 @@ impl Reconciler {
             let topic = image.topics.by_name(&name.topic);
             let registration = topic.and_then(|topic| topic.partitions.get(&name.partition));
             let is_assigned_here =
-                registration.and_then(|known| known.directory(self.broker.node_id)) == Some(dir.id);
+                dir.is_assigned(registration.and_then(|known| known.directory(self.broker.node_id)));
             if is_assigned_here && !self.loaded.contains_key(&name) {
                 info!(partition = %name, dir = %dir.dir.path().display(), "promoting abandoned future replica");
                 dir.dir.promote_future_log(&mut log)?;
@@ -423,20 +423,22 @@ impl Reconciler {
         registration: &PartitionRegistration,
         settings: &TopicSettings,
     ) -> Result<Arc<PartitionHandle>, StorageError> {
+        let log_dirs = Arc::clone(&self.log_dirs);
         let (dir, log) = match self.loaded.remove(name) {
-            Some((index, log)) => (&self.log_dirs.opened()[index], Ok(log)),
+            Some((index, log)) => (&log_dirs.opened()[index], Ok(log)),
             None => {
                 let earlier = self.postponed.remove(&(topic_id, name.partition));
-                let earlier = earlier.and_then(|id| self.log_dirs.online().find(|dir| dir.id == id));
-                let dir = earlier.unwrap_or_else(|| self.log_dirs.choose(registration));
+                let earlier = earlier.and_then(|id| log_dirs.online().find(|dir| dir.id == id));
+                let dir = earlier.unwrap_or_else(|| log_dirs.choose(registration));
                 (dir, dir.dir.create_log(name, topic_id, settings.log.clone(), clock::now()))
             }
         };
         let named = log.and_then(|mut log| log.set_topic_id(topic_id).map(|()| log));
         let log = named.inspect_err(|error| {
-            let log_dirs = &self.log_dirs;
             if error.is_full() {
                 self.postponed.insert((topic_id, name.partition), dir.id);
+                // The replica can withdraw once the metadata names its directory.
+                self.report_directory((topic_id, name.partition), registration, dir.id);
                 return;
             }
             if error.is_disk_fault() {
@@ -542,15 +544,31 @@ impl Reconciler {
             leader_epoch: registration.leader_epoch,
             partition_epoch: registration.partition_epoch,
         };
-        handle.run_blocking(move |partition| partition.apply(&known, clock::steady()));
-        let is_online = !handle.view().is_offline();
-        if is_online
-            && registration.directory(self.broker.node_id) != Some(handle.dir_id)
-            && self.broker.image().metadata_version().supports_directories()
-        {
-            self.log_dirs.assign(handle.topic_id, handle.name.partition, handle.dir_id);
+        let is_withdrawn = |id: &NodeId| registration.directory(*id).is_some_and(full_directory::is_id);
+        let withdrawn = registration.replicas.iter().copied().filter(is_withdrawn).collect();
+        handle.run_blocking(move |partition| {
+            partition.apply(&known, clock::steady());
+            partition.set_withdrawn(withdrawn, clock::steady());
+        });
+        if !handle.view().is_offline() {
+            self.report_directory((handle.topic_id, handle.name.partition), registration, handle.dir_id);
         }
         self.apply_leader(handle, registration);
+    }
+
+    /// Reports a replica's directory to the controller, unless the metadata names it.
+    fn report_directory(
+        &self,
+        (topic_id, index): (Uuid, i32),
+        registration: &PartitionRegistration,
+        dir: Uuid,
+    ) {
+        let assigned = registration.directory(self.broker.node_id);
+        if !self.log_dirs.by_id(dir).is_some_and(|dir| dir.is_assigned(assigned))
+            && self.broker.image().metadata_version().supports_directories()
+        {
+            self.log_dirs.assign(topic_id, index, dir);
+        }
     }
 
     /// Starts or stops fetching a partition, depending on its leader.

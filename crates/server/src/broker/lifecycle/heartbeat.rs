@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
-use ottla_metadata::BrokerRegistration;
 use ottla_metadata::features::SUPPORTED;
+use ottla_metadata::{BrokerRegistration, full_directory};
 use ottla_model::{BrokerEpoch, ErrorCode, NodeId, Offset, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -330,13 +330,14 @@ impl BrokerLifecycle {
         let mut intents = self.turn.lock().await;
         loop {
             let intent = *intents.borrow();
+            let full = self.log_dirs.full().into_iter().map(full_directory::id_of);
             let request = BrokerHeartbeatRequest {
                 broker_id: self.node_id.0,
                 broker_epoch: self.epoch().0,
                 current_metadata_offset: self.metadata.offset().0,
                 want_fence: intent == Intent::Load,
                 want_shut_down: intent == Intent::ShutDown,
-                offline_log_dirs: self.log_dirs.failed(),
+                offline_log_dirs: self.log_dirs.failed().into_iter().chain(full).collect(),
                 cordoned_log_dirs: Some(self.log_dirs.cordoned()),
             };
             let sent = Instant::now();

@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 
 use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
 use crate::broker::coordinator_runtime::Coordinators;
-use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer};
+use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer, Withdrawals};
 use crate::broker::parts::Broker;
 use crate::config::Endpoint;
 use crate::controller::{ControllerError, ControllerHandle};
@@ -197,7 +197,8 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
     // These threads are not joined. A cleaning that is still running when its log is closed leaves nothing behind.
     loops::spawn("ottla-cleaner", cleaner.run(cleaner_stopped)).expect("start the cleaner's thread");
     let lag_ms_max = context.config.replication.lag_time_ms_max;
-    let watch = log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), watch_stopped);
+    let withdrawals = Withdrawals::new(context.clone(), partitions.clone(), log_dirs.clone());
+    let watch = log_dirs::watch(lag_ms_max, partitions.clone(), log_dirs.clone(), withdrawals, watch_stopped);
     loops::spawn("ottla-watch", watch).expect("start the disk and ISR check thread");
     (stop, running.expect("start the background thread"))
 }

@@ -74,7 +74,8 @@ impl DirAssignments {
                     self.progressing.0.send_replace(false);
                     return;
                 }
-                // Partition-level errors are ignored: such a partition has been deleted or has moved again.
+                // Partition-level errors are ignored: such a partition has been deleted or has moved again, or its
+                // replica may not withdraw yet and will try again.
                 Ok(response) if response.error_code == 0 => continue,
                 Ok(response) => format!("the controller returned error code {}", response.error_code),
                 Err(error) => error.to_string(),

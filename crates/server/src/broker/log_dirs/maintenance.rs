@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::removal;
 use super::states::LogDirs;
+use super::withdrawals::Withdrawals;
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Partitions;
 use crate::broker::replication::ReplicaSessions;
@@ -134,18 +135,20 @@ impl Background {
     }
 }
 
-/// Checks for logs with disk failures and for lagging followers, until `stop` is signalled or dropped. Blocks its
+/// Checks for failed and full disks and for lagging followers, until `stop` is signalled or dropped. Blocks its
 /// thread but does no disk I/O of its own, so a hung disk does not prevent ISR shrinks on other disks unless it blocks
 /// a shard.
 pub async fn watch(
     lag_ms_max: i64,
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
+    mut withdrawals: Withdrawals,
     mut stop: mpsc::UnboundedReceiver<()>,
 ) {
     let mut in_sync = Schedule::every_ms(lag_ms_max / 2);
     while loops::receive(&mut stop, TICK).await == Err(RecvTimeoutError::Timeout) {
         log_dirs.check();
+        withdrawals.check(Instant::now());
         if !in_sync.is_due(Instant::now()) {
             continue;
         }

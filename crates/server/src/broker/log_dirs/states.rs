@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ottla_commit_log::{LogDir, StorageError};
-use ottla_metadata::PartitionRegistration;
+use ottla_metadata::{PartitionRegistration, full_directory};
 use ottla_model::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -31,6 +31,11 @@ impl BrokerDir {
     pub fn new(id: Uuid, dir: LogDir) -> Self {
         Self { id, dir, syncer: Syncer::new() }
     }
+
+    /// Returns whether a replica's directory in the metadata stands for this one.
+    pub fn is_assigned(&self, assigned: Option<Uuid>) -> bool {
+        assigned.is_some_and(|id| id == self.id || id == full_directory::id_of(self.id))
+    }
 }
 
 /// All directories of `log.dirs`.
@@ -42,7 +47,7 @@ pub struct LogDirs {
     /// Directories that could not be opened at the start. They are not part of the broker's registration.
     unopened: Vec<PathBuf>,
     failed: Mutex<Vec<Uuid>>,
-    /// Notified when a directory fails or is cordoned, so that the next heartbeat is sent at once.
+    /// Notified when a directory fails, fills up or is cordoned, so that the next heartbeat is sent at once.
     pub changed: Notify,
     /// Why the broker cannot continue.
     fault: watch::Sender<Option<String>>,
@@ -95,6 +100,11 @@ impl LogDirs {
         self.failed.lock().clone()
     }
 
+    /// Returns the ids of the online directories that lack blocks or inodes.
+    pub fn full(&self) -> Vec<Uuid> {
+        self.online().filter(|dir| dir.dir.is_full()).map(|dir| dir.id).collect()
+    }
+
     pub fn has_failed(&self, id: Uuid) -> bool {
         self.failed.lock().contains(&id)
     }
@@ -114,7 +124,7 @@ impl LogDirs {
     pub fn choose(&self, registration: &PartitionRegistration) -> &BrokerDir {
         let assigned = registration.directory(self.broker.node_id);
         self.online()
-            .find(|dir| Some(dir.id) == assigned)
+            .find(|dir| dir.is_assigned(assigned))
             .or_else(|| {
                 let cordoned = self.cordoned();
                 let open = self.online().filter(|dir| !cordoned.contains(&dir.id));
@@ -136,7 +146,7 @@ impl LogDirs {
         self.any_offline()
             && registration
                 .directory(self.broker.node_id)
-                .is_some_and(|id| id != Uuid::ONE && !self.online().any(|dir| dir.id == id))
+                .is_some_and(|id| id != Uuid::ONE && !self.online().any(|dir| dir.is_assigned(Some(id))))
     }
 
     /// Marks a directory whose logs cannot be loaded as failed.

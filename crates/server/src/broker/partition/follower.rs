@@ -1,5 +1,7 @@
 //! The writes of a follower: appending the leader's batches and truncating where the logs diverge.
 
+use std::sync::atomic::Ordering;
+
 use ottla_commit_log::{AppendError, StorageError};
 use ottla_model::{LeaderEpoch, Millis, Offset};
 use ottla_record::Batch;
@@ -73,14 +75,17 @@ impl Partition {
     pub fn replicate(&mut self, replicated: Replicated, now: Millis) -> Result<FollowerLog, FollowError> {
         self.check_follows(replicated.epoch)?;
         self.truncate_at_gap(now)?;
-        let mut is_full = false;
-        if !replicated.batches.is_empty() {
+        let has_batches = !replicated.batches.is_empty();
+        // A withdrawn replica leaves the reserve to those that are still needed.
+        let mut is_full = has_batches && self.handle.is_withdrawn() && self.log.is_disk_full();
+        if has_batches && !is_full {
             match self.log.append_as_follower(replicated.batches, now) {
                 // Follow the leader's log start offset all the same, because that may free space.
                 Err(AppendError::Storage(error)) if error.is_full() => is_full = true,
                 appended => _ = appended?,
             }
         }
+        self.handle.is_starved.store(is_full, Ordering::Relaxed);
         let high_watermark = replicated.high_watermark.min(self.log.log_end_offset());
         if high_watermark > self.log.high_watermark() {
             self.log.set_high_watermark(high_watermark);

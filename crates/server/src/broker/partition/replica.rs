@@ -3,6 +3,8 @@
 //! Owns the log, the role that the metadata assigns to this replica, and the pending acknowledgements.
 //! `ottla-replication` implements the replication rules; this module carries out the resulting actions.
 
+mod isr;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -18,15 +20,14 @@ use ottla_model::{
 };
 use ottla_record::validate::ProduceRules;
 use ottla_replication::{
-    AlterIsr, AlterOutcome, FollowerFetch, FollowerProgress, Leader, LeaderActions, LeaderConfig, LogOffsets,
-    Purgatory, Registration,
+    AlterIsr, FollowerFetch, FollowerProgress, Leader, LeaderActions, LeaderConfig, LogOffsets, Purgatory,
+    Registration,
 };
 use ottla_runtime::clock;
 use parking_lot::Mutex;
-use tracing::info;
 
 use super::append::{Acks, AppendOutcome, Completion, Durability, StagedAppend};
-use super::leadership::{LeadershipState, ReplicaSets, Served, id_list};
+use super::leadership::{LeadershipState, ReplicaSets, Served};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
@@ -74,6 +75,10 @@ pub struct PartitionHandle {
     leadership: AtomicI64,
     /// The start offset of the epoch in which this broker is the leader.
     epoch_start: AtomicI64,
+    /// Whether a follower has shown in this epoch that no earlier leader had a higher high watermark.
+    is_high_watermark_confirmed: AtomicBool,
+    is_withdrawn: AtomicBool,
+    pub(super) is_starved: AtomicBool,
     view: LogView,
 }
 
@@ -114,6 +119,23 @@ impl PartitionHandle {
     /// Returns the start offset of the epoch in which this broker is the leader.
     pub fn epoch_start(&self) -> Offset {
         Offset(self.epoch_start.load(Ordering::Acquire))
+    }
+
+    /// Returns whether the high watermark covers all that earlier leaders committed, which a new leader does not know
+    /// at first. Read the high watermark after this call.
+    pub fn is_high_watermark_current(&self) -> bool {
+        self.view.high_watermark() >= self.epoch_start()
+            || self.is_high_watermark_confirmed.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the metadata has this replica as offline because its disk is full.
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether this follower had no space for the records of its last fetch.
+    pub fn is_starved(&self) -> bool {
+        self.is_starved.load(Ordering::Relaxed)
     }
 
     /// Checks that this broker may serve a client as the leader. `epoch` is the client's leader epoch, or -1 if it has
@@ -237,6 +259,8 @@ pub struct Partition {
     pub log: Log,
     pub durability: Durability,
     role: Role,
+    /// The replicas that the metadata has as offline because their disks are full. They may not join the ISR.
+    withdrawn: Vec<NodeId>,
     /// The batches of each producer whose transaction is being verified, in order of arrival.
     pub(super) unverified: BTreeMap<ProducerId, VecDeque<(StagedAppend, Option<VerificationGuard>)>>,
     staged: Vec<(Staged, Acks, Millis, Completion)>,
@@ -283,6 +307,9 @@ impl Partition {
             throttled: Default::default(),
             leadership: AtomicI64::new(LeadershipState::NONE.pack()),
             epoch_start: AtomicI64::new(Offset::NONE.0),
+            is_high_watermark_confirmed: AtomicBool::default(),
+            is_withdrawn: AtomicBool::default(),
+            is_starved: AtomicBool::default(),
             view: log.view(),
         });
         Self {
@@ -290,6 +317,7 @@ impl Partition {
             log,
             durability: Durability::PageCache,
             role: Role::Follows,
+            withdrawn: Vec::new(),
             unverified: BTreeMap::new(),
             staged: Vec::new(),
             unsynced: VecDeque::new(),
@@ -393,6 +421,7 @@ impl Partition {
         };
         let (leader, moved) = Leader::new(self.context.node_id, registration, log, self.leader_config(), now);
         self.handle.epoch_start.store(log.end.0, Ordering::Release);
+        self.handle.is_high_watermark_confirmed.store(false, Ordering::Release);
         self.role = Role::Leads(leader);
         // A leader without followers must not be seen with the high watermark of its checkpoint.
         if let Some(high_watermark) = moved.high_watermark {
@@ -683,48 +712,6 @@ impl Partition {
         } else if moved.log_starts {
             self.handle.waiters.wake();
         }
-    }
-
-    /// Records that a follower has all records below its fetch offset.
-    pub fn fetched(&mut self, fetch: FollowerFetch, now: Millis) {
-        if let Role::Leads(leader) = &mut self.role
-            && let Ok(moved) =
-                leader.fetched(fetch, self.context.is_eligible(fetch.replica, fetch.broker_epoch), now)
-        {
-            if self.context.followers_are_read {
-                *self.handle.readable.lock() = leader.followers().to_vec();
-            }
-            self.follow_up(moved);
-        }
-    }
-
-    /// Re-evaluates the ISR eligibility of the followers after their brokers were fenced or registered again.
-    pub fn brokers_changed(&mut self, now: Millis) {
-        if let Role::Leads(leader) = &mut self.role {
-            let moved =
-                leader.recheck_eligibility(|replica, epoch| self.context.is_eligible(replica, epoch), now);
-            self.follow_up(moved);
-        }
-    }
-
-    /// Proposes to remove followers from the ISR that have lagged for too long.
-    pub fn check_followers(&mut self, now: Millis) {
-        let Role::Leads(leader) = &mut self.role else { return };
-        leader.sessions_fetched(|replica| self.handle.followers.last_fetch(replica));
-        if let Some(alter) = leader.shrink(now) {
-            let (isr, wanted) = (id_list(leader.isr()), id_list(alter.isr.iter().map(|(id, _)| id)));
-            info!(partition = %self.handle.name, %isr, %wanted, "shrinking ISR: followers lag");
-            self.context.isr_changes.submit(&self.handle, alter);
-        }
-    }
-
-    /// Applies the controller's response to the ISR change `request`.
-    pub fn isr_change_completed(&mut self, request: &AlterIsr, response: AlterOutcome, now: Millis) {
-        let Role::Leads(leader) = &mut self.role else { return };
-        let moved = leader.on_response(request, response, now);
-        let isr = leader.isr().to_vec();
-        self.publish_replicas(&self.handle.replicas.load().all, &isr);
-        self.follow_up(moved);
     }
 
     /// Deletes all records below `offset` and notifies the followers. Returns the log's error on failure.

@@ -39,11 +39,12 @@ pub async fn load(
 }
 
 async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Result<Offset, ErrorCode> {
+    let is_current = handle.is_high_watermark_current();
     let (view, latest) = (handle.view().clone(), handle.view().high_watermark());
     match reset {
         OffsetReset::Earliest => Ok(view.log_start_offset()),
         // A newly elected leader does not yet know how far the previous leader had committed.
-        _ if latest < handle.epoch_start() => Err(ErrorCode::OffsetNotAvailable),
+        _ if !is_current => Err(ErrorCode::OffsetNotAvailable),
         OffsetReset::Latest => Ok(latest),
         OffsetReset::ByDuration { ms } => {
             let timestamp = Millis(clock::now().0.saturating_sub(ms).max(0));
