@@ -332,6 +332,11 @@ impl<R: LogRecord> Driver<R> {
         self.log.is_disk_full()
     }
 
+    /// Returns whether an append of `bytes` would find space, in the directory's reserve if necessary.
+    pub fn has_room(&self, priority: ottla_commit_log::Priority, bytes: u64) -> bool {
+        self.log.has_room(priority, bytes)
+    }
+
     pub fn raft(&self) -> &Raft {
         &self.raft
     }

@@ -2,6 +2,7 @@
 
 pub mod client;
 mod event_loop;
+mod full_disk;
 mod handle;
 mod leadership;
 pub mod registration;

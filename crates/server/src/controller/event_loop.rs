@@ -23,6 +23,7 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Outgoing, ReplicaKey, Token};
 use tokio::sync::{mpsc, oneshot};
 
+use super::full_disk;
 use super::handle::{
     Atomicity, ControllerError, Decision, Message, QuorumInfo, QuorumLeader, Recipient, Release,
 };
@@ -300,6 +301,10 @@ impl ControllerThread {
             release(Err(ControllerError::TooManyRecords));
             return Ok(());
         };
+        if recipient == Recipient::Client && !full_disk::has_room(&self.driver, &records, &values) {
+            release(Err(ControllerError::DiskFull));
+            return Ok(());
+        }
         for length in batches {
             let rest = (records.split_off(length), values.split_off(length));
             self.append(now, records, &values)?;

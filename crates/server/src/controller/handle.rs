@@ -58,6 +58,11 @@ pub enum ControllerError {
     NotController,
     #[error("Unable to perform excessively large batch operation.")]
     TooManyRecords,
+    #[error(
+        "The disk of the active controller is full. Delete topics, lower their retention or enlarge the disk, and \
+         then repeat this change."
+    )]
+    DiskFull,
     #[error("the node is stopping")]
     Stopping,
 }
@@ -67,6 +72,7 @@ impl ControllerError {
         match self {
             Self::NotController | Self::Stopping => ErrorCode::NotController,
             Self::TooManyRecords => ErrorCode::PolicyViolation,
+            Self::DiskFull => ErrorCode::KafkaStorageError,
         }
     }
 }

@@ -15,6 +15,7 @@ mod disk_changes;
 mod exactly_once;
 mod fake_coordinator;
 mod forwarded_acls;
+mod full_disk;
 mod golden_metadata;
 mod listeners;
 mod log_dir_moves;

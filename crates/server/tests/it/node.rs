@@ -2,7 +2,6 @@
 //! requests.
 
 use bytes::Bytes;
-use ottla_commit_log::RealDisk;
 use ottla_model::Millis;
 use ottla_protocol::{Request, Segment, decode_response, encode_request};
 use ottla_runtime::random;
@@ -66,15 +65,20 @@ impl TestNode {
             quorum: if is_voter { Quorum::Standalone } else { Quorum::Configured },
             ..options
         };
-        storage::format(&RealDisk, &config, &options, Millis(1_795_364_503_039), random::uuid).unwrap();
+        storage::format(&*environment.disk, &config, &options, Millis(1_795_364_503_039), random::uuid)
+            .unwrap();
         Self { running: RunningNode::start_in(environment, config).await.unwrap(), dir, config: text }
     }
 
     /// Restarts the node and calls `while_stopped` in between, when its directories are not in use.
     pub async fn restart(self, while_stopped: impl FnOnce()) -> Self {
+        self.restart_in(Environment::default(), while_stopped).await
+    }
+
+    pub async fn restart_in(self, environment: Environment, while_stopped: impl FnOnce()) -> Self {
         self.running.stop().await;
         while_stopped();
-        Self { running: RunningNode::start(config_of(&self.config)).await.unwrap(), ..self }
+        Self { running: RunningNode::start_in(environment, config_of(&self.config)).await.unwrap(), ..self }
     }
 
     /// Restarts the node with the additional configs in `extra`.
