@@ -218,6 +218,7 @@ pub fn start_produce<'a>(
 
 /// Validates and writes the deferred batches of a produce request off the network threads.
 pub async fn continue_produce(listener: &ListenerContext, pending: &mut PendingProduce<'_>) {
+    pending.await_logs().await;
     listener.capacity().large_threads.run(async { pending.append_deferred() }).await;
 }
 
@@ -231,6 +232,7 @@ async fn produce_alone(
     drop(body);
     let completed = Arc::new(Notify::new());
     let mut pending = produce::start(listener.node.broker(), context.clone(), request, &completed);
+    pending.await_logs().await;
     pending.append_deferred();
     while !pending.is_complete() {
         completed.notified().await;

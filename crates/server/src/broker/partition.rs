@@ -6,6 +6,7 @@
 mod append;
 mod follower;
 mod leadership;
+mod log_wait;
 mod registry;
 mod replica;
 mod settings;
@@ -19,7 +20,8 @@ mod waiters;
 pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
 pub use follower::{Correction, FollowError, FollowerLog, Replicated};
 pub use leadership::{Served, id_list};
-pub use registry::Partitions;
+pub use log_wait::LogWait;
+pub use registry::{Partitions, TopicRef};
 #[cfg(test)]
 pub(crate) use replica::tests;
 pub use replica::{

@@ -72,7 +72,7 @@ impl Broker {
     ) -> Arc<Self> {
         // Fetch session ids must differ from those of an earlier run.
         let seed = clock::now().0 as u64;
-        let partitions = Partitions::new(context.shared_image());
+        let partitions = Partitions::new(context.node_id, context.shared_image());
         let replication = Replication::new(context.clone(), network.clone(), seed);
         let fetchers = &replication.fetchers;
         let log_dirs =

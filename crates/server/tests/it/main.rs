@@ -21,6 +21,7 @@ mod listeners;
 mod log_dir_moves;
 mod log_dirs;
 mod metrics;
+mod new_logs;
 mod node;
 mod pipeline;
 mod quorum;

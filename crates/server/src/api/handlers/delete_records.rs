@@ -15,7 +15,7 @@ use super::repeats;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::{LogWait, PartitionHandle, TopicRef};
 
 /// The offset that requests deletion of all committed records.
 const UP_TO_HIGH_WATERMARK: i64 = -1;
@@ -32,11 +32,15 @@ pub async fn handle(
     let requested = repeats::merge(offsets, repeats::keep_last);
     // Start the deletion on every partition before waiting for any replicas.
     let mut deleted = Vec::new();
+    let mut wait = LogWait::new(&broker.partitions);
     for (name, offsets) in &requested {
         let authorized = Access::new(broker, context).check(Operation::Delete, ResourceType::Topic, name);
         for &(index, offset) in offsets {
             deleted.push(match authorized {
-                Ok(()) => delete(broker, name, index, offset).await,
+                Ok(()) => {
+                    wait.ready(TopicRef::Name(name), index).await;
+                    delete(broker, name, index, offset).await
+                }
                 Err(error) => Err(error),
             });
         }

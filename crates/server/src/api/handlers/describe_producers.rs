@@ -13,7 +13,7 @@ use super::repeats::SeenPartitions;
 use crate::api::access::{Access, denial_message};
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
+use crate::broker::partition::{LogWait, Served, TopicRef};
 
 pub async fn handle(
     broker: &Arc<Broker>,
@@ -22,6 +22,7 @@ pub async fn handle(
 ) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut seen = SeenPartitions::default();
+    let mut wait = LogWait::new(&broker.partitions);
     for mut topic in request.topics {
         if !seen.retain_new(Uuid::ZERO, &topic.name, &mut topic.partition_indexes) {
             continue;
@@ -33,7 +34,10 @@ pub async fn handle(
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for index in topic.partition_indexes {
             let described = match checked {
-                Ok(()) => describe(broker, &topic.name, index).await,
+                Ok(()) => {
+                    wait.ready(TopicRef::Name(&topic.name), index).await;
+                    describe(broker, &topic.name, index).await
+                }
                 Err(error) => Err(error),
             };
             partitions.push(PartitionResponse {

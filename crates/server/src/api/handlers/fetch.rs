@@ -24,7 +24,7 @@ use crate::api::context::RequestContext;
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
 use crate::broker::fetch_session::{FetchPlan, FetchTarget, TopicKey};
-use crate::broker::partition::{PartitionHandle, Served};
+use crate::broker::partition::{LogWait, PartitionHandle, Served, TopicRef};
 use crate::counters::Counters;
 use crate::quotas::FetchGrant;
 use ottla_runtime::clock;
@@ -80,6 +80,9 @@ pub async fn handle(
         Err(error) => return failed(error),
     };
     let mut found = Found::read(broker, &plan, &limits).await;
+    if found.urgent && found.await_logs(broker, &plan, &limits).await {
+        found = Found::read(broker, &plan, &limits).await;
+    }
     if !found.is_ready(&limits)
         && !limits.max_wait.is_zero()
         && (plan.has_session() || !plan.targets.is_empty())
@@ -182,7 +185,9 @@ impl Found {
         for same_topic in plan.targets.chunk_by(|a, b| a.topic == b.topic) {
             let authorized = authorize(broker, &same_topic[0].topic, limits);
             for target in same_topic {
-                let handle = authorized.and_then(|()| lookup(broker, target, limits));
+                let handle = authorized.and_then(|()| {
+                    broker.partitions.find(topic_of(target, limits), target.request.partition)
+                });
                 // Register before reading, so that an append in between is not missed.
                 if let Ok(handle) = &handle
                     && (plan.has_session() || !limits.max_wait.is_zero() && !found.is_ready(limits))
@@ -204,6 +209,20 @@ impl Found {
             }
         }
         found
+    }
+
+    /// Waits for the failed partitions that this broker is about to lead. Returns whether it leads any of them now.
+    async fn await_logs(&self, broker: &Broker, plan: &FetchPlan, limits: &Limits<'_>) -> bool {
+        let errors = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::UnknownLeaderEpoch.code()];
+        let (mut wait, mut leads_any) = (LogWait::new(&broker.partitions), false);
+        for (target, data) in plan.targets.iter().zip(&self.partitions) {
+            if errors.contains(&data.error_code) {
+                let (topic, index) = (topic_of(target, limits), target.request.partition);
+                wait.ready(topic, index).await;
+                leads_any |= broker.partitions.find(topic, index).is_ok_and(|it| it.leadership().leads);
+            }
+        }
+        leads_any
     }
 
     /// Counts the pass whose result is sent.
@@ -335,16 +354,8 @@ fn replica_in_rack(broker: &Broker, handle: &PartitionHandle, rack: &str, offset
     candidates.max_by_key(|follower| follower.log_end).map(|follower| follower.replica)
 }
 
-fn lookup(
-    broker: &Broker,
-    target: &FetchTarget,
-    limits: &Limits<'_>,
-) -> Result<Arc<PartitionHandle>, ErrorCode> {
-    if limits.by_topic_id {
-        broker.partitions.by_id(target.topic.id, target.request.partition)
-    } else {
-        broker.partitions.by_name(&target.topic.name, target.request.partition)
-    }
+fn topic_of<'a>(target: &'a FetchTarget, limits: &Limits<'_>) -> TopicRef<'a> {
+    if limits.by_topic_id { TopicRef::Id(target.topic.id) } else { TopicRef::Name(&target.topic.name) }
 }
 
 #[cfg(test)]

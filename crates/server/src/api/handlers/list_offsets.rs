@@ -17,7 +17,7 @@ use crate::api::context::RequestContext;
 use crate::api::limits;
 use crate::api::response::OverLimit;
 use crate::broker::Broker;
-use crate::broker::partition::Served;
+use crate::broker::partition::{LogWait, Served, TopicRef};
 use ottla_runtime::{clock, loops};
 
 const LATEST: i64 = -1;
@@ -59,8 +59,14 @@ pub async fn handle(
         (topic.name, topic.partitions.into_iter().map(|entry| (entry.partition_index, Ok(entry))))
     });
     let (mut topics, mut denied, mut search_time) = (Vec::new(), Vec::new(), Duration::ZERO);
+    let mut wait = LogWait::new(&broker.partitions);
     for (name, entries) in repeats::merge(requested, |entry, _| *entry = Err(ErrorCode::InvalidRequest)) {
         let authorized = Access::new(broker, context).check(Operation::Describe, ResourceType::Topic, &name);
+        if authorized.is_ok() {
+            for (index, _) in &entries {
+                wait.ready(TopicRef::Name(&name), *index).await;
+            }
+        }
         let partitions = entries.into_iter().map(|(partition_index, entry)| {
             let found = authorized.and(limit).and_then(|limit| {
                 list(broker, context.api_version, &name, &entry?, (limit, served), &mut search_time)
@@ -108,7 +114,7 @@ fn list(
     let leader_epoch = handle.check_epoch(leaders::current_epoch(partition.current_leader_epoch)?, served)?;
     let view = handle.view();
     // A newly elected leader does not yet know how far the previous leader had committed.
-    let is_known = limit == ReadLimit::LogEnd || view.high_watermark() >= handle.epoch_start();
+    let is_known = limit == ReadLimit::LogEnd || handle.is_high_watermark_current();
     // Read after the check, or it could be the value from before the high watermark caught up.
     let latest = view.limit(limit);
     let unknown = match version {

@@ -14,6 +14,7 @@ use super::leaders;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::broker::Broker;
+use crate::broker::partition::{LogWait, TopicRef};
 
 pub async fn handle(
     broker: &Arc<Broker>,
@@ -23,11 +24,17 @@ pub async fn handle(
     let access = Access::new(broker, context);
     let is_from_broker = access.quiet().allows_cluster(Operation::ClusterAction);
     let (mut topics, mut denied) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut wait = LogWait::new(&broker.partitions);
     for topic in request.topics {
         let authorized = match is_from_broker {
             true => Ok(()),
             false => access.check(Operation::Describe, ResourceType::Topic, &topic.topic),
         };
+        if authorized.is_ok() {
+            for partition in &topic.partitions {
+                wait.ready(TopicRef::Name(&topic.topic), partition.partition).await;
+            }
+        }
         let partitions = topic.partitions.iter().map(|partition| {
             let found = authorized.and_then(|()| end_offset(broker, &topic.topic, partition));
             let (epoch, end) = found.unwrap_or((LeaderEpoch::NONE, Offset::NONE));

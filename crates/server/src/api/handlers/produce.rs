@@ -2,7 +2,7 @@
 //!
 //! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
 //! outcome of each partition until all are complete. Batches that would occupy that thread for long, because they are
-//! highly compressed or very many, are deferred to an offloaded thread.
+//! highly compressed or very many, are deferred to an offloaded thread. So are those whose log is being created.
 //!
 //! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
 //! until the transaction coordinator has verified it (KIP-890).
@@ -27,7 +27,9 @@ use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
 use crate::broker::Broker;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
-use crate::broker::partition::{PartitionHandle, Shard, TransactionalRequest, VerificationMode, Work};
+use crate::broker::partition::{
+    LogWait, PartitionHandle, Shard, TopicRef, TransactionalRequest, VerificationMode, Work,
+};
 use crate::counters::Counters;
 use ottla_runtime::clock;
 
@@ -218,27 +220,43 @@ impl PendingProduce<'_> {
         }
     }
 
-    fn lookup(&self, topic: &PendingTopic, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+    fn topic_ref<'t>(&self, topic: &'t PendingTopic) -> TopicRef<'t> {
         match self.context.api_version {
-            TOPIC_ID_VERSION.. => self.broker.partitions.by_id(topic.id, partition),
-            _ => self.broker.partitions.by_name(&topic.name, partition),
+            TOPIC_ID_VERSION.. => TopicRef::Id(topic.id),
+            _ => TopicRef::Name(&topic.name),
         }
+    }
+
+    fn lookup(&self, topic: &PendingTopic, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        self.broker.partitions.find(self.topic_ref(topic), partition)
     }
 
     /// Queues, fails or defers the batch of one partition.
     fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
+        let topic = &self.topics[entry.topic];
+        let mut handle = self.lookup(topic, entry.partition);
+        if placement == Placement::Inline && !handle.as_ref().is_ok_and(|handle| handle.leadership().leads) {
+            if self.broker.partitions.is_pending(self.topic_ref(topic), entry.partition) {
+                return self.deferred.push(entry);
+            }
+            // The log may have been created since the first lookup.
+            handle = self.lookup(topic, entry.partition);
+        }
+        let handle = match handle {
+            Ok(handle) => handle,
+            Err(error) => return self.ticket.complete(entry.index, AppendOutcome::failed(error)),
+        };
         let mut is_deferred = false;
         let run_long = |work: &mut dyn FnMut()| match placement {
             Placement::Inline => is_deferred = true,
             Placement::Offloaded => work(),
         };
-        match self.push(&entry, now, run_long) {
+        match self.push(&handle, &entry, now, run_long) {
             Ok(()) => {}
             Err(_) if is_deferred => self.deferred.push(entry),
             Err(outcome) => {
                 // The partition counts the requests that reach it.
-                let handle = self.lookup(&self.topics[entry.topic], entry.partition).ok();
-                handle.iter().flat_map(|it| &it.traffic).for_each(|traffic| traffic.produce_requests.add(1));
+                handle.traffic.iter().for_each(|traffic| traffic.produce_requests.add(1));
                 self.ticket.complete(entry.index, outcome);
             }
         }
@@ -246,11 +264,11 @@ impl PendingProduce<'_> {
 
     fn push(
         &mut self,
-        &Unvalidated { topic, partition, ref records, index }: &Unvalidated,
+        handle: &PartitionHandle,
+        &Unvalidated { ref records, index, .. }: &Unvalidated,
         now: Millis,
         run_long: impl FnOnce(&mut dyn FnMut()),
     ) -> Result<(), AppendOutcome> {
-        let handle = self.lookup(&self.topics[topic], partition).map_err(AppendOutcome::failed)?;
         if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
             return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
         }
@@ -279,9 +297,18 @@ impl PendingProduce<'_> {
         Ok(())
     }
 
-    /// Returns whether [`Self::append_deferred`] must be called.
+    /// Returns whether [`Self::await_logs`] and [`Self::append_deferred`] must be called.
     pub fn has_deferred(&self) -> bool {
         !self.deferred.is_empty()
+    }
+
+    /// Writes the batches that are queued, and waits briefly for the logs of the deferred ones.
+    pub async fn await_logs(&self) {
+        self.enter_shards();
+        let mut wait = LogWait::new(&self.broker.partitions);
+        for entry in &self.deferred {
+            wait.ready(self.topic_ref(&self.topics[entry.topic]), entry.partition).await;
+        }
     }
 
     /// Validates the deferred batches and enters the shards. This may take seconds.

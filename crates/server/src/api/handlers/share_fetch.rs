@@ -27,6 +27,7 @@ use crate::api::context::RequestContext;
 use crate::api::limits;
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
+use crate::broker::partition::{LogWait, TopicRef};
 use crate::broker::share_leader::{
     Delivery, FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, ShareSession, Turn, WaitingFetch,
 };
@@ -190,20 +191,21 @@ impl Fetch {
         let waiting =
             Arc::new(WaitingFetch { wake: Arc::new(Notify::new()), has_min_bytes: self.min_bytes > 1 });
         let access = Access::new(broker, context);
+        let mut wait = LogWait::new(&broker.partitions);
         for same_topic in session.partitions().chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
             let authorized = access.check_topic_id(broker, Operation::Read, same_topic[0].0.topic_id);
-            self.targets.extend(same_topic.iter().map(|&(key, reported)| {
-                let partition = authorized.and_then(|()| broker.share_leader.partition(session, key));
+            for &(key, reported) in same_topic {
+                let mut partition = authorized.and_then(|()| broker.share_leader.partition(session, key));
+                if matches!(partition, Err(ErrorCode::NotLeaderOrFollower)) {
+                    wait.ready(TopicRef::Id(key.topic_id), key.index).await;
+                    partition = broker.share_leader.partition(session, key);
+                }
                 if matches!(partition, Err(ErrorCode::UnknownServerError)) {
                     limits::warn_of(context, &"the broker has too many share-partitions");
                 }
-                Target {
-                    key,
-                    reported,
-                    turn: partition.map(|it| Turn::new(it, waiting.clone())),
-                    delivery: None,
-                }
-            }));
+                let turn = partition.map(|it| Turn::new(it, waiting.clone()));
+                self.targets.push(Target { key, reported, turn, delivery: None });
+            }
         }
         if self.max_bytes == 0 || self.acquisition.records_max == 0 {
             // The member only acknowledges, and as in Kafka learns only of errors.

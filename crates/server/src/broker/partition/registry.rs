@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ottla_metadata::TopicImage;
-use ottla_model::{ErrorCode, TopicPartition, Uuid};
+use ottla_model::{ErrorCode, NodeId, TopicPartition, Uuid};
+use tokio::sync::Notify;
 
 use super::replica::{PartitionHandle, Shard, ShardState};
 use super::table::PartitionTable;
@@ -15,17 +16,27 @@ const SHARDS_PER_CORE: usize = 4;
 
 /// All partitions of this broker.
 pub struct Partitions {
+    node_id: NodeId,
     image: SharedImage,
     shards: Vec<Arc<Shard>>,
     table: ArcSwap<PartitionTable>,
+    /// Wakes all waiters when the table is replaced.
+    pub(super) published: Notify,
+}
+
+/// A topic as a request names it.
+#[derive(Clone, Copy, Debug)]
+pub enum TopicRef<'a> {
+    Id(Uuid),
+    Name(&'a str),
 }
 
 impl Partitions {
     /// Returns an empty registry. Must be called inside a runtime.
-    pub fn new(image: SharedImage) -> Arc<Self> {
+    pub fn new(node_id: NodeId, image: SharedImage) -> Arc<Self> {
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
         let shards = (0..cores * SHARDS_PER_CORE).map(|_| Shard::new()).collect();
-        Arc::new(Self { image, shards, table: ArcSwap::default() })
+        Arc::new(Self { node_id, image, shards, table: ArcSwap::default(), published: Notify::new() })
     }
 
     /// Errors: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.
@@ -38,6 +49,33 @@ impl Partitions {
     pub fn by_name(&self, topic: &str, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
         let found = self.table.load().by_name(topic, partition);
         found.map_err(|error| unless_known(error, self.image.load().topics.by_name(topic), partition))
+    }
+
+    /// Errors: those of [`Self::by_id`] or [`Self::by_name`].
+    #[inline]
+    pub fn find(&self, topic: TopicRef<'_>, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        match topic {
+            TopicRef::Id(id) => self.by_id(id, partition),
+            TopicRef::Name(name) => self.by_name(name, partition),
+        }
+    }
+
+    /// Returns whether the image makes this broker a partition's leader, and the reconciler has yet to apply that.
+    pub fn is_pending(&self, topic: TopicRef<'_>, partition: i32) -> bool {
+        let image = self.image.load();
+        let topic = match topic {
+            TopicRef::Id(id) => image.topics.by_id(id),
+            TopicRef::Name(name) => image.topics.by_name(name),
+        };
+        let Some((topic, known)) = topic.and_then(|it| Some((it, it.partitions.get(&partition)?))) else {
+            return false;
+        };
+        known.leader == self.node_id
+            && match self.table.load().by_id(topic.id, partition) {
+                Ok(handle) => handle.leadership().epoch < known.leader_epoch,
+                // A partition that the table lists without a handle is offline, or has no space for its log.
+                Err(error) => error != ErrorCode::NotLeaderOrFollower,
+            }
     }
 
     /// Calls `read` with the name of the topic that [`Self::by_id`] finds, if there is one.
@@ -56,6 +94,7 @@ impl Partitions {
     /// Replaces the table. Only the reconciler calls this.
     pub fn publish(&self, table: PartitionTable) {
         self.table.store(Arc::new(table));
+        self.published.notify_waiters();
     }
 
     /// Returns the shard for a partition. Consecutive partitions of a topic go to different shards.
