@@ -6,7 +6,8 @@
 //!
 //! The other modules are [`host`] (a node and its machine), [`client`] (clients that use the wire protocol), [`ledger`]
 //! (the responses that clients received, and checks of them), [`invariants`] (continuous checks across replicas),
-//! [`faults`] (injected faults), [`scenario`] (scripted faults) and [`tamper`] (planted bugs in a broker).
+//! [`faults`] (injected faults), [`scenario`] (scripted faults), `full_disks` (availability with full disks) and
+//! [`tamper`] (planted bugs in a broker).
 //!
 //! The workloads [`transactions`] and [`groups`] have their own clients and checks. They share `run` (the phases of a
 //! run), `session` (routing and retries) and [`journal`] (what their clients report).
@@ -15,6 +16,7 @@
 
 pub mod client;
 pub mod faults;
+mod full_disks;
 pub mod groups;
 pub mod host;
 pub mod invariants;

@@ -107,6 +107,11 @@ impl Ledger {
         self.acknowledgements
     }
 
+    /// Returns the number of records that a partition has acknowledged.
+    pub fn acknowledged_in(&self, place: Place) -> i64 {
+        self.acknowledged.get(&place).copied().unwrap_or(0)
+    }
+
     pub fn reads(&self) -> usize {
         self.reads
     }

@@ -11,10 +11,13 @@ use ottla_commit_log::{Disk, OpenMode, SimDisk, names};
 use ottla_record::Batches;
 
 use super::client::{PARTITIONS, TOPIC};
+use super::full_disks;
 use super::world::World;
 
 /// How long a script waits for the cluster to reach a state.
 const WAIT_MS_MAX: u64 = 30_000;
+/// How long a full disk may interrupt writes. It is well below `replica.lag.time.max.ms`.
+const FULL_DISK_MS_MAX: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
@@ -26,14 +29,20 @@ pub enum Scenario {
     SegmentTailIsLost,
     /// As above, but the directory has no record of the rolls, as when Apache Kafka wrote it.
     SegmentTailIsLostWithoutMarkers,
+    /// The disk of one broker is full until the others have taken over.
+    OneDiskIsFull,
+    /// All disks are full, and then all but one get space.
+    AllDisksAreFull,
 }
 
 impl Scenario {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 6] = [
         Self::LeaderStopsWithPendingAcks,
         Self::LeaderCrashesWithPendingAcks,
         Self::SegmentTailIsLost,
         Self::SegmentTailIsLostWithoutMarkers,
+        Self::OneDiskIsFull,
+        Self::AllDisksAreFull,
     ];
 
     /// Returns the lines that the scenario adds to each node's properties.
@@ -42,13 +51,14 @@ impl Scenario {
             Self::LeaderCrashesWithPendingAcks => {
                 "log.flush.interval.ms=1\nlog.flush.offset.checkpoint.interval.ms=1\n"
             }
+            Self::OneDiskIsFull | Self::AllDisksAreFull => "replica.lag.time.max.ms=30000\n",
             _ => "",
         }
     }
 
     /// Injects the scenario's faults into a new cluster.
     pub(super) fn play(self, world: &mut World) -> Result<(), String> {
-        wait(world, "every partition has three segments", |world| {
+        world.wait(WAIT_MS_MAX, "every partition has three segments", |world| {
             world.is_whole()
                 && (0..PARTITIONS).all(|partition| segments(&world.hosts[0].disk, partition).len() >= 3)
         })?;
@@ -61,6 +71,8 @@ impl Scenario {
                 self.restart_with_pending_acks(world, leader, partition)
             }
             Self::SegmentTailIsLost | Self::SegmentTailIsLostWithoutMarkers => self.lose_tails(world, leader),
+            Self::OneDiskIsFull => full_disks::fill_one(world, FULL_DISK_MS_MAX),
+            Self::AllDisksAreFull => full_disks::fill_all(world, FULL_DISK_MS_MAX),
         }
     }
 
@@ -68,7 +80,7 @@ impl Scenario {
         let followers = || (1..=3).filter(move |id| *id != leader);
         followers().for_each(|id| world.kill(id));
         // The controller fences the followers. The producer's requests time out, and it retries them in vain.
-        wait_ms(world, 5_000)?;
+        world.advance(5_000)?;
         let node = world.hosts[leader as usize - 1].node().ok_or("the leader is down")?;
         let handle =
             node.broker().partitions.by_name(TOPIC, partition).map_err(|code| code.name().to_owned())?;
@@ -84,7 +96,9 @@ impl Scenario {
             Self::LeaderCrashesWithPendingAcks => world.crash(leader, CrashImage::ProcessKilled),
             _ => world.stop(leader),
         }
-        wait(world, "the leader is back", |world| world.hosts[leader as usize - 1].node().is_some())?;
+        world.wait(WAIT_MS_MAX, "the leader is back", |world| {
+            world.hosts[leader as usize - 1].node().is_some()
+        })?;
         followers().for_each(|id| world.start(id));
         Ok(())
     }
@@ -112,7 +126,7 @@ impl Scenario {
             lose().map_err(|error| error.to_string())?;
         }
         let down_ms = world.random.below(5_000) as u64;
-        wait_ms(world, down_ms)?;
+        world.advance(down_ms)?;
         world.start(id);
         Ok(())
     }
@@ -122,19 +136,4 @@ impl Scenario {
 fn segments(disk: &SimDisk, partition: i32) -> Vec<String> {
     let files = disk.list(&Path::new("/data").join(format!("{TOPIC}-{partition}"))).unwrap_or_default();
     files.into_iter().map(|file| file.name).filter(|name| name.ends_with(names::LOG)).collect()
-}
-
-fn wait_ms(world: &mut World, ms: u64) -> Result<(), String> {
-    (0..ms).try_for_each(|_| world.step())
-}
-
-fn wait(world: &mut World, what: &str, is_reached: impl Fn(&World) -> bool) -> Result<(), String> {
-    let deadline = world.now_ms + WAIT_MS_MAX;
-    while !is_reached(world) {
-        if world.now_ms >= deadline {
-            return Err(format!("the scenario timed out waiting until {what}"));
-        }
-        wait_ms(world, 10)?;
-    }
-    Ok(())
 }

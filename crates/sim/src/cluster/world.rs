@@ -13,12 +13,12 @@ use ottla_runtime::random;
 use ottla_server::node::Node;
 
 use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared, TOPIC, lock};
-use super::faults;
 use super::host::{Driven, Host, Layout, Workload};
 use super::invariants::Invariants;
 use super::ledger::PartitionState;
 use super::net::Net;
 use super::scenario::Scenario;
+use super::{faults, full_disks};
 use crate::planted_bug::PlantedBug;
 use crate::random::Random;
 use crate::world::Failure;
@@ -82,11 +82,13 @@ pub struct World {
     event_log: Vec<String>,
 }
 
-/// Runs one seed for the given simulated time, then heals all faults and audits the result.
+/// Runs one seed for the given simulated time, then heals all faults, fills one disk and audits the result.
 pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<Report, Failure> {
     simulate(seed, planted_bug, Workload::Mixed, |world| {
         world.inject_faults(seconds * 1000)?;
-        world.heal_and_audit()
+        world.recover()?;
+        full_disks::fill_one(world, RECOVERY_MS)?;
+        world.audit_and_report()
     })
 }
 
@@ -94,7 +96,8 @@ pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<R
 pub fn run_scenario(seed: u64, scenario: Scenario) -> Result<Report, Failure> {
     simulate(seed, None, Workload::Scenario(scenario), |world| {
         scenario.play(world)?;
-        world.heal_and_audit()
+        world.recover()?;
+        world.audit_and_report()
     })
 }
 
@@ -219,13 +222,15 @@ impl World {
         self.hosts.iter_mut().for_each(|host| host.paused_until = 0);
     }
 
-    fn heal_and_audit(&mut self) -> Result<Report, String> {
+    /// Heals all faults, and waits until all replicas are in sync and accept writes.
+    fn recover(&mut self) -> Result<(), String> {
         self.heal();
         lock(&self.ledger).winds_down = true;
         let until = self.now_ms + RECOVERY_MS;
         let progress = lock(&self.ledger).acknowledgements();
         while self.now_ms < until
             && !(self.is_whole()
+                && self.full_disks.is_empty()
                 && lock(&self.ledger).all_vote
                 && lock(&self.ledger).acknowledgements() > progress + 20)
         {
@@ -242,6 +247,10 @@ impl World {
         if lock(&self.ledger).acknowledgements() <= progress + 20 {
             return Err(format!("nothing is acknowledged {RECOVERY_MS} ms after everything healed"));
         }
+        Ok(())
+    }
+
+    fn audit_and_report(&mut self) -> Result<Report, String> {
         self.audit()?;
         let ledger = lock(&self.ledger);
         Ok(Report {
@@ -254,6 +263,27 @@ impl World {
             crashes: self.crashes,
             stops: self.stops,
         })
+    }
+
+    pub(super) fn advance(&mut self, ms: u64) -> Result<(), String> {
+        (0..ms).try_for_each(|_| self.step())
+    }
+
+    /// Runs the simulation until `is_reached`. Fails with the description `what` after `ms_max`.
+    pub(super) fn wait(
+        &mut self,
+        ms_max: u64,
+        what: &str,
+        is_reached: impl Fn(&Self) -> bool,
+    ) -> Result<(), String> {
+        let deadline = self.now_ms + ms_max;
+        while !is_reached(self) {
+            if self.now_ms >= deadline {
+                return Err(format!("timed out after {ms_max} ms of waiting until {what}"));
+            }
+            self.advance(10)?;
+        }
+        Ok(())
     }
 
     /// A millisecond.
@@ -493,9 +523,7 @@ impl World {
         // All writes have stopped, and the followers catch up.
         self.clients = Driven::new(self.now_ms, 0, 0);
         self.net.crash(CLIENTS, false);
-        for _ in 0..3_000 {
-            self.step()?;
-        }
+        self.advance(3_000)?;
         let nodes: Vec<(i32, Arc<Node>)> =
             self.hosts[..BROKERS as usize].iter().filter_map(|host| Some((host.id, host.node()?))).collect();
         let image = nodes[0].1.image().clone();

@@ -35,6 +35,16 @@ fn replica_that_lost_a_segment_tail_under_apache_kafka_rejoins_the_isr_without_a
 }
 
 #[test]
+fn partitions_stay_writable_while_one_disk_is_full() {
+    assert_eq!(passed(run_scenario(0, Scenario::OneDiskIsFull)).crashes, 0);
+}
+
+#[test]
+fn partitions_stay_readable_while_all_disks_are_full() {
+    assert_eq!(passed(run_scenario(0, Scenario::AllDisksAreFull)).crashes, 0);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace_of_whole_nodes() {
     let first = clean(10, 25);
     assert_eq!(clean(10, 25), first);
