@@ -5,6 +5,7 @@
 //! has been applied, the table contains all of its topics and a handle for every partition that this broker hosts.
 
 mod bulk;
+mod missing;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -137,6 +138,7 @@ impl Reconciler {
             return Err(error);
         }
         self.promote_abandoned_futures(image)?;
+        self.report_missing_logs(image);
         Ok(sum)
     }
 

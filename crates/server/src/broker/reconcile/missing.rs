@@ -1,0 +1,33 @@
+//! Reports the partitions whose logs a starting broker does not find, as after its disk was replaced.
+
+use ottla_metadata::MetadataImage;
+use ottla_model::TopicPartition;
+use tracing::{info, warn};
+
+use super::Reconciler;
+
+impl Reconciler {
+    /// Warns of each partition that restarts empty, and counts the missing logs that another replica will supply.
+    pub(super) fn report_missing_logs(&self, image: &MetadataImage) {
+        let mut replicated = 0;
+        for topic in image.topics.iter() {
+            for (&index, known) in &topic.partitions {
+                let partition = TopicPartition::new(topic.name.clone(), index);
+                if !self.may_create(topic.id, index, known) || self.loaded.contains_key(&partition) {
+                    continue;
+                }
+                let mut electable = known.isr.iter().chain(&known.elr).chain(&known.last_known_elr);
+                if electable.any(|id| *id != self.broker.node_id) {
+                    replicated += 1;
+                } else {
+                    warn!(%partition,
+                        "the partition restarts empty, and any records that it had are lost: its log is missing, and \
+                         no other replica is in sync. If you have the old directory, stop the broker and restore it");
+                }
+            }
+        }
+        if replicated > 0 {
+            info!(partitions = replicated, "fetching missing logs from other replicas");
+        }
+    }
+}
