@@ -52,6 +52,22 @@ fn restart_keeps_the_cluster_id() {
     assert_eq!(cluster(&home.start(&[]).log), first);
 }
 
+#[test]
+fn partition_that_restarts_empty_is_named() {
+    let home = Home::new();
+    let mut node = home.start(&[]);
+    assert!(ottla(["topics", "create", "t", "-p", "2", "-b", node.address()]).status.success());
+    assert!(node.stop(Signal::TERM).success());
+    fs::remove_dir_all(home.data().join("t-1")).unwrap();
+    let node = home.start(&[]);
+    let warnings: Vec<_> = node.log.lines().filter(|line| line.contains("WARN")).collect();
+    assert!(
+        matches!(warnings[..], [it] if it.contains("restarts empty") && it.contains("t-1")),
+        "{}",
+        node.log
+    );
+}
+
 /// Service managers repeat SIGTERM and SIGHUP, while a second Ctrl-C means that the user will not wait.
 #[test]
 fn only_a_second_interrupt_does_not_wait_for_a_clean_stop() {
@@ -86,6 +102,24 @@ fn signal_ignored_at_startup_does_not_stop_the_node() {
     assert!(created.status.success(), "{}", stderr(&created));
     assert!(node.stop(Signal::TERM).success());
     assert!(node.log.contains("SIGTERM: stopping") && !node.log.contains("SIGHUP"), "{}", node.log);
+}
+
+#[test]
+fn too_few_descriptors_for_the_written_partitions_cause_one_warning() {
+    let home = Home::new();
+    let (usual, mut limited) = (home.command(&[]), home.shell("ulimit -n 256 && exec \"$0\" \"$@\""));
+    let mut node = Node::spawn(limited.arg(usual.get_program()).args(usual.get_args()));
+    node.wait_for("(CONTROLLER)");
+    assert!(ottla(["topics", "create", "t", "-p", "100", "-b", node.address()]).status.success());
+    let records: String =
+        (0..100).map(|index| format!("{{\"partition\":{index},\"value\":\"v\"}}\n")).collect();
+    let input = home.path().join("records");
+    fs::write(&input, records).unwrap();
+    let mut produce = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    produce.args(["produce", "t", "--json", "-b", node.address()]).stdin(fs::File::open(input).unwrap());
+    assert!(produce.output().unwrap().status.success());
+    assert!(node.stop(Signal::TERM).success());
+    assert_eq!(node.log.matches("eight descriptors for each partition").count(), 1, "{}", node.log);
 }
 
 /// A log that cannot open its files would be mistaken for a disk failure.

@@ -49,7 +49,7 @@ impl UnsyncedFiles {
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 "more than {limit} log files have unsynced writes, so writes wait for files to be synced and closed; \
-                 raise the limit of open files (ulimit -n) to avoid this"
+                 raise the limit of open files (ulimit -n) to eight descriptors for each partition that is written to"
             );
         }
         config.blocking(|| self.sync_down_to(limit - (limit / 2).min(SYNCS_PER_WRITE_MAX)));
