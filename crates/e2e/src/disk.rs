@@ -71,6 +71,16 @@ impl Mount {
         Ok(())
     }
 
+    /// Uses up all inodes with empty files next to the logs. Returns their directory.
+    pub fn use_up_inodes(&self) -> Result<PathBuf> {
+        let dir = self.dir.join("inodes");
+        fs::create_dir_all(&dir).context("create a directory for empty files")?;
+        match (0..1 << 20).find_map(|number| File::create(dir.join(number.to_string())).err()) {
+            Some(error) if error.kind() == ErrorKind::StorageFull => Ok(dir),
+            other => bail!("use up the inodes of {}: {other:?}", self.dir.display()),
+        }
+    }
+
     /// Makes room again.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.filler()).context("remove the filler")

@@ -1,13 +1,13 @@
-//! One node whose disk runs full, or whose consumers stall while it has few file descriptors.
+//! Nodes whose disks run full, or whose consumers stall while they have few file descriptors.
 
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use ottla_e2e::batch::Batch;
-use ottla_e2e::cluster::{TIMEOUT, pause};
+use ottla_e2e::cluster::{Cluster, Shape, TIMEOUT, eventually_within, pause};
 use ottla_e2e::disk::Disk;
-use ottla_e2e::node::{Implementation, Node};
+use ottla_e2e::node::{Implementation, Node, Roles};
 use ottla_e2e::wire::{self, Body, Connection, Cursor, Header, framed, request};
 use ottla_e2e::{artifacts, process};
 
@@ -16,6 +16,9 @@ use crate::Named;
 pub const TESTS: &[Named] = &[
     ("full_tmpfs", || full_disk(Disk::Memory(16))),
     ("full_ext4", || full_disk(Disk::Loop(32))),
+    ("full_inodes", full_inodes),
+    ("full_replica", || full_replica(Implementation::Ottla)),
+    ("full_replica_under_apache", || full_replica(Implementation::Apache)),
     ("stalled_consumers", stalled_consumers),
 ];
 
@@ -151,6 +154,103 @@ fn fill_and_free(node: &mut Node) -> Result<()> {
     }
     consume(&mut connection, count)?;
     node.stop().map(drop)
+}
+
+/// Without inodes, only writes that need a new segment fail, one error says why, and the node can restart.
+fn full_inodes() -> Result<()> {
+    let config = "offsets.topic.num.partitions=1\nlog.retention.ms=-1";
+    let mut node = Node::formatted_on(Disk::Loop(32), Implementation::Ottla, config, &[])?;
+    node.launch()?;
+    let outcome = use_up_inodes(&mut node);
+    node.explained(outcome)
+}
+
+fn use_up_inodes(node: &mut Node) -> Result<()> {
+    wire::await_coordinators(node.address())?;
+    let mut connection = node.connect(TIMEOUT)?;
+    connection.create_topic(KEPT, 1, &[])?;
+    connection.create_topic("rolling", 1, &[("segment.bytes", "1048576")])?;
+    node.disk()?.use_up_inodes()?;
+    while produce(&mut connection, "rolling", 0, 600_000)? == 0 {}
+    for count in 1..=20 {
+        ensure!(
+            produce(&mut connection, "rolling", 0, 600_000)? == KAFKA_STORAGE_ERROR,
+            "a segment was created"
+        );
+        ensure!(produce(&mut connection, KEPT, 0, 10_000)? == 0, "a write to an existing segment fails");
+        consume(&mut connection, count)?;
+    }
+    let log = node.logged();
+    let errors: Vec<_> = log.lines().filter(|line| line.contains("ERROR")).collect();
+    ensure!(matches!(errors[..], [error] if error.contains("no free inodes")), "the errors are {errors:?}");
+    node.kill()?;
+    let files = node.disk()?.use_up_inodes()?;
+    node.launch()?;
+    wire::await_coordinators(node.address())?;
+    let mut connection = node.connect(TIMEOUT)?;
+    consume(&mut connection, 20)?;
+    fs::remove_dir_all(files)?;
+    eventually_within(TIMEOUT, || {
+        ensure!(produce(&mut connection, "rolling", 0, 600_000)? == 0, "no segment is created");
+        Ok(())
+    })
+}
+
+/// A broker with a full disk leaves every ISR, and returns when records are deleted. If all disks are full, every
+/// partition keeps a leader. The lag check is too slow to have any part in that.
+fn full_replica(controller: Implementation) -> Result<()> {
+    let mut members = vec![(Implementation::Ottla, Roles::Broker); 3];
+    members.push((controller, Roles::Controller));
+    let extra = "min.insync.replicas=2\nreplica.lag.time.max.ms=600000\nlog.retention.ms=-1\n".to_owned();
+    let mut cluster = Cluster::start(&Shape { members, extra, disk: Disk::Memory(64), ..Shape::of(&[]) })?;
+    let outcome = fill_replicas(&mut cluster);
+    cluster.explained(outcome)
+}
+
+fn fill_replicas(cluster: &mut Cluster) -> Result<()> {
+    let leader = |cluster: &mut Cluster, partition| {
+        let id = cluster.leader(KEPT, partition)?;
+        cluster.node(id).connect(TIMEOUT)
+    };
+    let write = |cluster: &mut Cluster, partition| {
+        eventually_within(TIMEOUT, || {
+            match produce(&mut leader(cluster, partition)?, KEPT, partition, 500_000)? {
+                0 => Ok(()),
+                error => bail!("writes to partition {partition} fail with error {error}"),
+            }
+        })
+    };
+    cluster.create_topic(KEPT, 3, 3)?;
+    (0..20).try_for_each(|_| write(cluster, 0))?;
+    write(cluster, 1)?;
+    (1..=3).try_for_each(|id| cluster.node(id).disk()?.fill())?;
+    eventually_within(TIMEOUT, || {
+        let has_noticed = |id| cluster.node(id).logged().contains("is full");
+        ensure!((1..=3).all(has_noticed), "not every broker has found its disk full");
+        Ok(())
+    })?;
+    // This spans several of the checks in which replicas withdraw.
+    let until = Instant::now() + Duration::from_secs(5);
+    while Instant::now() < until {
+        ensure!(produce(&mut leader(cluster, 1)?, KEPT, 1, 500_000)? != 0, "a full disk accepts a write");
+        pause();
+    }
+    let (error, batches) = leader(cluster, 1)?.fetch(KEPT, 1, 0)?;
+    ensure!(error == 0 && !batches.is_empty(), "a fetch from full disks fails with error {error}");
+    (1..=3).try_for_each(|id| cluster.node(id).disk()?.free())?;
+    (0..3).try_for_each(|partition| write(cluster, partition))?;
+    cluster.await_in_sync()?;
+
+    cluster.node(1).disk()?.fill()?;
+    (0..3).try_for_each(|partition| write(cluster, partition))?;
+    eventually_within(TIMEOUT, || {
+        let metadata = cluster.metadata()?;
+        ensure!(metadata.brokers.contains_key(&1), "the full broker is fenced");
+        ensure!(metadata.partitions.values().all(|it| !it.isr.contains(&1)), "the full broker is in an ISR");
+        Ok(())
+    })?;
+    ensure!(delete_records(&mut leader(cluster, 0)?, KEPT)? == 0, "the full replica deletes no records");
+    cluster.await_in_sync()
 }
 
 /// Forty consumers fetch more partitions than the node has descriptors, and never read their responses.

@@ -45,6 +45,7 @@ pub const NEEDS: &[(&str, Need)] = &[
     ("faults::*", Root),
     ("faults::mixed_implementations", ApacheKafka),
     ("disks::full_*", Root),
+    ("disks::*_apache", ApacheKafka),
     ("failures::*", Root),
     ("failures::unclean_election", ApacheKafka),
     ("mixed::*", ApacheKafka),
