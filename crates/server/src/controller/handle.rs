@@ -71,8 +71,8 @@ impl ControllerError {
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::NotController | Self::Stopping => ErrorCode::NotController,
-            Self::TooManyRecords => ErrorCode::PolicyViolation,
-            Self::DiskFull => ErrorCode::KafkaStorageError,
+            // Clients would retry KAFKA_STORAGE_ERROR until their timeout, although an operator must act.
+            Self::TooManyRecords | Self::DiskFull => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -33,7 +33,7 @@ async fn controller_rejects_changes_in_time_to_restart_and_delete_a_topic() {
             format!("{round}:1,{}", (1000..2000).map(|n| format!("{n}:1")).collect::<Vec<_>>().join(","));
         results.push(set(&mut client, TOPIC, "t", "leader.replication.throttled.replicas", &value).await);
     }
-    assert_eq!((results[20].0, results[99].0), (0, ErrorCode::KafkaStorageError.code()));
+    assert_eq!((results[20].0, results[99].0), (0, ErrorCode::PolicyViolation.code()));
     assert!(results[99].1.contains("disk of the active controller is full"), "{}", results[99].1);
 
     let node = node.restart_in(environment, || ()).await;
