@@ -11,6 +11,7 @@ use crate::config::SecurityProtocol;
 use crate::config::security::ListenerConfigs;
 
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const CRL_LOCATION: &str = "ssl.crl.location";
 const REAUTH_MS: &str = "connections.max.reauth.ms";
 
 /// The loaded TLS and SASL settings of a listener.
@@ -68,6 +69,13 @@ impl ListenerSecurity {
     /// Checks that the stores of `scope` can replace the current ones.
     pub(super) fn validate_stores(&self, scope: &Scope) -> Result<(), String> {
         let Some(tls) = &self.tls else { return Ok(()) };
+        // Accepting it would leave the operator believing that its certificates are rejected.
+        let lists = scope.configs()?.get(CRL_LOCATION);
+        if lists.is_some() && lists != self.configs.get(CRL_LOCATION) {
+            return Err(format!(
+                "{CRL_LOCATION} cannot change on an open listener; set it in the properties file"
+            ));
+        }
         tls.validate_update(scope.tls_settings(&self.configs)?).map_err(text)
     }
 

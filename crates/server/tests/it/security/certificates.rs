@@ -151,6 +151,9 @@ async fn revoked_client_is_rejected_by_a_distribution_point_or_a_file() {
             Secured::start_with(options, "SSL", &(peer(1) + "ssl.client.auth=required\n" + &config)).await;
         secured.principal_of(&peer(REVOKED_SERIAL)).await.unwrap_err();
         log.expect("is revoked").await;
+        let name = "listener.name.secure.ssl.crl.location";
+        let (code, message) = set(&mut secured.node.client().await, BROKER, "1", name, "other.crl").await;
+        assert!(code == 42 && message.contains("cannot change on an open listener"), "{message}");
         assert_eq!(secured.principal_of(&peer(2)).await.unwrap(), "User:CN=node");
         secured.node.running.stop().await;
     }
