@@ -124,7 +124,8 @@ impl Session {
         confirm::set_cluster(servers.to_owned());
         let connect = || {
             let mut config = Config::new(servers)?;
-            config.read_tls(lookup)?;
+            let system = ottla_login::SystemProperties::from_env();
+            config.read_tls(lookup, &|name| system.get(name))?;
             config.digest = self.digest.as_deref().map(Secret::from);
             Client::connect(&config)
         };

@@ -10,6 +10,8 @@ use ottla_zk_protocol::validate_path;
 use crate::Error;
 
 const DEFAULT_PORT: u16 = 2181;
+const CRL: &str = "zookeeper.ssl.crl.enable";
+const OCSP: &str = "zookeeper.ssl.ocsp.enable";
 
 /// How a client reaches an ensemble.
 #[derive(Debug)]
@@ -47,22 +49,42 @@ impl Config {
 
     /// Reads the TLS configs of a ZooKeeper-mode broker. If `zookeeper.ssl.client.enable` is true, connections use TLS
     /// with the `zookeeper.ssl.*` configs. Each of them defaults to its `ssl.*` config, as in Apache Kafka.
-    pub fn read_tls(&mut self, lookup: &dyn Fn(&str) -> Option<String>) -> Result<(), Error> {
-        const ENABLE: &str = "zookeeper.ssl.client.enable";
-        match lookup(ENABLE).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
-            None | Some("false") => {}
-            Some("true") => {
-                let inherited = |name: &str| lookup(&format!("zookeeper.{name}")).or_else(|| lookup(name));
-                self.tls = Some(ClientTls::load(TlsSettings::parse(&inherited)?)?);
-            }
-            Some(_) => return Err(Error::Invalid(format!("{ENABLE} must be true or false"))),
+    ///
+    /// `property` returns a system property of the JVM. These or `zookeeper.ssl.crl.enable` turn revocation checks on.
+    pub fn read_tls<'a>(
+        &mut self,
+        lookup: &dyn Fn(&str) -> Option<String>,
+        property: &dyn Fn(&str) -> Option<&'a str>,
+    ) -> Result<(), Error> {
+        let flag = |name| match lookup(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
+            None | Some("false") => Ok(false),
+            Some("true") => Ok(true),
+            Some(_) => Err(Error::Invalid(format!("{name} must be true or false"))),
+        };
+        if !flag("zookeeper.ssl.client.enable")? {
+            return Ok(());
         }
+        if flag(OCSP)? {
+            return Err(Error::Invalid(format!("{OCSP}: OCSP is not supported; use {CRL}=true instead")));
+        }
+        let uses_lists = flag(CRL)?;
+        let inherited = |name: &str| lookup(&format!("zookeeper.{name}")).or_else(|| lookup(name));
+        let settings = TlsSettings::parse(&inherited)?.with_system_properties(&|name| match name {
+            "com.sun.net.ssl.checkRevocation" | "com.sun.security.enableCRLDP" if uses_lists => Some("true"),
+            _ => property(name),
+        })?;
+        self.tls = Some(ClientTls::load(settings)?);
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::VecDeque;
+
+    use ottla_tls::rustls::ServerConnection;
+    use ottla_tls::{CertificateAuthority, ListenerUse, ServerTls};
+
     use super::*;
 
     #[test]
@@ -80,6 +102,49 @@ mod tests {
     #[test]
     fn misspelled_tls_switch_does_not_fall_back_to_plaintext() {
         let mut config = Config::new("a:1").unwrap();
-        assert!(config.read_tls(&|_| Some("yes".to_owned())).is_err());
+        assert!(config.read_tls(&|_| Some("yes".to_owned()), &|_| None).is_err());
+    }
+
+    /// Runs a handshake in memory with a server whose certificate has no distribution point.
+    fn handshake(switch: &str, property: &str) -> Result<(), Box<dyn std::error::Error>> {
+        let ca = CertificateAuthority::generate("CA")?;
+        let key = ca.issue("a", &["a"])?.key_store_pem();
+        let lookup = |name: &str| match name {
+            "ssl.ca.pem" => Some(ca.certificate_pem().to_owned()),
+            "ssl.key.pem" | "ssl.certificate.pem" => Some(key.expose().to_owned()),
+            _ => ["zookeeper.ssl.client.enable", switch].contains(&name).then(|| "true".to_owned()),
+        };
+        let mut config = Config::new("a:1")?;
+        config.read_tls(&lookup, &|name| (name == property).then_some("true"))?;
+        let listener = ServerTls::load(TlsSettings::parse(&lookup)?, ListenerUse::Clients)?;
+        let (mut client, mut server) =
+            (config.tls.unwrap().connect("a")?, ServerConnection::new(listener.config())?);
+        let mut wire = VecDeque::new();
+        while client.is_handshaking() {
+            client.write_tls(&mut wire)?;
+            while !wire.is_empty() {
+                server.read_tls(&mut wire)?;
+                server.process_new_packets()?;
+            }
+            assert!(server.write_tls(&mut wire)? > 0);
+            while !wire.is_empty() {
+                client.read_tls(&mut wire)?;
+                client.process_new_packets()?;
+            }
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn request_for_revocation_checks_is_applied_or_rejected() {
+        handshake("", "").unwrap();
+        for (switch, property, cause) in [
+            (CRL, "", "no CRL distribution point"),
+            ("", "com.sun.net.ssl.checkRevocation", "revocation status"),
+            (OCSP, "", "OCSP is not supported"),
+        ] {
+            let error = handshake(switch, property).unwrap_err().to_string();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 }
