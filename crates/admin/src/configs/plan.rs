@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ottla_client::Admin;
 use ottla_client::admin::{ConfigEntry, ConfigResourceType as Kind, Resource};
+use ottla_client::{Admin, Peers};
 use ottla_metadata::configs::{self as table, ConfigMap, Layers};
 
 use super::risks::{MIN_ISR, Transition, Values, readable};
@@ -156,6 +156,8 @@ impl Change<'_> {
     async fn brokers(&self) -> Vec<Layers> {
         let ids = match self.resource.kind == Kind::Broker && !self.resource.name.is_empty() {
             true => vec![self.resource.name.clone()],
+            // A controller's own configs say nothing about the brokers' files.
+            false if self.admin.client().peers() == Peers::Controllers => Vec::new(),
             false => self.admin.client().metadata().brokers.keys().map(ToString::to_string).collect(),
         };
         let calls = ids.into_iter().map(|name| self.describe(Resource { kind: Kind::Broker, name }));
