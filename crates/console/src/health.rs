@@ -74,10 +74,10 @@ pub fn status(checked: &Checked) -> Notice {
     Notice::new(tone, title).lines(problems.chain(omissions.into_iter().flatten()).chain(caveat))
 }
 
-/// Returns the status for the top of any page, if that page may be incomplete or out of date.
+/// Returns the status for the top of any page, unless the cluster is healthy.
 pub fn warning(checked: &Checked) -> Option<Notice> {
-    let is_available = checked.as_ref().is_ok_and(|health| health.status() != Status::Unavailable);
-    (!is_available || !reach(checked).is_complete()).then(|| status(checked))
+    let is_healthy = checked.as_ref().is_ok_and(|health| health.status() == Status::Healthy);
+    (!is_healthy).then(|| status(checked))
 }
 
 /// Adds the numbers of under-replicated and of offline partitions. The latter include those with an unreachable leader.
