@@ -13,7 +13,8 @@ use ottla_model::{Millis, NodeId};
 use ottla_runtime::{clock, loops, watch};
 use ottla_tls::{ClientTls, ServerTls};
 use ottla_transport::{
-    Acceptor, Admission, Budget, BufferPool, Connection, ConnectionLimits, Network, Received, Stream,
+    Acceptor, Admission, Admitted, Budget, BufferPool, Connection, ConnectionLimits, Holder, Network,
+    Received, Stream, WhenFull,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,6 +28,8 @@ use crate::peer_protocol;
 
 /// The time for connecting, for a TLS handshake, and for a member's hello.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a connection without a session or a hello gives way only to an address that has fewer of them.
+const HANDSHAKE_PROTECTION: Duration = Duration::from_secs(1);
 /// The time in which a closed connection may send its last bytes.
 const LINGER: Duration = Duration::from_secs(2);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -58,6 +61,14 @@ pub struct Listener {
     pub acceptor: Box<dyn Acceptor>,
     pub tls: Option<Arc<ServerTls>>,
     pub is_for_members: bool,
+}
+
+/// An inbound connection. Its place is evictable until it has a session, or has identified itself as a member.
+struct Accepted {
+    connection: Connection,
+    peer: SocketAddr,
+    holder: Holder,
+    place: Admitted<Option<IpAddr>>,
 }
 
 /// What the connections of clients, or those of members, have in common.
@@ -197,20 +208,21 @@ impl Shared {
     pub async fn run_listener(self: Arc<Self>, listener: Listener, pool: Arc<Pool>) {
         let (mut tasks, mut rejected) = (JoinSet::new(), 0_u64);
         loop {
+            pool.admission.evictions_completed().await;
             let accepted = listener.acceptor.accept().await;
             while tasks.try_join_next().is_some() {}
             let (all, per_address) = pool.connections_max;
             let problem = match accepted {
                 Ok((stream, peer)) => {
-                    match pool.admission.admit([(None, all), (Some(peer.ip()), per_address)]) {
-                        Ok(admitted) => {
+                    let holder = Holder::new(peer.ip());
+                    let limits =
+                        [(None, all, WhenFull::Evict), (Some(peer.ip()), per_address, WhenFull::Reject)];
+                    match pool.admission.admit(&holder, &limits) {
+                        Ok(place) => {
+                            place.set_evictable(HANDSHAKE_PROTECTION);
                             let (connection, tls) = (self.connection(stream, &pool), listener.tls.clone());
-                            let serve =
-                                Arc::clone(&self).serve(connection, peer, tls, listener.is_for_members);
-                            tasks.spawn(async move {
-                                serve.await;
-                                drop(admitted);
-                            });
+                            let accepted = Accepted { connection, peer, holder, place };
+                            tasks.spawn(Arc::clone(&self).serve(accepted, tls, listener.is_for_members));
                             continue;
                         }
                         Err((Some(_), limit)) => {
@@ -233,20 +245,16 @@ impl Shared {
         }
     }
 
-    async fn serve(
-        self: Arc<Self>,
-        mut connection: Connection,
-        peer: SocketAddr,
-        tls: Option<Arc<ServerTls>>,
-        is_member: bool,
-    ) {
+    async fn serve(self: Arc<Self>, accepted: Accepted, tls: Option<Arc<ServerTls>>, is_member: bool) {
+        let Accepted { mut connection, peer, holder, place } = accepted;
         let handshake = async {
             if let Some(tls) = tls {
                 tls.handshake(|config| connection.accept_tls(config)).await.map_err(io::Error::other)?;
             }
             if is_member { self.read_hello(&mut connection).await.map(Some) } else { Ok(None) }
         };
-        let from = match within_handshake_timeout(handshake).await {
+        let Some(from) = holder.unless_evicted(within_handshake_timeout(handshake)).await else { return };
+        let from = match from {
             Ok(from) => from,
             Err(error) => return info!(%peer, %error, "closing a connection after a failed handshake"),
         };
@@ -257,7 +265,15 @@ impl Shared {
             })
         });
         let Some(endpoint) = endpoint else { return };
-        let result = self.pump(endpoint, &mut connection).await;
+        let is_established = |member: &mut Member| match endpoint {
+            Endpoint::Client(id) => member.clients.get(id).session_id().is_some(),
+            Endpoint::Inbound(..) | Endpoint::Outbound(_) => true,
+        };
+        let result = match holder.unless_evicted(self.pump(endpoint, &mut connection, is_established)).await {
+            Some(Ok(())) if place.keep() => self.pump(endpoint, &mut connection, |_| false).await,
+            Some(Err(error)) => Err(error),
+            _ => Err(io::Error::other("it had no session, and gave way to a new connection")),
+        };
         self.with(|member, now| member.closed(now, endpoint));
         match result {
             Ok(()) => _ = timeout(LINGER, connection.flush()).await,
@@ -333,7 +349,7 @@ impl Shared {
                 Ok(connection)
             };
             let result = match within_handshake_timeout(connect).await {
-                Ok(mut connection) => self.pump(endpoint, &mut connection).await,
+                Ok(mut connection) => self.pump(endpoint, &mut connection, |_| false).await,
                 Err(error) => Err(error),
             };
             let error =
@@ -346,11 +362,19 @@ impl Shared {
         }
     }
 
-    /// Moves frames between a connection and the core, until one of them closes it.
-    async fn pump(&self, endpoint: Endpoint, connection: &mut Connection) -> io::Result<()> {
+    /// Moves frames between a connection and the core, until one of them closes it or `is_done` holds.
+    async fn pump(
+        &self,
+        endpoint: Endpoint,
+        connection: &mut Connection,
+        is_done: impl Fn(&mut Member) -> bool,
+    ) -> io::Result<()> {
         poll_fn(|cx| {
             loop {
-                let next = self.with(|member, now| member.exchange(now, endpoint, connection, cx.waker()));
+                let next = self.with(|member, now| match is_done(member) {
+                    true => Ok(Next::Close),
+                    false => member.exchange(now, endpoint, connection, cx.waker()),
+                });
                 let Some(next @ (Next::Receive | Next::Wait)) = next else { return Poll::Ready(Ok(())) };
                 let was_backlogged = connection.outgoing().len() >= BACKLOG_BYTES_TO_PAUSE as u64;
                 if connection.poll_flush(cx)?.is_ready() && was_backlogged {

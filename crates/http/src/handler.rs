@@ -14,7 +14,8 @@ use hyper::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use ottla_transport::Pending;
 use tower_service::Service;
 
-/// A request with its complete body. Its extensions contain the [`Peer`].
+/// A request with its complete body. Its extensions contain the [`Peer`], and the connection's
+/// [`Holder`](ottla_transport::Holder).
 pub type Request = hyper::Request<Full<Bytes>>;
 /// The body of a response, which may stream for as long as the peer reads it.
 pub type Body = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;

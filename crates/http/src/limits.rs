@@ -9,7 +9,7 @@ use ottla_transport::{Admission, Budget};
 /// What peers may hold of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// One address may have half of them. A connection beyond either limit is closed.
+    /// One address may have half of them. At either limit, the address with the most gives up its longest idle one.
     pub connections_max: usize,
     /// The time for a TLS handshake, and for each request's head including the idle time before it.
     pub head_timeout: Duration,

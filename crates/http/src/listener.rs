@@ -2,21 +2,23 @@
 
 use std::future::pending;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_tls::ServerTls;
-use ottla_transport::{Acceptor, Budget, ListenError, ListenOptions, Network, Stream, Tcp};
+use ottla_transport::WhenFull::Evict;
+use ottla_transport::{
+    Acceptor, Budget, FairSemaphore, Holder, LISTEN_BACKLOG, ListenError, ListenOptions, Network, Stream, Tcp,
+};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use crate::connection::Connections;
-use crate::handler::Handler;
+use crate::connection::{Client, Connections};
+use crate::handler::{Handler, Peer};
 use crate::limits::{Limits, Usage};
 
-/// The connections that the kernel queues until they are accepted.
-const BACKLOG: i32 = 128;
 /// The pause after a failed `accept`, which would fail again at once if descriptors are exhausted.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum interval between warnings about connections that could not be accepted.
@@ -50,7 +52,7 @@ impl HttpListener {
         let options = ListenOptions {
             host,
             port,
-            backlog: BACKLOG,
+            backlog: LISTEN_BACKLOG,
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
         };
@@ -84,7 +86,9 @@ impl HttpListener {
 
     async fn accept(&self, handler: Handler) {
         let (tls, limits, bodies) = (self.tls.clone(), self.limits, Arc::clone(&self.usage.bodies));
-        let connections = Arc::new(Connections { handler, tls, limits, bodies });
+        let uploads =
+            FairSemaphore::new((limits.bodies_bytes_max as usize / limits.body_bytes_max.max(1)).max(1));
+        let connections = Arc::new(Connections { handler, tls, limits, bodies, uploads });
         let mut tasks = JoinSet::new();
         let mut warned: Option<Instant> = None;
         let mut report = |cause: String| {
@@ -94,8 +98,15 @@ impl HttpListener {
             }
         };
         loop {
+            self.usage.connections.evictions_completed().await;
             let accepted = self.acceptor.accept().await;
-            while tasks.try_join_next().is_some() {}
+            while let Some(ended) = tasks.try_join_next() {
+                if let Ok(Err(evicted)) = ended {
+                    report(format!(
+                        "closed an HTTP connection from {evicted} to make room: its address has the most"
+                    ));
+                }
+            }
             let (stream, peer) = match accepted {
                 Ok((Stream::Tcp(stream), peer)) => (stream, peer),
                 Ok((Stream::Pipe(_), _)) => unreachable!("the port is a TCP socket"),
@@ -105,13 +116,17 @@ impl HttpListener {
                     continue;
                 }
             };
-            let all = limits.connections_max;
-            match self.usage.connections.admit([(None, all), (Some(peer.ip()), all.div_ceil(2))]) {
-                Ok(admitted) => {
-                    let connections = Arc::clone(&connections);
+            let (all, holder) = (limits.connections_max, Holder::new(peer.ip()));
+            let scopes = [(Some(peer.ip()), all.div_ceil(2), Evict), (None, all, Evict)];
+            match self.usage.connections.admit(&holder, &scopes) {
+                Ok(place) => {
+                    place.set_evictable(Duration::ZERO);
+                    let (connections, place) = (Arc::clone(&connections), Arc::new(place));
+                    let peer = Peer { address: peer, is_https: self.tls.is_some() };
+                    let client = Client { peer, holder, place };
                     tasks.spawn(async move {
-                        connections.serve(stream, peer).await;
-                        drop(admitted);
+                        let serve = pin!(connections.serve(stream, &client));
+                        client.holder.unless_evicted(serve).await.ok_or(peer.address)
                     });
                 }
                 Err((scope, limit)) => {

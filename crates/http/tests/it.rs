@@ -99,13 +99,38 @@ async fn response_is_dropped_when_the_peer_does_not_read_it() {
 }
 
 #[tokio::test]
-async fn one_address_gets_half_of_the_connections() {
+async fn address_with_half_of_the_connections_loses_its_oldest_idle_one() {
     let (address, _) = start(Limits { connections_max: 4, ..Limits::default() }, None, echo()).await;
     let first = TcpStream::connect(address).await.unwrap();
-    let _second = TcpStream::connect(address).await.unwrap();
-    assert_eq!(send(address, GET).await, "");
-    assert!(exchange(first, GET).await.starts_with("HTTP/1.1 200 "));
+    let second = TcpStream::connect(address).await.unwrap();
     assert!(send(address, GET).await.starts_with("HTTP/1.1 200 "));
+    assert_eq!(exchange(first, GET).await, "");
+    assert!(exchange(second, GET).await.starts_with("HTTP/1.1 200 "));
+}
+
+/// Only Linux has more than one loopback address by default.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn addresses_that_stall_at_any_stage_do_not_keep_another_out() {
+    let (head_timeout, transfer_timeout) = (Duration::from_secs(3600), Duration::from_secs(3600));
+    let limits = Limits { connections_max: 8, head_timeout, transfer_timeout, ..Limits::default() };
+    let handler = Handler::new(|request: Request| match request.uri().path() {
+        "/never" => Box::pin(std::future::pending()),
+        _ => echo().call(request),
+    });
+    for sent in
+        ["", "G", "GET / HTTP/1.1\r\n\r\n", "GET /never HTTP/1.1\r\n\r\n", &post(limits.body_bytes_max, 1)]
+    {
+        let ((address, _), mut crowd) = (start(limits, None, handler.clone()).await, Vec::new());
+        for host in [2, 2, 2, 2, 3, 3, 3, 3] {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+            let mut stream = socket.connect(address).await.unwrap();
+            stream.write_all(sent.as_bytes()).await.unwrap();
+            crowd.push(stream);
+        }
+        assert!(send(address, &post(20_000, 20_000)).await.starts_with("HTTP/1.1 200 "), "{sent:?}");
+    }
 }
 
 #[tokio::test]

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use ottla_http::header::{ALLOW, HeaderValue};
 use ottla_http::{Handler, HttpListener, Limits, ListenError, Method, Request, Response, StatusCode, text};
 use ottla_tls::ServerTls;
+use ottla_transport::{FairPermit, FairSemaphore, Holder};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
@@ -27,6 +27,8 @@ use crate::metrics::{self, Scrape, Sources};
 const PAGES_MAX: usize = 4;
 /// The time that a scrape waits for one of those pages to be sent.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time after which a peer that has not read its page is disconnected if another scrape waits.
+const PAGE_PROTECTION: Duration = Duration::from_secs(3);
 /// The time for the quorum thread to report its state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -53,7 +55,7 @@ struct Routes {
     /// Set once the node has opened its directories.
     sources: OnceLock<Sources>,
     mounted: OnceLock<Handler>,
-    pages: Arc<Semaphore>,
+    pages: FairSemaphore,
     usage: ottla_http::Usage,
     connections_max: usize,
 }
@@ -61,7 +63,7 @@ struct Routes {
 /// A page of metrics, which counts against [`PAGES_MAX`] until it has been sent.
 struct SentPage {
     text: String,
-    _permit: OwnedSemaphorePermit,
+    permit: FairPermit,
 }
 
 impl AsRef<[u8]> for SentPage {
@@ -95,7 +97,7 @@ impl NodeHttp {
             phase: Mutex::new(Phase::Starting),
             sources: OnceLock::new(),
             mounted: OnceLock::new(),
-            pages: Arc::new(Semaphore::new(PAGES_MAX)),
+            pages: FairSemaphore::new(PAGES_MAX),
             usage: listener.usage(),
             connections_max,
         });
@@ -160,7 +162,9 @@ impl Routes {
                 response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
                 response
             }
-            "/metrics" => self.scrape().await,
+            "/metrics" => {
+                self.scrape(request.extensions().get().expect("invariant: a request has a holder")).await
+            }
             "/health/live" => text(StatusCode::OK, "live"),
             "/health/ready" => match self.readiness(self.quorum_status().await.as_ref()) {
                 Ok(()) => text(StatusCode::OK, "ready"),
@@ -196,8 +200,8 @@ impl Routes {
         })
     }
 
-    async fn scrape(self: Arc<Self>) -> Response {
-        let Ok(Ok(permit)) = timeout(PAGE_TIMEOUT, Arc::clone(&self.pages).acquire_owned()).await else {
+    async fn scrape(self: Arc<Self>, holder: &Holder) -> Response {
+        let Ok(permit) = timeout(PAGE_TIMEOUT, self.pages.acquire(holder)).await else {
             return text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format_args!("{PAGES_MAX} other scrapes are in progress"),
@@ -210,9 +214,12 @@ impl Routes {
             connections: (self.usage.connections(), self.connections_max),
             http: self.usage.clone(),
         };
-        let render = move || SentPage { text: metrics::render(self.sources.get(), &scrape), _permit: permit };
+        let render = move || SentPage { text: metrics::render(self.sources.get(), &scrape), permit };
         match spawn_blocking(render).await {
-            Ok(page) => ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page)),
+            Ok(page) => {
+                page.permit.set_evictable(PAGE_PROTECTION);
+                ottla_http::response(StatusCode::OK, metrics::CONTENT_TYPE, Bytes::from_owner(page))
+            }
             Err(_) => text(StatusCode::INTERNAL_SERVER_ERROR, "the scrape was interrupted"),
         }
     }

@@ -8,7 +8,6 @@ mod gate;
 mod limits;
 mod listeners;
 mod login_failure;
-mod pending_logins;
 mod sasl;
 mod stopping;
 mod throttle;

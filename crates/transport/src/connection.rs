@@ -9,6 +9,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -18,6 +19,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use crate::budget::Budget;
 use crate::buffer::{BufferPool, CHUNK_BYTES, LargeBuffer, SMALL_RECEIVE_BYTES};
+use crate::first_message::FirstMessage;
 use crate::network::Stream;
 use crate::outgoing::Outgoing;
 use crate::sender::Sender;
@@ -123,6 +125,11 @@ impl Connection {
             after_large: false,
             sender: Sender::default(),
         }
+    }
+
+    /// Waits for the peer's first message without receiving it. Returns `false` if the peer is idle for `idle_max`.
+    pub async fn await_first(&mut self, message: FirstMessage, idle_max: Duration) -> bool {
+        message.arrives(&self.stream, idle_max).await
     }
 
     /// Performs the server's side of a TLS handshake. Call it before anything is sent or received, with a timeout.

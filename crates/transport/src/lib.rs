@@ -8,9 +8,12 @@
 //! most twice the bytes received so far (or [`ConnectionLimits::large_first_bytes`]) and is charged to the
 //! [`Budget`].
 
+mod admission;
 mod budget;
 mod buffer;
 mod connection;
+mod fair_semaphore;
+mod first_message;
 mod listener;
 mod network;
 mod outgoing;
@@ -20,10 +23,13 @@ mod sender;
 mod stalls;
 mod tls;
 
+pub use admission::{Admission, Admitted, Holder, WhenFull};
 pub use budget::{Budget, Charge};
 pub use buffer::BufferPool;
 pub use connection::{Connection, ConnectionLimits, FrameError, Received};
-pub use listener::{Admission, Admitted, ListenError};
+pub use fair_semaphore::{FairPermit, FairSemaphore};
+pub use first_message::FirstMessage;
+pub use listener::{LISTEN_BACKLOG, ListenError};
 pub use network::{Acceptor, BoundPort, ListenOptions, Network, Pending, Pipe, Stream, Tcp};
 pub use outgoing::{FileRange, FileSource, Outgoing, Segment, SendFromFd};
 pub use stalls::Stalls;

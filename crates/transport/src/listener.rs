@@ -1,18 +1,18 @@
-//! Listening sockets and connection limits.
+//! Listening sockets.
 
-use std::collections::HashMap;
-use std::hash::Hash;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 
-use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::network::{Acceptor, BoundPort, ListenOptions, Pending, Stream};
 use crate::platform;
+
+/// The listen backlog for a port that any peer can reach. With a short one, a burst from one address makes the kernel
+/// drop the connection attempts of all others. Linux lowers it to `net.core.somaxconn`.
+pub const LISTEN_BACKLOG: i32 = 4096;
 
 /// A listener could not be opened.
 #[derive(Debug, Error)]
@@ -131,64 +131,6 @@ impl Acceptor for TcpAcceptor {
     }
 }
 
-/// Counts open connections in scopes of type `S`, such as a listener or a peer's address.
-#[derive(Debug)]
-pub struct Admission<S> {
-    /// Has no entry for a scope without connections.
-    open: Mutex<HashMap<S, usize>>,
-}
-
-impl<S> Default for Admission<S> {
-    fn default() -> Self {
-        Self { open: Mutex::default() }
-    }
-}
-
-impl<S: Clone + Eq + Hash> Admission<S> {
-    /// Counts a new connection in each scope of `limits`, or returns the first scope that is full with its limit.
-    pub fn admit(
-        self: &Arc<Self>,
-        limits: impl IntoIterator<Item = (S, usize)>,
-    ) -> Result<Admitted<S>, (S, usize)> {
-        let mut open = self.open.lock();
-        let mut scopes = Vec::new();
-        for (scope, limit) in limits {
-            if open.get(&scope).copied().unwrap_or(0) >= limit {
-                return Err((scope, limit));
-            }
-            scopes.push(scope);
-        }
-        for scope in &scopes {
-            *open.entry(scope.clone()).or_default() += 1;
-        }
-        Ok(Admitted { admission: Arc::clone(self), scopes })
-    }
-
-    /// Returns the number of open connections in a scope.
-    pub fn count(&self, scope: &S) -> usize {
-        self.open.lock().get(scope).copied().unwrap_or(0)
-    }
-}
-
-/// An admitted connection's slot, released when dropped.
-#[derive(Debug)]
-pub struct Admitted<S: Eq + Hash> {
-    admission: Arc<Admission<S>>,
-    scopes: Vec<S>,
-}
-
-impl<S: Eq + Hash> Drop for Admitted<S> {
-    fn drop(&mut self) {
-        let mut open = self.admission.open.lock();
-        for scope in &self.scopes {
-            match open.get_mut(scope) {
-                Some(count) if *count > 1 => *count -= 1,
-                _ => _ = open.remove(scope),
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpStream;
@@ -243,18 +185,5 @@ mod tests {
     #[tokio::test]
     async fn host_name_resolves_to_ipv4() {
         assert_eq!(listen("localhost").await.0.ip(), IpAddr::from([127, 0, 0, 1]));
-    }
-
-    #[test]
-    fn connection_counts_in_all_of_its_scopes_until_it_is_dropped() {
-        let admission = Arc::new(Admission::default());
-        let admit = |peer| admission.admit([("all", 2), (peer, 1)]);
-        let first = admit("one").unwrap();
-        assert_eq!(admit("one").unwrap_err(), ("one", 1));
-        let _second = admit("two").unwrap();
-        assert_eq!(admit("three").unwrap_err(), ("all", 2));
-        drop(first);
-        assert_eq!((admission.count(&"all"), admission.count(&"one")), (1, 0));
-        assert!(admit("one").is_ok());
     }
 }

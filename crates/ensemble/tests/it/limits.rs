@@ -1,6 +1,6 @@
 //! Limits and malformed input.
 
-use std::io::Write;
+use std::io::{ErrorKind, Read, Write};
 
 use ottla_zk_protocol::Request;
 
@@ -42,6 +42,20 @@ fn connections_and_sessions_beyond_their_limits_are_closed() {
         assert_eq!(clients[0].call(&[Request::CloseSession]), ["ok"]);
         assert_eq!(Client::connect(servers.port(1)).call(&[Request::Ping]), ["ok"]);
     }
+}
+
+#[test]
+fn connection_without_a_session_gives_way_to_a_new_one() {
+    let servers = Servers::start(1, 0, "maxCnxns=3");
+    let mut first = Client::connect(servers.port(1));
+    let mut stalled = [(); 2].map(|()| tcp(servers.port(1)));
+    stalled[1].write_all(&[0]).unwrap();
+    let mut second = Client::connect(servers.port(1));
+    assert_eq!([&mut first, &mut second].map(|client| client.call(&[Request::Ping])), [["ok"], ["ok"]]);
+    assert_eq!(stalled[0].read(&mut [0]).unwrap(), 0);
+    // The timeout of the handshake would have closed both.
+    stalled[1].set_nonblocking(true).unwrap();
+    assert_eq!(stalled[1].read(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
 }
 
 #[test]

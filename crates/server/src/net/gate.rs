@@ -1,10 +1,12 @@
 //! The authentication gate of a listener with TLS or SASL. A connection passes it before its first request is served.
 //!
-//! Until then the connection holds no pooled buffer and no part of a memory budget, and it has limited time. A SASL
+//! Until then the connection holds no pooled buffer and no part of a memory budget, and it has limited time. It gives
+//! way to other connections at any limit, and begins its login only once its first message has arrived. A SASL
 //! session that has a lifetime returns here to re-authenticate (KIP-368).
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,19 +14,22 @@ use ottla_model::Millis;
 use ottla_protocol::ApiKey;
 use ottla_protocol::records::embedded::DefaultPrincipalData;
 use ottla_runtime::{clock, loops};
-use ottla_transport::Connection;
-use tokio::sync::Semaphore;
+use ottla_transport::{Admission, Admitted, Connection, FairSemaphore, FirstMessage, Holder, WhenFull};
 use tokio::time::{sleep, timeout};
 
+use super::limits::Scope;
 use super::login_failure::{Cause, Failure, FailureLog};
-use super::pending_logins::{PENDING_MAX, PendingLogin, PendingLogins};
-use super::sasl::{Authenticated, LARGE_LOGINS_MAX, Login, Request};
+use super::sasl::{Authenticated, LARGE_LOGINS_MAX, LOGIN_PROTECTION, Login, Request};
 use super::stopping::Stopping;
 use crate::api::{self, ListenerContext};
 use crate::config::security::FAILURE_DELAY;
 use crate::counters::{Counter, Usage};
 use crate::security::ListenerSecurity;
 
+/// The most connections of a listener that have not logged in.
+const UNAUTHENTICATED_MAX: usize = 8192;
+/// The most of them that are logging in at the same time. Only those have buffers.
+const PENDING_MAX: usize = 512;
 /// The time that a new connection has for its TLS handshake and its SASL login together.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time that a rejected client has to accept the response.
@@ -42,8 +47,9 @@ pub struct Gate {
     /// `connections.max.idle.ms`
     idle_max: Duration,
     failure_delay: Duration,
-    pub pending: Arc<PendingLogins>,
-    large_logins: Semaphore,
+    unauthenticated: Arc<Admission<()>>,
+    pending: FairSemaphore,
+    large_logins: FairSemaphore,
     log: FailureLog,
     successes: Counter,
 }
@@ -52,6 +58,7 @@ pub struct Gate {
 pub struct LoginUsage {
     /// The number of logins and re-authentications that succeeded, and that failed for each cause.
     pub results: Vec<(&'static str, u64)>,
+    pub unauthenticated: Usage,
     pub pending: Usage,
     pub large: Usage,
 }
@@ -108,8 +115,9 @@ impl Gate {
             stopping: Arc::clone(stopping),
             idle_max,
             failure_delay: Duration::from_millis(delay_ms.max(0) as u64),
-            pending: Arc::default(),
-            large_logins: Semaphore::new(LARGE_LOGINS_MAX),
+            unauthenticated: Arc::default(),
+            pending: FairSemaphore::new(PENDING_MAX),
+            large_logins: FairSemaphore::new(LARGE_LOGINS_MAX),
             log: FailureLog::default(),
             successes: Counter::default(),
         })
@@ -118,8 +126,9 @@ impl Gate {
     pub fn usage(&self) -> LoginUsage {
         LoginUsage {
             results: [("success", self.successes.get())].into_iter().chain(self.log.counts()).collect(),
+            unauthenticated: (self.unauthenticated.count(&()), UNAUTHENTICATED_MAX),
             pending: self.pending.usage(),
-            large: (LARGE_LOGINS_MAX - self.large_logins.available_permits(), LARGE_LOGINS_MAX),
+            large: self.large_logins.usage(),
         }
     }
 
@@ -128,12 +137,35 @@ impl Gate {
         self: Arc<Self>,
         connection: &mut Connection,
         peer: SocketAddr,
-        mut pending: PendingLogin,
+        holder: &Holder,
+        place: &Admitted<Scope>,
     ) -> Option<Credentials> {
-        let mut login = self.login(connection, peer);
+        let limits = [((), UNAUTHENTICATED_MAX, WhenFull::Evict)];
+        let Ok(unauthenticated) = self.unauthenticated.admit(holder, &limits) else {
+            let detail =
+                format!("{UNAUTHENTICATED_MAX} other connections of the listener have not logged in yet");
+            self.log.record(&self.listener.name, peer, &Failure::new(Cause::Limit, detail));
+            return None;
+        };
+        unauthenticated.set_evictable(Duration::ZERO);
+        let mut login = self.login(connection, peer, holder);
         let limit = LOGIN_TIMEOUT.min(self.idle_max);
+        let first = match self.security.tls {
+            Some(_) => FirstMessage::TlsRecord,
+            None => FirstMessage::Frame { bytes_max: login.frame_bytes_max() },
+        };
         let admit = async {
-            match timeout(limit, self.identify(&mut login)).await {
+            // Held during the failure delay too, which limits the rate of guessed passwords.
+            let mut permit = None;
+            let identify = async {
+                login.connection.await_first(first, Duration::MAX).await;
+                place.set_evictable(LOGIN_PROTECTION);
+                unauthenticated.set_evictable(LOGIN_PROTECTION);
+                permit.insert(self.pending.acquire(holder).await).set_evictable(LOGIN_PROTECTION);
+                // Boxed, so that a connection that only waits stays small.
+                Box::pin(self.identify(&mut login)).await
+            };
+            match timeout(limit, identify).await {
                 Ok(Ok(credentials)) => {
                     self.successes.add(1);
                     return Some(credentials);
@@ -143,24 +175,46 @@ impl Gate {
             }
             None
         };
-        tokio::select! {
-            biased;
-            () = self.stopping.begun() => None,
-            () = pending.evicted() => {
-                let detail = format!(
-                    "closed a connection that had not logged in, to make room for a new one; at most {PENDING_MAX} \
-                     logins are in progress at a time, within the limits on connections"
-                );
-                self.log.record(&self.listener.name, peer, &Failure::new(Cause::Limit, detail));
-                None
-            }
-            credentials = admit => credentials,
-        }
+        self.unless_closed(peer, holder, pin!(admit)).await
     }
 
-    fn login<'a>(&'a self, connection: &'a mut Connection, peer: SocketAddr) -> Login<'a> {
+    /// Runs a login until it ends, the connection is evicted, or the listener stops.
+    async fn unless_closed(
+        &self,
+        peer: SocketAddr,
+        holder: &Holder,
+        login: impl Future<Output = Option<Credentials>>,
+    ) -> Option<Credentials> {
+        let ended = tokio::select! {
+            biased;
+            () = self.stopping.begun() => return None,
+            ended = holder.unless_evicted(login) => ended,
+        };
+        if ended.is_none() {
+            let detail = "closed a connection that had not logged in, to make room for a new one; its address has the \
+                          most such connections";
+            self.log.record(&self.listener.name, peer, &Failure::new(Cause::Limit, detail));
+        }
+        ended?
+    }
+
+    fn login<'a>(
+        &'a self,
+        connection: &'a mut Connection,
+        peer: SocketAddr,
+        holder: &'a Holder,
+    ) -> Login<'a> {
         let (listener, security, large_logins) = (&*self.listener, &*self.security, &self.large_logins);
-        Login { connection, peer, listener, security, large_logins, large_permit: None, has_begun: false }
+        Login {
+            connection,
+            peer,
+            holder,
+            listener,
+            security,
+            large_logins,
+            large_permit: None,
+            has_begun: false,
+        }
     }
 
     async fn identify(self: &Arc<Self>, login: &mut Login<'_>) -> Result<Credentials, Failure> {
@@ -234,7 +288,8 @@ impl SaslSession {
     ) -> io::Result<Credentials> {
         let (gate, began) = (&self.gate, clock::steady());
         let sasl = gate.security.sasl.as_ref().expect("invariant: only a SASL login has a session");
-        let mut login = gate.login(connection, peer);
+        let holder = Holder::new(peer.ip());
+        let mut login = gate.login(connection, peer, &holder);
         let renew = async {
             // A Java client continues only when its application polls, so the idle timeout is the limit.
             match timeout(gate.idle_max, login.reauthenticate(sasl, handshake, &self.login)).await {
@@ -247,11 +302,7 @@ impl SaslSession {
             }
             None
         };
-        let renewed = tokio::select! {
-            biased;
-            () = gate.stopping.begun() => None,
-            renewed = renew => renewed,
-        };
+        let renewed = gate.unless_closed(peer, &holder, pin!(renew)).await;
         renewed.ok_or_else(|| io::Error::new(io::ErrorKind::PermissionDenied, "the re-authentication failed"))
     }
 }

@@ -1,7 +1,7 @@
 //! The limits on the number and the rate of connections, which follow the dynamic broker configs.
 //!
 //! As in Apache Kafka, controller listeners are counted apart from broker listeners, and a connection beyond the rate
-//! is delayed. A connection beyond a count is closed.
+//! is delayed. A connection beyond a count is closed, unless one that has not logged in gives way to it.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ottla_metadata::configs::{ConfigValue, Layers};
-use ottla_transport::{Admission, Admitted};
+use ottla_transport::WhenFull::{Evict, Reject};
+use ottla_transport::{Admission, Admitted, Holder};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
@@ -110,9 +111,9 @@ impl ConnectionQuotas {
         &self,
         listener: &Arc<str>,
         peers: Peers,
-        ip: IpAddr,
+        holder: &Holder,
     ) -> Result<Admitted<Scope>, (Scope, usize)> {
-        let configs = self.configs.load();
+        let (configs, ip) = (self.configs.load(), holder.address());
         // Nodes may use what clients leave, and half of the reserve. A quarter of it is for the quorum alone.
         let reserve = match peers {
             Peers::Clients => 0,
@@ -121,12 +122,18 @@ impl ConnectionQuotas {
         };
         let per_ip = configs.per_ip_overrides.get(&ip).copied();
         let peer = if peers == Peers::Quorum { Scope::ControllerPeer(ip) } else { Scope::BrokerPeer(ip) };
-        let clients = (peers == Peers::Clients).then(|| (Scope::Clients, configs.number(CONNECTIONS_MAX)));
-        self.open.admit(clients.into_iter().chain([
-            (Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, CONNECTIONS_MAX)),
-            (peer, per_ip.unwrap_or_else(|| configs.number("max.connections.per.ip"))),
-            (Scope::Descriptors, self.shares.client_connections + reserve),
-        ]))
+        let limits = [
+            (Scope::Clients, configs.number(CONNECTIONS_MAX), Evict),
+            (Scope::Listener(Arc::clone(listener)), configs.of_listener(listener, CONNECTIONS_MAX), Evict),
+            (peer, per_ip.unwrap_or_else(|| configs.number("max.connections.per.ip")), Reject),
+            (Scope::Descriptors, self.shares.client_connections + reserve, Evict),
+        ];
+        self.open.admit(holder, if peers == Peers::Clients { &limits } else { &limits[1..] })
+    }
+
+    /// As [`Admission::evictions_completed`].
+    pub async fn evictions_completed(&self) {
+        self.open.evictions_completed().await;
     }
 
     /// Records a new connection, and returns how long it must wait to keep `max.connection.creation.rate`.
@@ -200,7 +207,7 @@ mod tests {
     fn fill(quotas: &ConnectionQuotas, listener: &str, peers: Peers, ip: &str) -> (usize, Scope) {
         let mut count = 0;
         loop {
-            match quotas.admit(&listener.into(), peers, ip.parse().unwrap()) {
+            match quotas.admit(&listener.into(), peers, &Holder::new(ip.parse().unwrap())) {
                 Ok(admitted) => std::mem::forget(admitted),
                 Err((scope, _)) => return (count, scope),
             }

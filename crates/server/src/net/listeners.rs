@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_transport::{
-    Acceptor, BoundPort, Budget, BufferPool, Connection, ConnectionLimits, ListenError, ListenOptions,
+    Acceptor, BoundPort, Budget, BufferPool, Connection, ConnectionLimits, FirstMessage, Holder,
+    LISTEN_BACKLOG, ListenError, ListenOptions,
 };
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -15,7 +16,8 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::gate::{Credentials, Gate, LoginUsage};
-use super::limits::{ConnectionQuotas, Peers, Scope};
+use super::limits::{ConnectionQuotas, Peers};
+use super::sasl::LOGIN_PROTECTION;
 use super::stopping::Stopping;
 use crate::api::ListenerContext;
 use crate::config::{Endpoint, MemoryBudgets, NetworkConfig};
@@ -116,7 +118,11 @@ impl Network {
         let options = ListenOptions {
             host: &endpoint.host,
             port: endpoint.port,
-            backlog: config.listen_backlog,
+            backlog: if config.listen_backlog == DEFAULT_BACKLOG {
+                LISTEN_BACKLOG
+            } else {
+                config.listen_backlog
+            },
             send_buffer_bytes: size(config.send_buffer_bytes),
             receive_buffer_bytes: size(config.receive_buffer_bytes),
         };
@@ -186,6 +192,7 @@ impl Network {
     ) {
         let mut warned: Option<Instant> = None;
         loop {
+            self.quotas.evictions_completed().await;
             let accepted = tokio::select! {
                 biased;
                 () = stopping.begun() => return,
@@ -193,7 +200,7 @@ impl Network {
             };
             match accepted {
                 Ok((stream, peer)) => {
-                    let peers = self.counted_as(peers);
+                    let (peers, holder) = (self.counted_as(peers), Holder::new(peer.ip()));
                     if let Err(delay) = context.node.broker().context.quotas.record_connection(peer.ip()) {
                         let delay_ms = delay.as_millis() as i32;
                         debug!(%peer, "closing a connection in {delay_ms} ms: reached connection_creation_rate");
@@ -201,9 +208,10 @@ impl Network {
                             counters.throttled(Throttled::Connection, delay_ms);
                         }
                         // Holding it slows a client that reconnects at once. Beyond the limits, it is closed now.
-                        if let Ok(admitted) = self.quotas.admit(&context.name, peers, peer.ip()) {
+                        if let Ok(admitted) = self.quotas.admit(&context.name, peers, &holder) {
+                            admitted.set_evictable(Duration::ZERO);
                             tokio::spawn(async move {
-                                tokio::time::sleep(delay).await;
+                                holder.unless_evicted(tokio::time::sleep(delay)).await;
                                 drop((stream, admitted));
                             });
                         }
@@ -213,24 +221,10 @@ impl Network {
                     if !delay.is_zero() && tokio::time::timeout(delay, stopping.begun()).await.is_ok() {
                         return;
                     }
-                    let login = match &gate {
-                        None => None,
-                        Some(gate) => tokio::select! {
-                            biased;
-                            () = stopping.begun() => return,
-                            pending = gate.pending.begin() => Some((Arc::clone(gate), pending)),
-                        },
-                    };
-                    let admitted = match self.quotas.admit(&context.name, peers, peer.ip()) {
+                    let admitted = match self.quotas.admit(&context.name, peers, &holder) {
                         Ok(admitted) => admitted,
                         Err((scope, limit)) => {
                             rejected.add(1);
-                            // Make room for the client's next attempt, unless its own address is at the limit.
-                            if let Some(gate) = &gate
-                                && !matches!(scope, Scope::BrokerPeer(_) | Scope::ControllerPeer(_))
-                            {
-                                gate.pending.evict_stalled();
-                            }
                             // Rate-limit the warning, because rejected clients retry.
                             if warned.is_none_or(|last| last.elapsed() > REJECTION_WARNING_INTERVAL) {
                                 warned = Some(Instant::now());
@@ -239,6 +233,8 @@ impl Network {
                             continue;
                         }
                     };
+                    // Without a login, a silent peer is a client like any other until it has had its time.
+                    admitted.set_evictable(if gate.is_some() { Duration::ZERO } else { LOGIN_PROTECTION });
                     let mut connection = Connection::new(
                         stream,
                         ConnectionLimits {
@@ -249,16 +245,23 @@ impl Network {
                         Arc::clone(&self.budget),
                     );
                     let (context, stopping) = (Arc::clone(&context), Arc::clone(&stopping));
-                    let idle_max = self.idle_max;
+                    let (gate, idle_max) = (gate.clone(), self.idle_max);
+                    let first = FirstMessage::Frame { bytes_max: self.frame_bytes_max };
                     tokio::spawn(async move {
-                        let credentials = match login {
-                            None => Some(Credentials::anonymous()),
+                        let credentials = match gate {
+                            None => tokio::select! {
+                                biased;
+                                begun = holder.unless_evicted(connection.await_first(first, idle_max)) => {
+                                    (begun == Some(true)).then(Credentials::anonymous)
+                                }
+                                () = stopping.begun() => None,
+                            },
                             // Boxed, so that the login's state is not part of every connection's task.
-                            Some((gate, pending)) => {
-                                Box::pin(gate.admit(&mut connection, peer, pending)).await
+                            Some(gate) => {
+                                Box::pin(gate.admit(&mut connection, peer, &holder, &admitted)).await
                             }
                         };
-                        if let Some(credentials) = credentials {
+                        if let Some(credentials) = credentials.filter(|_| admitted.keep()) {
                             super::connection::serve(
                                 connection,
                                 peer,
@@ -303,6 +306,9 @@ impl Network {
 
 /// Kafka's default of `socket.send.buffer.bytes` and `socket.receive.buffer.bytes`.
 const DEFAULT_SOCKET_BYTES: usize = 102_400;
+
+/// Kafka's default of `socket.listen.backlog.size`, which one client overflows.
+const DEFAULT_BACKLOG: i32 = 50;
 
 fn is_peer_error(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset)

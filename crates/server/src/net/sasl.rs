@@ -4,6 +4,7 @@
 //! Responses, their order and the points at which the connection is closed are those of Apache Kafka.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_login::{Identity, Phase, ServerExchange, ServerLogin, ServerStep};
@@ -14,8 +15,7 @@ use ottla_protocol::api::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeRes
 use ottla_protocol::error_response::RequestTree;
 use ottla_protocol::{ApiKey, Decoder, Message, Str};
 use ottla_runtime::clock;
-use ottla_transport::{Connection, FrameError, Received};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use ottla_transport::{Connection, FairPermit, FairSemaphore, FrameError, Holder, Received};
 
 use super::login_failure::{Cause, Failure};
 use crate::api::{self, EncodedResponse, ListenerContext, limits};
@@ -25,6 +25,8 @@ use crate::security::ListenerSecurity;
 const SMALL_FRAME_BYTES: usize = 64 * 1024;
 /// The most connections of a listener that may send larger frames at the same time before they have logged in.
 pub const LARGE_LOGINS_MAX: usize = 16;
+/// The time for which a connection that is logging in gives way only to an address that has fewer such connections.
+pub const LOGIN_PROTECTION: Duration = Duration::from_secs(3);
 /// The largest request of another API that is decoded, for its error response, while the client is logging in.
 const UNEXPECTED_BYTES_MAX: usize = 4 * 1024;
 
@@ -53,11 +55,12 @@ pub struct Authenticated {
 pub struct Login<'a> {
     pub connection: &'a mut Connection,
     pub peer: SocketAddr,
+    pub holder: &'a Holder,
     pub listener: &'a ListenerContext,
     pub security: &'a ListenerSecurity,
     /// Has [`LARGE_LOGINS_MAX`] permits.
-    pub large_logins: &'a Semaphore,
-    pub large_permit: Option<SemaphorePermit<'a>>,
+    pub large_logins: &'a FairSemaphore,
+    pub large_permit: Option<FairPermit>,
     /// Whether the client has selected a mechanism.
     pub has_begun: bool,
 }
@@ -290,7 +293,8 @@ impl Login<'_> {
         self.connection.restrict(self.frame_bytes_max().min(SMALL_FRAME_BYTES));
     }
 
-    fn frame_bytes_max(&self) -> usize {
+    /// Returns the size limit of a frame before the login.
+    pub fn frame_bytes_max(&self) -> usize {
         let request_bytes_max = self.listener.node.broker().context.config.network.request_bytes_max;
         self.security.login_frame_bytes_max.min(request_bytes_max.max(0) as usize)
     }
@@ -310,8 +314,8 @@ impl Login<'_> {
                 }
                 Err(error) if error.is_tls() => return Err(Failure::new(Cause::Protocol, TLS_ON_PLAINTEXT)),
                 Err(FrameError::TooLarge { len, .. }) if len <= limit && self.large_permit.is_none() => {
-                    let permit = self.large_logins.acquire().await;
-                    self.large_permit = Some(permit.expect("invariant: the semaphore is never closed"));
+                    let permit = self.large_logins.acquire(self.holder).await;
+                    self.large_permit.insert(permit).set_evictable(LOGIN_PROTECTION);
                     self.connection.restrict(limit);
                 }
                 Err(error) => {

@@ -164,6 +164,7 @@ async fn limit_of_a_listener_comes_from_the_file_and_from_dynamic_configs() {
     const NAME: &str = "listener.name.plaintext.max.connections";
     let node = TestNode::start(&format!("{NAME}=1\n")).await;
     let mut first = node.client().await;
+    first.send(&ApiVersionsRequest::default(), 0).await;
     assert!(is_closed(&mut node.client().await).await);
     assert_eq!(set(&mut first, BROKER, "", NAME, "2").await.0, 0);
     let mut second = node.client().await;

@@ -110,7 +110,7 @@ impl TestNode {
 }
 
 /// One connection.
-pub struct Client(TcpStream);
+pub struct Client(pub TcpStream);
 
 impl Client {
     pub async fn connect(address: std::net::SocketAddr) -> std::io::Result<Self> {

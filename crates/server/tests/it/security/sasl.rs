@@ -5,6 +5,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::*;
+use crate::metrics::{HTTP, scrape, value};
 use crate::node::frame_of;
 
 async fn start(extra: &str) -> Secured {
@@ -186,9 +187,51 @@ async fn stalled_login_gives_way_when_the_listener_is_full() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(4)).await;
     tokio::time::resume();
-    assert!(is_closed(&mut secured.client().await).await && is_closed(&mut stalled).await);
     assert_eq!(log_in(&mut secured.client().await, "bob").await.error_code, 0);
+    assert!(is_closed(&mut stalled).await);
     assert_eq!(member.send(&ApiVersionsRequest::default(), 0).await.error_code, 0);
+    secured.node.running.stop().await;
+}
+
+#[tokio::test]
+async fn connection_without_a_complete_request_has_no_login_place_and_gives_way_at_once() {
+    let secured = start(&format!("{HTTP}listener.name.secure.max.connections=3\n")).await;
+    let mut crowd = Vec::new();
+    for sent in [&[][..], &[0], &[0, 0, 0, 20, 0]] {
+        let mut client = secured.client().await;
+        write(&mut client, sent).await;
+        crowd.push(client);
+    }
+    let mut members = Vec::new();
+    for mut oldest in crowd {
+        let mut member = secured.client().await;
+        assert_eq!(log_in(&mut member, "alice").await.error_code, 0);
+        assert!(is_closed(&mut oldest).await);
+        let pending = r#"ottla_limit_used{limit="pending_logins",scope="SECURE",when_full="wait"}"#;
+        assert_eq!(value(&scrape(&secured.node.running).await, pending), 0.0);
+        members.push(member);
+    }
+    assert!(is_closed(&mut secured.client().await).await);
+    secured.node.running.stop().await;
+}
+
+/// Only Linux has more than one loopback address by default.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn address_with_the_most_pending_logins_gives_way_to_another() {
+    let secured = start("listener.name.secure.max.connections=4\n").await;
+    let mut clients = Vec::new();
+    for host in [2, 3, 3, 3, 4] {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+        let mut client = Client(socket.connect(secured.address()).await.unwrap());
+        assert_eq!(client.send(&ApiVersionsRequest::default(), 0).await.error_code, 0);
+        clients.push(client);
+    }
+    assert!(is_closed(&mut clients.remove(1)).await);
+    for client in &mut clients {
+        assert_eq!(log_in(client, "alice").await.error_code, 0);
+    }
     secured.node.running.stop().await;
 }
 
