@@ -112,7 +112,12 @@ impl Controller {
         let (mut acls, mut tokens) = (AclLookup::default(), TokenIndex::default());
         acls.update(&AclsImage::default(), &image.acls, image.acls.iter().map(|(id, _)| *id));
         let known_tokens = &image.delegation_tokens;
-        tokens.update(&config.tokens, known_tokens, known_tokens.iter().map(|(id, _)| id));
+        tokens.update(
+            &config.tokens,
+            &Default::default(),
+            known_tokens,
+            known_tokens.iter().map(|(id, _)| id),
+        );
         Self {
             config,
             image,
@@ -179,7 +184,12 @@ impl Controller {
         self.metric_names.update(changes, &image.topics);
         self.acls.update(&self.image.acls, &image.acls, changes.acls.iter().copied());
         let token_ids = changes.delegation_tokens.iter().map(|id| &**id);
-        self.tokens.update(&self.config.tokens, &image.delegation_tokens, token_ids);
+        self.tokens.update(
+            &self.config.tokens,
+            &self.image.delegation_tokens,
+            &image.delegation_tokens,
+            token_ids,
+        );
         self.image = image;
         self.next_offset = Offset(base.0 + records.len() as i64);
         Ok(())

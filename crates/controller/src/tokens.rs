@@ -4,6 +4,8 @@
 //! wall-clock times, and principals are `Type:name`. The caller checks that a requester may use tokens at all, and may
 //! create one for another owner.
 
+mod usage;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -23,12 +25,14 @@ use ottla_protocol::api::renew_delegation_token::{
 };
 use ottla_protocol::records::metadata::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
+use self::usage::TokenUsage;
+pub use self::usage::{
+    REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, TOKENS_MAX, token_bytes,
+};
 use crate::{Outcome, Random, State};
 
 /// The most tokens that one sweep removes. After a full sweep there may be more.
 pub const TOKENS_PER_SWEEP: usize = 1000;
-/// The most tokens of a cluster. Any user may create tokens, and every node keeps them in memory.
-pub const TOKENS_MAX: usize = 100_000;
 /// The most bytes that the owner, requester and renewers of a token have together. No string of a record may be longer.
 const PRINCIPALS_BYTES_MAX: usize = i16::MAX as usize;
 
@@ -45,21 +49,26 @@ pub struct TokenConfig {
     pub sweep_interval_ms: i64,
 }
 
-/// The ids of all tokens, by the first bytes of their HMACs. The time of a search reveals nothing of the other bytes.
+/// What the controller derives from the stored tokens.
 #[derive(Default)]
-pub(crate) struct TokenIndex(BTreeMap<[u8; 16], Arc<str>>);
+pub(crate) struct TokenIndex {
+    /// The ids of all tokens, by the first bytes of their HMACs. The time of a search reveals nothing of the rest.
+    ids: BTreeMap<[u8; 16], Arc<str>>,
+    usage: TokenUsage,
+}
 
 impl fmt::Debug for TokenIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.values()).finish()
+        f.debug_set().entries(self.ids.values()).finish()
     }
 }
 
 impl TokenIndex {
-    /// Adds those of the tokens `ids` that `image` has, and removes the others.
+    /// Applies the changes of the distinct tokens `ids` from `before` to `image`.
     pub fn update<'a>(
         &mut self,
         config: &TokenConfig,
+        before: &DelegationTokensImage,
         image: &DelegationTokensImage,
         ids: impl Iterator<Item = &'a str>,
     ) {
@@ -67,15 +76,19 @@ impl TokenIndex {
         for id in ids {
             let hmac = delegation_token_hmac(secret, id);
             let key = *hmac.first_chunk().expect("invariant: an HMAC is longer than its key");
-            match image.get(id) {
-                Some(_) => self.0.insert(key, Arc::from(id)),
-                None => self.0.remove(&key),
-            };
+            if let Some(token) = before.get(id) {
+                self.ids.remove(&key);
+                self.usage.remove(token);
+            }
+            if let Some(token) = image.get(id) {
+                self.ids.insert(key, Arc::from(id));
+                self.usage.add(token);
+            }
         }
     }
 
     fn find(&self, secret: &Secret, hmac: &[u8]) -> Option<&str> {
-        let id = self.0.get(hmac.first_chunk()?)?;
+        let id = self.ids.get(hmac.first_chunk()?)?;
         is_delegation_token_hmac(secret, id, hmac).then_some(id)
     }
 }
@@ -99,6 +112,8 @@ pub(crate) struct TokenControl<'a> {
 
 impl<'a> TokenControl<'a> {
     /// Creates a token. The caller adds the owner and the requester to the response.
+    ///
+    /// Fails with POLICY_VIOLATION at a limit on the tokens of the requester or the cluster.
     pub fn create(
         &self,
         requester: &str,
@@ -112,12 +127,11 @@ impl<'a> TokenControl<'a> {
         let owner = token_owner(requester, request)?;
         let renewers = request.renewers.iter().map(|renewer| format!("User:{}", renewer.principal_name));
         let renewers: Vec<Str> = renewers.map(Str::from).collect();
-        if owner.len() + requester.len() + renewers.iter().map(Str::len).sum::<usize>() > PRINCIPALS_BYTES_MAX
-        {
+        let lengths = || [owner.len(), requester.len()].into_iter().chain(renewers.iter().map(Str::len));
+        if lengths().sum::<usize>() > PRINCIPALS_BYTES_MAX {
             return Err(ErrorCode::InvalidRequest);
         }
-        if self.index.0.len() >= TOKENS_MAX {
-            tracing::warn!(limit = TOKENS_MAX, "cannot create a delegation token: the cluster has too many");
+        if !self.index.usage.has_room(requester, usage::charge(lengths())) {
             return Err(ErrorCode::PolicyViolation);
         }
         let max_timestamp = self.after(request.max_lifetime_ms, config.lifetime_ms_max);

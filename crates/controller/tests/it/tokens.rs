@@ -1,7 +1,7 @@
 //! Tests the life of delegation tokens.
 
 use ottla_auth::delegation_token_hmac;
-use ottla_controller::{ControllerConfig, TOKENS_PER_SWEEP, TokenConfig};
+use ottla_controller::{ControllerConfig, REQUESTER_TOKENS_MAX, TOKENS_PER_SWEEP, TokenConfig};
 use ottla_model::ErrorCode::{self, *};
 use ottla_model::Millis;
 use ottla_protocol::api::create_delegation_token::{
@@ -9,6 +9,7 @@ use ottla_protocol::api::create_delegation_token::{
 };
 use ottla_protocol::api::expire_delegation_token::ExpireDelegationTokenRequest;
 use ottla_protocol::api::renew_delegation_token::RenewDelegationTokenRequest;
+use ottla_protocol::records::metadata::DelegationTokenRecord;
 
 use crate::cluster::{Cluster, WITH_ELR, config};
 
@@ -113,4 +114,45 @@ fn sweep_removes_only_expired_tokens_and_a_limited_number_at_once() {
     }
     assert_eq!(renew(cluster, 101, "User:a", &tokens[0], -1), Ok(201));
     assert_eq!(renew(cluster, 101, "User:a", &tokens[1], -1), Err(DelegationTokenNotFound));
+}
+
+/// Stores tokens without regard to the limits, as an Apache Kafka controller does.
+fn store(cluster: &mut Cluster, requester: &str, count: usize, renewer_bytes: usize) {
+    let renewers = vec!["r".repeat(renewer_bytes).into()];
+    let token = DelegationTokenRecord { requester: requester.into(), renewers, ..Default::default() };
+    let record =
+        |number| DelegationTokenRecord { token_id: format!("{requester}-{number}").into(), ..token.clone() };
+    cluster.append((0..count).map(|number| record(number).into()).collect());
+}
+
+#[test]
+fn requester_is_limited_in_tokens_and_bytes_until_one_is_removed() {
+    for (stored, renewer_bytes) in [(REQUESTER_TOKENS_MAX - 1, 1), (63, 32_000)] {
+        let cluster = &mut Cluster::with_config(WITH_ELR, with_tokens());
+        let request = &request("User", &"b".repeat(renewer_bytes));
+        store(cluster, "User:a", stored, renewer_bytes);
+        let last = &create(cluster, request).unwrap();
+        assert_eq!(create(cluster, request), Err(PolicyViolation));
+        cluster.fail_over(with_tokens());
+        assert_eq!(create(cluster, request), Err(PolicyViolation));
+        assert!(cluster.controller.create_token(Millis(0), "User:other", request).is_ok());
+        renew(cluster, 0, "User:a", last, 50).unwrap();
+        expire(cluster, 0, "User:a", last, -1).unwrap();
+        assert!(create(cluster, request).is_ok());
+    }
+}
+
+#[test]
+fn stored_tokens_load_beyond_the_limits_and_the_total_has_a_reserve_for_small_requesters() {
+    let cluster = &mut Cluster::with_config(WITH_ELR, with_tokens());
+    let (small, large) = (&request("User", "b"), &request("User", &"b".repeat(32_000)));
+    store(cluster, "User:0", 300, 32_000);
+    cluster.fail_over(with_tokens());
+    assert_eq!(cluster.controller.image().delegation_tokens.iter().count(), 300);
+    for (users, expected) in [(1..11, [true, true]), (11..12, [true, false]), (12..16, [false, false])] {
+        users.for_each(|user| store(cluster, &format!("User:{user}"), 65, 32_000));
+        let created =
+            [small, large].map(|it| cluster.controller.create_token(Millis(0), "User:a", it).is_ok());
+        assert_eq!(created, expected);
+    }
 }

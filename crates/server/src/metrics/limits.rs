@@ -1,7 +1,7 @@
 //! The use and the size of each budget and table that clients share. `docs/limits.md` describes them.
 
 use ottla_commit_log::LogContext;
-use ottla_controller::TOKENS_MAX;
+use ottla_controller::{TOKEN_BYTES_MAX, TOKENS_MAX, token_bytes};
 use ottla_protocol::Listener;
 use ottla_transport::Budget;
 
@@ -61,6 +61,7 @@ impl Limits {
         for listener in listeners {
             self.add_in(&listener.name, "listener_connections", Reject, listener.connections);
             if let Some(logins) = &listener.logins {
+                self.add_in(&listener.name, "unauthenticated_connections", Evict, logins.unauthenticated);
                 self.add_in(&listener.name, "pending_logins", Wait, logins.pending);
                 self.add_in(&listener.name, "large_logins", Wait, logins.large);
             }
@@ -94,6 +95,8 @@ impl Limits {
                 Reject,
                 (node.image().delegation_tokens.iter().count(), TOKENS_MAX),
             );
+            let bytes = node.image().delegation_tokens.iter().map(|(_, token)| token_bytes(token)).sum();
+            self.add("delegation_token_bytes", Reject, (bytes, TOKEN_BYTES_MAX));
         }
     }
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_auth::{Secret, delegation_token_hmac};
-use ottla_controller::{Controller, Outcome, token_owner};
+use ottla_controller::{
+    Controller, Outcome, REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, token_owner,
+};
 use ottla_metadata::DelegationToken;
 use ottla_model::{ErrorCode, Millis};
 use ottla_protocol::api::create_delegation_token::{
@@ -30,7 +32,7 @@ use ottla_protocol::{Listener, Request, Str};
 use crate::api::access::Access;
 use crate::api::context::{RequestContext, anonymous};
 use crate::api::listener::ListenerContext;
-use crate::api::{audit, forwarding};
+use crate::api::{audit, forwarding, limits};
 use crate::controller::ControllerError;
 use crate::roles::Node;
 
@@ -58,6 +60,14 @@ pub async fn create(
         max_timestamp_ms: -1,
         ..Default::default()
     });
+    if response.error_code == ErrorCode::PolicyViolation.code() {
+        let (own_mib, all_mib) = (REQUESTER_TOKEN_BYTES_MAX >> 20, TOKEN_BYTES_MAX >> 20);
+        let reason = format!(
+            "{requester:?} cannot create a delegation token until others are removed: a requester may have \
+             {REQUESTER_TOKENS_MAX} tokens or {own_mib} MiB, and the cluster {all_mib} MiB"
+        );
+        limits::warn_of(context, &reason);
+    }
     (response.principal_type, response.principal_name) = split(owner.as_ref().unwrap_or(&requester));
     if context.api_version >= 3 {
         (response.token_requester_principal_type, response.token_requester_principal_name) =
