@@ -6,12 +6,14 @@
 //!
 //! This crate has no logs, sockets, threads, clock or randomness. The time and random bytes arrive with each event.
 
+mod batch_limit;
 pub mod group;
 mod machine;
 mod partitioning;
 pub mod share;
 pub mod transaction;
 
+pub use batch_limit::BatchLimit;
 pub use machine::{
     Actions, Append, AppendId, ClientContext, DecodeRecordError, Event, ImageUpdate, Outbound, OutboundId,
     Record, Replayed, StateMachine, Ticket, TransactionResult, TransactionalProducer,

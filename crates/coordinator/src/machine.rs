@@ -7,6 +7,11 @@ use ottla_metadata::{MetadataChanges, MetadataImage};
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::{AnyMessage, DecodeError, Str};
 
+use crate::batch_limit::BatchLimit;
+
+/// The most bytes that a record's lengths, deltas and attributes take in a batch.
+const RECORD_OVERHEAD_BYTES: usize = 23;
+
 /// The state of one partition of an internal topic, and the rules that change it.
 ///
 /// The runtime creates a machine when the broker becomes the partition's leader, replays the log into it, waits until
@@ -57,6 +62,10 @@ pub trait StateMachine: Send + Sized + 'static {
     /// Receives the partition's leader epoch: before [`on_loaded`](Self::on_loaded), and whenever the broker stays the
     /// leader in the next epoch.
     fn on_leader_epoch(&mut self, _epoch: LeaderEpoch) {}
+
+    /// Receives the topic's current limit, before each call that returns actions. A machine that combines independent
+    /// changes in one append must keep to it.
+    fn set_batch_limit(&mut self, _limit: BatchLimit) {}
 
     /// Starts the machine after the whole log was replayed and committed. `image` is the current cluster metadata.
     fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions<Self::Response>;
@@ -171,6 +180,13 @@ pub struct TransactionalProducer {
 pub struct Record {
     pub key: Bytes,
     pub value: Option<Bytes>,
+}
+
+impl Record {
+    /// Returns an upper bound of the record's size in an uncompressed batch.
+    pub(crate) fn batch_bytes(&self) -> usize {
+        RECORD_OVERHEAD_BYTES + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
 }
 
 /// Identifies an outbound request until its outcome is known. The machine chooses it.

@@ -3,6 +3,7 @@
 mod admin;
 mod commit;
 mod consumer;
+mod deletion;
 mod expiry;
 mod fetch;
 mod long_steps;
@@ -23,15 +24,17 @@ use ottla_protocol::api::join_group::{JoinGroupRequest, JoinGroupResponse};
 use ottla_protocol::api::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 use ottla_protocol::api::sync_group::SyncGroupRequest;
 
+use self::deletion::Deletions;
 use self::modern::Uncommitted;
 pub use self::summary::{CommittedOffset, GroupSummary};
+use crate::batch_limit::BatchLimit;
 use crate::group::body::{Body, Modern};
 use crate::group::classic::{ClassicGroup, GroupState, Join, Step, join_response, sync_failure};
 use crate::group::config::CoordinatorConfig;
 use crate::group::consumer::{ConsumerWrite, classic_heartbeat, classic_join, classic_leave, classic_sync};
 use crate::group::modern::{Cluster, SoftState};
 use crate::group::offsets::{Offsets, Transactions};
-use crate::group::outbox::{Effect, Outbox, Pending, Removal, append_error};
+use crate::group::outbox::{Effect, Outbox, Pending, append_error};
 use crate::group::records;
 use crate::group::request::{Actions, Event, Request, Response};
 use crate::group::timers::{Timer, TimerKey, Timers};
@@ -118,6 +121,8 @@ pub struct GroupCoordinator {
     /// During loading: the modern group that the previous record has deleted.
     pub(crate) just_deleted: Option<Str>,
     pub(crate) outbox: Outbox,
+    pub(crate) batch_limit: BatchLimit,
+    deletions: Deletions,
     last_step: Millis,
 }
 
@@ -134,6 +139,8 @@ impl GroupCoordinator {
             deleted_topics: Vec::new(),
             just_deleted: None,
             outbox: Outbox::new(),
+            batch_limit: BatchLimit::NONE,
+            deletions: Deletions::default(),
             last_step: Millis(i64::MIN),
         }
     }
@@ -412,7 +419,7 @@ impl GroupCoordinator {
             Effect::Commit { group, offsets, producer } => {
                 self.offsets_committed(now, group, offsets, producer.map(|it| it.id), base_offset)
             }
-            Effect::Remove(removals) => self.removed(now, removals),
+            Effect::Remove(id, removals) => self.tombstones_decided(now, id, removals, Ok(())),
             Effect::Modern(group) => self.batch_committed(now, group),
             Effect::Assignment { group, generation, assignments } => {
                 self.with_classic(now, &group, |group, step| {
@@ -440,14 +447,7 @@ impl GroupCoordinator {
                     group.in_flight = group.in_flight.saturating_sub(1);
                 }
             }
-            Effect::Remove(removals) => {
-                self.schedule_cleanup_retry(now);
-                for removal in removals {
-                    if let Removal::Group(group) = removal {
-                        self.set_ending(&group, false);
-                    }
-                }
-            }
+            Effect::Remove(id, removals) => self.tombstones_decided(now, id, removals, Err(cause)),
             Effect::Modern(group) => {
                 tracing::warn!(
                     group = group.as_str(),
@@ -467,7 +467,7 @@ impl GroupCoordinator {
     /// Reverts the changes that depended on a failed or timed-out append, and fails the requests waiting for it.
     fn abandon_effect(&mut self, now: Millis, effect: Effect, error: ErrorCode) {
         match effect {
-            Effect::None | Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => {}
+            Effect::None | Effect::Commit { .. } | Effect::Remove(..) | Effect::Modern(_) => {}
             Effect::GroupCreated { group, ticket } => {
                 self.with_classic(now, &group, |group, step| group.creation_failed(step, ticket, error));
             }
@@ -495,7 +495,7 @@ impl GroupCoordinator {
             let error = append_error(ErrorCode::RequestTimedOut);
             let reply = pending.reply.take();
             let effect = match &mut pending.effect {
-                Effect::Commit { .. } | Effect::Remove(_) | Effect::Modern(_) => Effect::None,
+                Effect::Commit { .. } | Effect::Remove(..) | Effect::Modern(_) => Effect::None,
                 other => std::mem::replace(other, Effect::None),
             };
             if let Some((ticket, response)) = reply {

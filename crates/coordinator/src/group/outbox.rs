@@ -23,7 +23,8 @@ pub(crate) enum Effect {
         /// The producer whose transaction the offsets belong to.
         producer: Option<TransactionalProducer>,
     },
-    Remove(Vec<Removal>),
+    /// One batch of tombstones.
+    Remove(DeletionId, Vec<Removal>),
     /// The first record of a new group, written for the JoinGroup request `ticket`.
     GroupCreated {
         group: Str,
@@ -51,6 +52,17 @@ pub(crate) enum Removal {
     /// Follows the removals of the group's offsets. The group accepts no changes while this is pending.
     Group(Str),
 }
+
+impl Removal {
+    pub fn group(&self) -> &Str {
+        let (Self::Offset { group, .. } | Self::Group(group)) = self;
+        group
+    }
+}
+
+/// Identifies the batches of tombstones that were appended together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct DeletionId(pub u64);
 
 #[derive(Debug)]
 pub(crate) struct StaticReplaced {
@@ -98,7 +110,7 @@ pub(crate) struct Outbox {
     pub fetches: VecDeque<WaitingFetch>,
     /// The last committed append and its base offset.
     last_committed: Option<(AppendId, Offset)>,
-    /// The responses that wait for records of modern groups, with their deadlines.
+    /// The responses that wait for deletions or for records of modern groups, with their deadlines.
     deferred: BTreeMap<ReplyId, (Millis, Ticket, Response)>,
     next_reply: u64,
 }
@@ -204,11 +216,10 @@ impl Outbox {
 
     /// Returns whether a pending append deletes the group or any of its offsets.
     pub fn removes_from(&self, group_id: &str) -> bool {
-        let is_of_group = |removal: &Removal| match removal {
-            Removal::Offset { group, .. } | Removal::Group(group) => &**group == group_id,
-        };
         self.pending.iter().any(|pending| match &pending.effect {
-            Effect::Remove(removals) => removals.iter().any(is_of_group),
+            Effect::Remove(_, removals) => {
+                removals.iter().any(|removal| removal.group().as_str() == group_id)
+            }
             _ => false,
         })
     }

@@ -10,6 +10,7 @@ use super::config::CoordinatorConfig;
 use super::coordinator::GroupCoordinator;
 use super::request::{Actions, Event, Request, Response};
 use super::share::ShareOperation;
+use crate::batch_limit::BatchLimit;
 use crate::machine::{DecodeRecordError, ImageUpdate, Replayed, StateMachine, TransactionResult};
 
 impl StateMachine for GroupCoordinator {
@@ -52,6 +53,10 @@ impl StateMachine for GroupCoordinator {
 
     fn replay_marker(&mut self, producer: ProducerId, result: TransactionResult) {
         self.end_transaction(producer, result);
+    }
+
+    fn set_batch_limit(&mut self, limit: BatchLimit) {
+        self.batch_limit = limit;
     }
 
     fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {

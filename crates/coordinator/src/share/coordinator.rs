@@ -13,6 +13,7 @@ use super::key::{Decoded, SharePartitionKey};
 use super::request::{Actions, Event, Operation, Request, Response};
 use super::rules::{self, Change};
 use super::state::PartitionState;
+use crate::batch_limit::BatchLimit;
 use crate::group::{GroupError, append_error};
 use crate::machine::{
     Append, AppendId, DecodeRecordError, ImageUpdate, Record, Replayed, StateMachine, Ticket,
@@ -21,7 +22,7 @@ use crate::machine::{
 
 const TOPIC: &str = "__share_group_state";
 
-/// An append takes no further records once it has this many bytes.
+/// The size up to which records share an append, if the topic allows that much.
 const APPEND_BYTES_MAX: usize = 128 * 1024;
 /// The most state batches of a share-partition. Its snapshot then fits into the default `max.message.bytes`.
 const STATE_BATCHES_MAX: usize = 40_000;
@@ -45,6 +46,7 @@ pub struct ShareCoordinator {
     /// Share-partitions that are due for a snapshot or, if their topic is deleted, for a tombstone.
     outdated: BTreeSet<SharePartitionKey>,
     in_flight: Option<Staged>,
+    batch_limit: BatchLimit,
     next_append: u64,
     snapshots_due: Millis,
     prune_due: Millis,
@@ -66,7 +68,10 @@ struct Staged {
     /// Moved to the append when it is complete.
     records: Vec<Record>,
     record_count: i64,
-    record_bytes: usize,
+    /// The bytes that further records may have. The first record may have any size.
+    room: usize,
+    /// Whether a record was left out for lack of room. Its change must run again for the next append.
+    is_full: bool,
     /// The new state of each changed share-partition, and the index of its last snapshot among the records.
     changes: BTreeMap<SharePartitionKey, (Option<Arc<PartitionState>>, Option<i64>)>,
     /// The memory that new share-partitions are charged.
@@ -92,6 +97,7 @@ impl StateMachine for ShareCoordinator {
             queue: VecDeque::new(),
             outdated: BTreeSet::new(),
             in_flight: None,
+            batch_limit: BatchLimit::NONE,
             next_append: 0,
             snapshots_due: Millis::MAX,
             prune_due: Millis::MAX,
@@ -120,6 +126,10 @@ impl StateMachine for ShareCoordinator {
     }
 
     fn replay_marker(&mut self, _producer: ProducerId, _result: TransactionResult) {}
+
+    fn set_batch_limit(&mut self, limit: BatchLimit) {
+        self.batch_limit = limit;
+    }
 
     fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
         self.image = Arc::clone(image);
@@ -152,8 +162,11 @@ impl StateMachine for ShareCoordinator {
             Event::Committed { base_offset, .. } => self.commit(base_offset),
             Event::AppendFailed { error, .. } => {
                 tracing::warn!("cannot write share group state: the append failed with {}", error.name());
-                // The next periodic scan finds the outdated share-partitions again.
-                self.outdated.clear();
+                // The next periodic scan finds the outdated share-partitions again. One that is too large must not keep
+                // the others from their turn.
+                if error != ErrorCode::RecordListTooLarge {
+                    self.outdated.clear();
+                }
                 for (_, ticket, _) in self.in_flight.take().into_iter().flat_map(|staged| staged.replies) {
                     self.actions.replies.push((ticket, Err(append_error(error).into())));
                 }
@@ -206,17 +219,20 @@ impl ShareCoordinator {
 
     /// Runs the queued requests, fills the remaining space with outdated share-partitions, and appends the records.
     fn append_next(&mut self, now: Millis) {
-        let mut staged = Staged::default();
-        while staged.record_bytes < APPEND_BYTES_MAX {
+        let mut staged = Staged { room: self.batch_limit.room(APPEND_BYTES_MAX), ..Default::default() };
+        while !staged.is_full {
             if let Some((deadline, ticket, request)) = self.queue.pop_front() {
                 let response = self.run(now, &mut staged, &request);
-                if staged.changes.contains_key(&request.key) {
+                if staged.is_full {
+                    self.queue.push_front((deadline, ticket, request));
+                } else if staged.changes.contains_key(&request.key) {
                     staged.replies.push_back((deadline, ticket, response));
                 } else {
                     self.actions.replies.push((ticket, response));
                 }
             } else if let Some(key) = self.outdated.pop_first() {
                 self.refresh(now, &mut staged, &key);
+                self.outdated.extend(staged.is_full.then_some(key));
             } else {
                 break;
             }
@@ -384,17 +400,21 @@ impl ShareCoordinator {
 }
 
 impl Staged {
-    /// Adds a record and the state that it leads to, or a tombstone.
+    /// Adds a record and the state that it leads to, or a tombstone, if there is room.
     fn add(&mut self, key: &SharePartitionKey, change: Option<(ShareRecordValue, PartitionState)>) {
         let (value, state) = change.unzip();
         let record = key.record(value.as_ref());
+        self.is_full = self.record_count > 0 && record.batch_bytes() > self.room;
+        if self.is_full {
+            return;
+        }
         let (latest, snapshot_index) = self.changes.entry(key.clone()).or_default();
         *latest = state.map(Arc::new);
         if matches!(value, Some(ShareRecordValue::ShareSnapshot(_))) {
             *snapshot_index = Some(self.record_count);
         }
         self.record_count += 1;
-        self.record_bytes += record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
+        self.room = self.room.saturating_sub(record.batch_bytes());
         self.records.push(record);
     }
 }

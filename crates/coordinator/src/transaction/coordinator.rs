@@ -21,6 +21,7 @@ use super::metadata::{Protocol, TransactionMetadata};
 use super::records::{self, Decoded, TOPIC};
 use super::request::{Actions, Event, Operation, Request, Response};
 use super::rules::{self, Decision, Obstacle, Rules};
+use crate::batch_limit::BatchLimit;
 use crate::machine::{
     Append, AppendId, DecodeRecordError, ImageUpdate, Outbound, OutboundId, Replayed, StateMachine, Ticket,
     TransactionResult,
@@ -40,6 +41,7 @@ pub struct TransactionCoordinator {
     image: Arc<MetadataImage>,
     /// The `transaction.version` in `image`.
     feature_level: i16,
+    batch_limit: BatchLimit,
 
     /// The committed state.
     ids: BTreeMap<Str, TransactionMetadata>,
@@ -118,6 +120,7 @@ impl StateMachine for TransactionCoordinator {
             epoch: LeaderEpoch::NONE,
             image: Arc::default(),
             feature_level: 0,
+            batch_limit: BatchLimit::NONE,
             ids: BTreeMap::new(),
             memory_bytes: 0,
             committed: 0,
@@ -173,6 +176,10 @@ impl StateMachine for TransactionCoordinator {
 
     fn on_leader_epoch(&mut self, epoch: LeaderEpoch) {
         self.epoch = epoch;
+    }
+
+    fn set_batch_limit(&mut self, limit: BatchLimit) {
+        self.batch_limit = limit;
     }
 
     fn on_loaded(&mut self, now: Millis, image: &Arc<MetadataImage>) -> Actions {
@@ -411,7 +418,15 @@ impl TransactionCoordinator {
     }
 
     fn on_append_failed(&mut self, now: Millis, append: AppendId, error: ErrorCode) {
-        for (id, _) in self.appends.remove(&append).unwrap_or_default() {
+        let changes = self.appends.remove(&append).unwrap_or_default();
+        if let [(_, None), ..] = changes[..] {
+            warn!(
+                ids = changes.len(),
+                "cannot remove expired transactional ids: the append failed with {}",
+                error.name()
+            );
+        }
+        for (id, _) in changes {
             self.pending.remove(&id);
             match self.ids.get(&id) {
                 Some(current) if current.state.prepared().is_some() => {

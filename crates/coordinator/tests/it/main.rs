@@ -1,5 +1,6 @@
 //! Integration tests: text scenarios, limits, and a replay of records that Apache Kafka 4.4.0 wrote.
 
+mod batch_limit;
 mod golden;
 mod limits;
 mod scenario;

@@ -1,7 +1,7 @@
 //! Share groups in the group coordinator, and their state in the share coordinator.
 
-mod driver;
+pub mod driver;
 mod golden;
 mod groups;
 mod random_walk;
-mod state;
+pub mod state;

@@ -280,7 +280,10 @@ impl ClassicGroup {
                 self.finish_join(step, &new_member_id, |response| {
                     response.error_code = ErrorCode::UnknownServerError.code();
                 });
-                tracing::error!(group = %self.id, "static member rejoined a group that is empty or dead");
+                tracing::error!(
+                    group = self.id.as_str(),
+                    "static member rejoined a group that is empty or dead"
+                );
             }
         }
     }

@@ -53,7 +53,11 @@ impl ClassicGroup {
         if self.members.get(member_id).is_none_or(|member| member.has_satisfied_heartbeat()) {
             return;
         }
-        tracing::info!(group = %self.id, member = %**member_id, "removing member after session timeout");
+        tracing::info!(
+            group = self.id.as_str(),
+            member = member_id.as_str(),
+            "removing member after session timeout"
+        );
         self.drop_member(step, member_id);
         match self.state {
             GroupState::Stable | GroupState::CompletingRebalance => self.rebalance_or_complete(step),
@@ -118,7 +122,7 @@ impl ClassicGroup {
             self.validate_member(member_id, instance_id)?;
             Str::from(member_id)
         };
-        tracing::info!(group = %self.id, member = %*member_id, "member is leaving the group");
+        tracing::info!(group = self.id.as_str(), member = member_id.as_str(), "member is leaving the group");
         self.drop_member(step, &member_id);
         Ok(())
     }

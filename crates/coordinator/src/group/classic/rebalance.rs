@@ -87,7 +87,11 @@ impl ClassicGroup {
             self.remove(step.timers, member_id);
         }
         if !missing.is_empty() {
-            tracing::info!(group = %self.id, members = missing.len(), "removed members that have not rejoined");
+            tracing::info!(
+                group = self.id.as_str(),
+                members = missing.len(),
+                "removed members that have not rejoined"
+            );
         }
         if self.members.is_empty() {
             self.become_empty(step);
@@ -122,7 +126,7 @@ impl ClassicGroup {
         self.pending_sync.clear();
         self.update_subscribed_topics();
         self.transition(step.now, GroupState::Empty);
-        tracing::info!(group = %self.id, generation = self.generation, "group is empty");
+        tracing::info!(group = self.id.as_str(), generation = self.generation, "group is empty");
         step.append(vec![records::group_metadata(self, None)], Effect::None, None);
     }
 
@@ -132,7 +136,10 @@ impl ClassicGroup {
         self.update_subscribed_topics();
         self.transition(step.now, GroupState::CompletingRebalance);
         tracing::info!(
-            group = %self.id, generation = self.generation, members = self.members.len(), "starting new generation"
+            group = self.id.as_str(),
+            generation = self.generation,
+            members = self.members.len(),
+            "starting new generation"
         );
         self.pending_sync = self.members.keys().cloned().collect();
         for member_id in self.members.keys().cloned().collect::<Vec<_>>() {

@@ -162,7 +162,11 @@ impl ClassicGroup {
             self.fail_join(step, member_id, Str::default(), ErrorCode::UnknownMemberId);
             self.remove(step.timers, member_id);
         }
-        tracing::info!(group = %self.id, members = missing.len(), "removed members that have not sent SyncGroup");
+        tracing::info!(
+            group = self.id.as_str(),
+            members = missing.len(),
+            "removed members that have not sent SyncGroup"
+        );
         self.prepare_rebalance(step);
     }
 }

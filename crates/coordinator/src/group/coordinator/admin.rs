@@ -6,7 +6,7 @@ use ottla_protocol::api::delete_groups::DeletableGroupResult;
 use ottla_protocol::api::describe_groups::{DescribedGroup, DescribedGroupMember};
 use ottla_protocol::api::list_groups::{ListGroupsRequest, ListedGroup};
 
-use super::expiry::Tombstone;
+use super::deletion::Tombstone;
 use super::{Group, GroupCoordinator};
 use crate::group::body::Body;
 use crate::group::classic::{ClassicGroup, GroupState};

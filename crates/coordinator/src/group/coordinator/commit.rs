@@ -10,7 +10,7 @@ use ottla_protocol::api::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
-use super::expiry::Tombstone;
+use super::deletion::Tombstone;
 use super::{GroupCoordinator, validation};
 use crate::group::body::Body;
 use crate::group::classic::GroupState;

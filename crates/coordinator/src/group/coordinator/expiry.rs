@@ -5,106 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_model::{Millis, Uuid};
 use ottla_protocol::Str;
 
+use super::deletion::Tombstone;
 use super::{Group, GroupCoordinator};
 use crate::group::body::Body;
 use crate::group::classic::GroupState;
 use crate::group::offsets::{OffsetAndMetadata, Slot};
-use crate::group::outbox::{Effect, Removal};
-use crate::group::records;
-use crate::group::request::Response;
+use crate::group::outbox::Effect;
 use crate::group::timers::TimerKey;
-use crate::machine::{Record, Ticket};
-
-/// Tombstones are written in batches of about this many bytes, well below any sensible `max.message.bytes`.
-const BATCH_BYTES_MAX: usize = 512 * 1024;
 
 /// The delay between a failed append of tombstones and the next scan for offsets of deleted topics.
 const RETRY_MS: i64 = 5_000;
 
-/// A tombstone record, and the state to remove once it is committed.
-pub(super) struct Tombstone {
-    record: Record,
-    removal: Option<Removal>,
-}
-
-impl Tombstone {
-    pub fn offset(group: &Str, topic: Str, partition: i32) -> Self {
-        let record = records::offset_tombstone(group, &topic, partition);
-        Self { record, removal: Some(Removal::Offset { group: group.clone(), topic, partition }) }
-    }
-}
-
 impl GroupCoordinator {
-    /// Appends tombstones, in several batches if necessary. The response waits for the last batch.
-    pub(super) fn append_tombstones(
-        &mut self,
-        now: Millis,
-        tombstones: Vec<Tombstone>,
-        mut reply: Option<(Ticket, Response)>,
-    ) {
-        let mut tombstones = tombstones.into_iter().peekable();
-        while tombstones.peek().is_some() {
-            let (mut records, mut removals, mut bytes) = (Vec::new(), Vec::new(), 0);
-            while bytes < BATCH_BYTES_MAX
-                && let Some(tombstone) = tombstones.next()
-            {
-                bytes += tombstone.record.key.len();
-                records.push(tombstone.record);
-                removals.extend(tombstone.removal);
-            }
-            let last_reply = if tombstones.peek().is_none() { reply.take() } else { None };
-            self.append(now, records, Effect::Remove(removals), last_reply);
-        }
-        if let Some((ticket, response)) = reply {
-            self.outbox.reply(ticket, response);
-        }
-    }
-
-    /// Adds the tombstones for an empty group's own records. The group accepts no changes until they are committed.
-    pub(super) fn add_group_tombstones(&mut self, group_id: &Str, tombstones: &mut Vec<Tombstone>) {
-        let records = match self.groups.get(group_id).and_then(|group| group.body.as_ref()) {
-            None => return,
-            Some(Body::Classic(group)) => vec![records::group_tombstone(&group.id)],
-            Some(Body::Modern(group)) => group.tombstones(),
-        };
-        self.set_ending(group_id, true);
-        tombstones.extend(records.into_iter().map(|record| Tombstone { record, removal: None }));
-        if let Some(last) = tombstones.last_mut() {
-            last.removal = Some(Removal::Group(group_id.clone()));
-        }
-    }
-
-    /// Marks an empty group as being deleted, or reverts that.
-    pub(super) fn set_ending(&mut self, group_id: &Str, is_ending: bool) {
-        let Some(group) = self.groups.get_mut(group_id) else { return };
-        match &mut group.body {
-            // Bypasses `transition` so that a failed append does not reset the time at which the group became empty.
-            Some(Body::Classic(group)) => {
-                group.state = if is_ending { GroupState::Dead } else { GroupState::Empty }
-            }
-            Some(Body::Modern(_)) => group.soft.get_or_insert_default().is_ending = is_ending,
-            None => {}
-        }
-    }
-
-    /// Applies the removals of committed tombstones.
-    pub(super) fn removed(&mut self, now: Millis, removals: Vec<Removal>) {
-        for removal in removals {
-            match removal {
-                Removal::Offset { group: group_id, topic, partition } => {
-                    self.transactions.remove(&group_id, &topic, partition);
-                    if let Some(group) = self.groups.get_mut(&group_id) {
-                        group.offsets.remove(&topic, partition);
-                    }
-                }
-                Removal::Group(group_id) => {
-                    self.with_classic(now, &group_id, |group, step| group.stop_timers(step));
-                    self.replace_body(&group_id, None);
-                }
-            }
-        }
-    }
-
     /// Runs the periodic cleanup. Removes the remaining offsets of deleted topics, then expired offsets, then groups
     /// that have neither members nor offsets.
     pub(super) fn expire_offsets(&mut self, now: Millis) {
@@ -206,23 +118,25 @@ fn expiry_rule(
     retention_ms: i64,
 ) -> Option<impl Fn(&Str, &OffsetAndMetadata) -> bool + '_> {
     // Retention starts when an offset is committed, or when the group becomes empty.
-    let body = group.body.as_ref()?;
+    let body = group.body.as_ref();
     let empty_since = match body {
-        Body::Classic(group) => match (&group.protocol_type, group.state) {
+        // The log has offsets whose group was deleted without them.
+        None => None,
+        Some(Body::Classic(group)) => match (&group.protocol_type, group.state) {
             (None, GroupState::Empty) => None,
             (Some(_), GroupState::Empty) => group.state_since,
             (Some(_), GroupState::Stable) if group.subscribed_topics.is_some() => None,
             _ => return None,
         },
-        Body::Modern(group) if group.has_offsets() => None,
-        Body::Modern(_) => return None,
+        Some(Body::Modern(group)) if group.has_offsets() => None,
+        Some(Body::Modern(_)) => return None,
     };
     Some(move |topic: &Str, value: &OffsetAndMetadata| {
         let has_expired = match value.expire_timestamp {
             Some(expire_timestamp) => now >= expire_timestamp,
             None => now - empty_since.unwrap_or(value.commit_timestamp) >= retention_ms,
         };
-        has_expired && !body.is_subscribed_to(topic)
+        has_expired && !body.is_some_and(|body| body.is_subscribed_to(topic))
     })
 }
 

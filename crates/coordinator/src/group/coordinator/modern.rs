@@ -19,7 +19,8 @@ use crate::group::request::Response;
 use crate::group::timers::TimerKind;
 use crate::machine::{Record, Ticket};
 
-/// Waiting writes are combined into batches of up to this many bytes. A larger write has a batch of its own.
+/// Waiting writes are combined into batches of up to this many bytes, if the topic allows that much. A larger write has
+/// a batch of its own.
 const BATCH_BYTES_MAX: usize = 128 * 1024;
 /// The number of uncommitted batches at which a group rejects further writes.
 const UNCOMMITTED_BATCHES_MAX: usize = 64;
@@ -149,11 +150,12 @@ impl GroupCoordinator {
         let is_first = entry.uncommitted.is_none();
         let new = || Box::new(Uncommitted { committed, batches: VecDeque::new() });
         let batches = &mut entry.uncommitted.get_or_insert_with(new).batches;
-        let bytes = records.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len())).sum();
+        let bytes = records.iter().map(Record::batch_bytes).sum();
+        let room = self.batch_limit.room(BATCH_BYTES_MAX);
         let is_waiting = batches.len() > 1;
         let expired = expired.filter(|_| !records.is_empty());
         match batches.back_mut() {
-            Some(last) if records.is_empty() || is_waiting && last.bytes + bytes <= BATCH_BYTES_MAX => {
+            Some(last) if records.is_empty() || is_waiting && last.bytes + bytes <= room => {
                 last.records.extend(records);
                 last.bytes += bytes;
                 last.group = group;

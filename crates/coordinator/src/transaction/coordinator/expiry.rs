@@ -8,16 +8,15 @@ use tracing::info;
 
 use super::TransactionCoordinator;
 use crate::transaction::metadata::{Protocol, TransactionMetadata, TransactionState};
+use crate::transaction::records;
 use crate::transaction::rules::Rules;
 
 /// The most ids that one scan changes. It bounds the time for which a scan delays requests.
 const CHANGES_PER_SCAN_MAX: usize = 10_000;
 /// The delay before a scan continues with the remaining ids.
 const SCAN_PAUSE_MS: i64 = 100;
-/// The size from which a batch of tombstones takes no further record.
+/// The size of a batch of tombstones, if the topic allows that much.
 const TOMBSTONE_BATCH_BYTES: usize = 16 * 1024;
-/// The size of a tombstone in a batch, without the id.
-const TOMBSTONE_BYTES: usize = 16;
 /// The timeout of a transaction that Apache Kafka began for a two-phase commit (KIP-939).
 const NO_TIMEOUT: i32 = i32::MAX;
 
@@ -87,17 +86,12 @@ impl TransactionCoordinator {
             );
             self.append(vec![(id, Some(aborted))]);
         }
-        let (mut tombstones, mut bytes) = (Vec::new(), 0);
-        for id in expired {
-            bytes += TOMBSTONE_BYTES + id.len();
-            tombstones.push((id, None));
-            if bytes >= TOMBSTONE_BATCH_BYTES {
-                self.append(std::mem::take(&mut tombstones));
-                bytes = 0;
-            }
-        }
-        if !tombstones.is_empty() {
-            self.append(tombstones);
+        let level = self.feature_level;
+        let batches = self
+            .batch_limit
+            .split(TOMBSTONE_BATCH_BYTES, expired, |id| records::encode(id, None, level).batch_bytes());
+        for ids in batches {
+            self.append(ids.into_iter().map(|id| (id, None)).collect());
         }
     }
 }

@@ -7,7 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_commit_log::{AppendOrigin, VerificationGuard};
-use ottla_coordinator::{Actions, Append, ClientContext, Event, ImageUpdate, Outbound, StateMachine, Ticket};
+use ottla_coordinator::{
+    Actions, Append, BatchLimit, ClientContext, Event, ImageUpdate, Outbound, StateMachine, Ticket,
+};
 use ottla_metadata::MetadataChanges;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Uuid};
 use ottla_protocol::Str;
@@ -334,7 +336,7 @@ impl<M: StateMachine> Host<M> {
 
     /// As [`Self::run`], for an event. Before a long step, the thread hands its other tasks to another thread.
     fn run_step(self: &Arc<Self>, active: &mut Active<M>, event: Event<M::Request>) -> bool {
-        let now = active.advance_clock();
+        let now = self.begin_step(active);
         let is_long = active.machine.may_take_long(now, &event);
         let step = || {
             let actions = active.machine.step(now, event);
@@ -350,9 +352,15 @@ impl<M: StateMachine> Host<M> {
         active: &mut Active<M>,
         call: impl FnOnce(&mut M, Millis) -> Actions<M::Response>,
     ) -> bool {
-        let now = active.advance_clock();
+        let now = self.begin_step(active);
         let actions = call(&mut active.machine, now);
         self.perform(active, actions)
+    }
+
+    /// Passes the topic's limit to the machine, because it can change at any time, and returns the time of the step.
+    fn begin_step(&self, active: &mut Active<M>) -> Millis {
+        active.machine.set_batch_limit(BatchLimit(self.partition.rules.load().max_message_bytes));
+        active.advance_clock()
     }
 
     fn perform(self: &Arc<Self>, active: &mut Active<M>, actions: Actions<M::Response>) -> bool {
