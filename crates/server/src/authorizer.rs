@@ -4,6 +4,7 @@
 //! force before that image is visible. Until the node has caught up with the quorum, only super users are allowed.
 
 mod denial_budget;
+mod denied_nodes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -15,6 +16,7 @@ use ottla_metadata::{AclsImage, MetadataChanges, MetadataImage};
 use ottla_runtime::watch;
 
 use self::denial_budget::DenialBudget;
+use self::denied_nodes::DeniedNodes;
 use crate::controller::ControllerHandle;
 use crate::metadata::Publisher;
 
@@ -27,6 +29,7 @@ pub struct Authorizer {
     policy: Policy,
     /// Limits the denials that the audit log records.
     pub denials: DenialBudget,
+    pub denied_nodes: DeniedNodes,
 }
 
 impl Authorizer {
@@ -39,6 +42,7 @@ impl Authorizer {
             is_loaded: AtomicBool::new(false),
             policy: policy.clone(),
             denials: DenialBudget::default(),
+            denied_nodes: DeniedNodes::default(),
         })
     }
 

@@ -126,7 +126,28 @@ impl<'a> Access<'a> {
         let verdict =
             Verdict { is_allowed: decision.is_allowed(), operation, resource_type, name, reason: &decision };
         audit::decided(authorizer, self.context, self.purpose, &verdict);
+        if !verdict.is_allowed && operation == Operation::ClusterAction && self.purpose == Purpose::Request {
+            self.warn_of_denied_node();
+        }
         verdict.is_allowed
+    }
+
+    /// Logs the remedy for a denied request that only nodes send. The sender cannot, because it does not know its
+    /// principal.
+    pub fn warn_of_denied_node(self) {
+        let principal = audit::principal_of(self.context);
+        let Some(authorizer) = self.authorizer.filter(|it| it.denied_nodes.is_due(&principal)) else {
+            return;
+        };
+        let cause = match authorizer.is_loaded() {
+            true => "its principal lacks CLUSTER_ACTION",
+            false => "ACLs do not apply until this node has joined a quorum",
+        };
+        let RequestContext { peer, listener, api_key, .. } = self.context;
+        tracing::warn!(
+            principal, %peer, %listener, api = %api_key.name(),
+            "denied a request between nodes: {cause}; if the peer is a node, add its principal to super.users"
+        );
     }
 
     fn requester(self) -> Requester<'a> {

@@ -79,7 +79,8 @@ pub fn decided(authorizer: &Authorizer, context: &RequestContext, purpose: Purpo
     }
 }
 
-fn principal_of(context: &RequestContext) -> String {
+/// Returns the principal of a request, limited in length.
+pub fn principal_of(context: &RequestContext) -> String {
     field(format_args!("{}:{}", context.principal.r#type, context.principal.name))
 }
 

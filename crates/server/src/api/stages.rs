@@ -1,5 +1,6 @@
 //! The stages of the request pipeline that surround a handler. `pipeline.rs` describes their order.
 
+use ottla_auth::acl::Operation;
 use ottla_model::ErrorCode;
 use ottla_protocol::{DecodeError, DecodeErrorKind, Decoder, Message};
 
@@ -17,7 +18,12 @@ pub fn authorize(listener: &ListenerContext, context: &RequestContext, acl: Acl)
     let access = Access::new(listener.node.broker(), context);
     match acl {
         Acl::Open => Ok(()),
-        _ if !access.is_decidable() => Err(ErrorCode::NotController),
+        _ if !access.is_decidable() => {
+            if acl == Acl::Cluster(Operation::ClusterAction) {
+                access.warn_of_denied_node();
+            }
+            Err(ErrorCode::NotController)
+        }
         Acl::Cluster(operation) if !access.allows_cluster(operation) => {
             Err(ErrorCode::ClusterAuthorizationFailed)
         }

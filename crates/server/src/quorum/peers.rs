@@ -135,6 +135,12 @@ impl Link {
                             %error,
                             "quorum node denies this node's requests; add this node's principal to super.users there"
                         ),
+                        ErrorCode::NotController => tracing::warn!(
+                            %address,
+                            node,
+                            "quorum node denies this node's requests until it has joined a quorum; add this node's \
+                             principal, which the log of that node names, to super.users there"
+                        ),
                         _ => {}
                     }
                     last_error = error;

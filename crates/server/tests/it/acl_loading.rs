@@ -6,8 +6,10 @@ use ottla_auth::acl::{Operation, Requester, ResourceType};
 use ottla_model::ErrorCode;
 use ottla_protocol::ApiKey;
 use ottla_protocol::api::api_versions::ApiVersionsRequest;
+use ottla_protocol::api::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::api::create_acls::AclCreation;
 use ottla_protocol::api::describe_cluster::DescribeClusterRequest;
+use ottla_protocol::api::fetch::FetchRequest;
 use ottla_server::environment::Environment;
 use ottla_server::node::Node;
 use tokio::io::AsyncWriteExt;
@@ -75,6 +77,32 @@ async fn controller_that_its_peer_denies_logs_the_remedy() {
     .await;
     denied.running.stop().await;
     peer.running.stop().await;
+}
+
+#[tokio::test]
+async fn denied_node_is_named_once_with_the_remedy_with_and_without_a_quorum() {
+    let log = AuditLog::with_filter("ottla_server::api::access=warn");
+    let check = |cause: &str| {
+        let lines = log.take();
+        let is_complete =
+            |line: &str| ["User:ANONYMOUS", "super.users", cause].iter().all(|it| line.contains(it));
+        assert!(matches!(&lines[..], [line] if is_complete(line)), "{lines:?}");
+    };
+    let held = [hold_port(), hold_port()];
+    let [first, second] = held.each_ref().map(|socket| socket.local_addr().unwrap());
+    let voters =
+        format!("controller.quorum.voters=1@{first},2@{second}\ncontroller.quorum.bootstrap.servers=\n");
+    let voter = TestNode::start(&format!("{AUTHORIZER}{CONTROLLER}{voters}")).await;
+    for _ in 0..2 {
+        voter.client_of("CONTROLLER").await.send(&BrokerHeartbeatRequest::default(), 0).await;
+    }
+    check("joined a quorum");
+    voter.running.stop().await;
+
+    let leader = TestNode::start(AUTHORIZER).await;
+    leader.client().await.send(&FetchRequest { replica_id: 2, ..Default::default() }, 12).await;
+    check("CLUSTER_ACTION");
+    leader.running.stop().await;
 }
 
 fn alice_may_read(topic: &str) -> AclCreation {
