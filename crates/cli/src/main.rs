@@ -41,6 +41,7 @@ mod clusters;
 mod confirm;
 mod connect;
 mod diagnosis;
+mod escape;
 mod exit;
 mod habits;
 mod help;

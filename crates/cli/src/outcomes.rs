@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use anyhow::Result;
 use serde_json::Value;
 
+use crate::escape;
 use crate::exit::{self, Reported};
 use crate::table::{Format, Table, print_json};
 
@@ -76,7 +77,7 @@ impl Outcomes {
             Format::Json => print_json(&self.table.to_json()),
             Format::Table => {
                 let mut out = io::stdout().lock();
-                self.done.iter().try_for_each(|line| Ok(writeln!(out, "{line}")?))
+                self.done.iter().try_for_each(|line| Ok(writeln!(out, "{}", escape::line(line))?))
             }
         };
         // Failures are reported even if stdout is closed.

@@ -1,13 +1,15 @@
 //! Replacements for `println!` and related macros. The standard ones panic on a closed pipe; with these, `kafka-topics
-//! --describe | head -n 1` exits as if all output had been read.
+//! --describe | head -n 1` exits as if all output had been read. On a terminal they escape control characters.
 //!
 //! `note!` and `warning!` print remarks on stderr, so that they never mix with a command's results.
 
 use std::fmt::{Arguments, Display};
-use std::io::{ErrorKind, Write, stderr, stdout};
+use std::io::{ErrorKind, Write, stderr};
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use console::{Color, style};
+
+use crate::escape::{self, Guarded};
 
 macro_rules! print {
     ($($text:tt)*) => { $crate::print::to_stdout(format_args!($($text)*)) };
@@ -36,7 +38,7 @@ macro_rules! warning {
 
 /// Prints to stdout. Ignores a closed pipe, and exits on any other error, such as a full disk.
 pub fn to_stdout(text: Arguments<'_>) {
-    match stdout().write_fmt(text) {
+    match escape::stdout().write_fmt(text) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             eprintln!("error: write to stdout: {error}");
             std::process::exit(1);
@@ -47,7 +49,7 @@ pub fn to_stdout(text: Arguments<'_>) {
 
 /// Prints to stderr. Errors are ignored, because there is nowhere to report them.
 pub fn to_stderr(text: Arguments<'_>) {
-    let _ = stderr().write_fmt(text);
+    let _ = Guarded::new(stderr().lock()).write_fmt(text);
 }
 
 /// Which remarks are printed on stderr. Errors always are.
@@ -79,8 +81,10 @@ pub fn labelled(label: &str, text: impl Display) {
         _ => (Color::Cyan, Remarks::All),
     };
     if shows(needs) {
+        let text = text.to_string();
+        let text = escape::lines(&text);
         // One write, so that the lines of several threads do not mix.
         let line = format!("{} {text}\n", style(format!("{label}:")).for_stderr().fg(colour).bold());
-        eprint!("{line}");
+        let _ = stderr().write_all(line.as_bytes());
     }
 }

@@ -14,6 +14,8 @@ use console::{Style, Term};
 use ottla_admin::units;
 use serde_json::{Map, Value};
 
+use crate::escape;
+
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
@@ -192,36 +194,33 @@ fn aligned(rows: &[Vec<String>], is_number: &[bool]) -> Vec<String> {
     table.lines().map(|line| line.trim_end().to_owned()).collect()
 }
 
-/// Formats a cell for a terminal, which must not receive control characters from names in the cluster.
+/// Formats a cell for a terminal.
 fn readable(column: &str, value: &Value) -> String {
     match value.as_i64() {
         Some(bytes @ 0..) if column.split('_').any(|word| word == "bytes") => units::bytes(bytes as f64),
         Some(ms @ 0..) if column.ends_with("_ms") => units::period(ms),
-        _ => {
-            let escaped =
-                |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-            text(value).chars().map(escaped).collect()
-        }
+        _ => text(value),
     }
 }
 
 /// Prints a JSON value over several lines.
 pub fn print_json(value: &Value) -> Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = escape::stdout();
     serde_json::to_writer_pretty(&mut out, value)?;
     writeln!(out)?;
     Ok(())
 }
 
+/// Formats a cell as part of one line.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".into(),
         Value::Bool(true) => "yes".into(),
         Value::Bool(false) => "no".into(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => escape::line(text).into_owned(),
         Value::Array(values) if values.is_empty() => "-".into(),
         Value::Array(values) => values.iter().map(text).collect::<Vec<_>>().join(","),
-        value => value.to_string(),
+        value => escape::lines(&value.to_string()).into_owned(),
     }
 }
 
@@ -254,6 +253,13 @@ mod tests {
             "",
         ];
         assert_eq!(lines(&table), expected.join("\n"));
+    }
+
+    #[test]
+    fn cell_cannot_add_a_row() {
+        let mut table = Table::new(&["group"]);
+        table.row([json!("a\nb")]);
+        assert_eq!(lines(&table), "GROUP\na\\nb\n");
     }
 
     #[test]

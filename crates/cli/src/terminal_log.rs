@@ -1,4 +1,6 @@
 //! The node's log on stderr: one line per event, as short text that is coloured only on a terminal, or as JSON.
+//!
+//! Both formats escape the control characters of every message and field, because the log is also the audit log.
 
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -11,13 +13,14 @@ use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{self, DefaultFields, Full, Writer};
 use tracing_subscriber::fmt::time::FormatTime;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use crate::exit::usage;
-use crate::utc;
+use crate::{escape, utc};
 
 /// The format of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -44,6 +47,7 @@ pub fn start(filter: &str, format: Format) -> Result<()> {
         .with_ansi(io::stderr().is_terminal())
         // A full disk or a closed pipe only loses lines. Reporting that error, on stderr too, would panic.
         .log_internal_errors(false)
+        .fmt_fields(EscapedFields)
         .event_format(Lines(format::format().with_timer(Clock).with_target(false)))
         .with_env_filter(parsed)
         .with_writer(io::stderr)
@@ -81,10 +85,10 @@ pub fn error_as_json(text: &str) -> Value {
 /// Writes an event as JSON, or else with the text format that it wraps.
 struct Lines(format::Format<Full, Clock>);
 
-impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, DefaultFields> for Lines {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, EscapedFields> for Lines {
     fn format_event(
         &self,
-        context: &FmtContext<'_, S, DefaultFields>,
+        context: &FmtContext<'_, S, EscapedFields>,
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
@@ -93,7 +97,18 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, DefaultFields> for L
         }
         let mut line = JsonLine::new(*event.metadata().level(), event.metadata().target());
         event.record(&mut line);
-        writeln!(writer, "{}", Value::from(line.0))
+        writeln!(writer, "{}", escape::lines(&Value::from(line.0).to_string()))
+    }
+}
+
+/// Writes the message and the fields of an event or a span as part of one line.
+struct EscapedFields;
+
+impl<'a> FormatFields<'a> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'a>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape::line(&text))
     }
 }
 

@@ -11,6 +11,7 @@ use ottla_zk_client::{Client, Config, Error};
 use serde_json::json;
 
 use crate::confirm::{self, Consent};
+use crate::escape;
 use crate::exit::{Unreachable, Usage, usage};
 use crate::print::{self, Remarks};
 use crate::table::{Format, Table, print_json};
@@ -173,7 +174,7 @@ fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], ou
                 request(|| if recursive { client.descendants(&path) } else { client.children(&path) })?;
             names.sort_unstable();
             match output {
-                Format::Table => names.iter().for_each(|name| println!("{name}")),
+                Format::Table => names.iter().for_each(|name| println!("{}", escape::name(name))),
                 Format::Json => print_json(&names.into())?,
             }
         }
@@ -238,7 +239,7 @@ fn perform(connect: &dyn Fn() -> Result<Client>, action: Action, data: &[u8], ou
                     }
                 };
                 // Unlike `println!`, this ends the command when the reader has closed the pipe.
-                writeln!(io::stdout(), "{line}").context("write to stdout")?;
+                writeln!(escape::stdout(), "{line}").context("write to stdout")?;
             }
         }
     }
@@ -264,11 +265,11 @@ fn data_of(argument: String) -> Result<Vec<u8>> {
     Ok(data)
 }
 
-/// Prints data unchanged. Only a terminal gets a line ending after it.
+/// Prints data. Only a terminal gets escapes, and a line ending after it.
 fn print_data(data: &[u8]) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
+    let mut stdout = escape::stdout();
     stdout.write_all(data)?;
-    if io::IsTerminal::is_terminal(&stdout) && !data.ends_with(b"\n") {
+    if io::IsTerminal::is_terminal(&io::stdout()) && !data.ends_with(b"\n") {
         stdout.write_all(b"\n")?;
     }
     stdout.flush()

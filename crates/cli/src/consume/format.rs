@@ -159,6 +159,12 @@ pub fn escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, String> {
 }
 
 impl Template {
+    /// Returns whether the template has control characters of its own, such as colours, which must not be escaped.
+    pub fn controls_terminal(&self) -> bool {
+        let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\n".contains(byte);
+        self.0.iter().any(|part| matches!(part, Part::Text(text) if text.iter().any(is_control)))
+    }
+
     /// Returns advice if the format looks like one of rpk's, which means something else here.
     pub fn advice(&self) -> Option<&'static str> {
         let is_encoding = |part: &Part| matches!(part, Part::Text(text) if text.starts_with(b"{hex}") || text.starts_with(b"{base64}"));

@@ -13,6 +13,7 @@ use rustix::fs::{FileType, fstat};
 
 use super::format::Template;
 use super::{Args, decode};
+use crate::escape::Guarded;
 use crate::exit::Reported;
 use crate::interrupt::Interrupt;
 use crate::print::labelled;
@@ -79,7 +80,10 @@ impl Output {
                 let file = File::create(file).with_context(|| format!("create {}", file.display()))?;
                 (Box::new(BufWriter::new(file)), true)
             }
-            None => (Box::new(BufWriter::new(io::stdout())), is_file(io::stdout())),
+            None if args.format.as_ref().is_some_and(Template::controls_terminal) => {
+                (Box::new(BufWriter::new(io::stdout())), is_file(io::stdout()))
+            }
+            None => (Box::new(BufWriter::new(Guarded::new(io::stdout()))), is_file(io::stdout())),
         };
         Ok(Self {
             count: args.count,

@@ -9,6 +9,7 @@ use ottla_record::crc::crc32c;
 use serde_json::{Map, Value, json};
 
 use super::summary::Summary;
+use crate::escape;
 use crate::table::Format;
 use crate::utc::Timestamp;
 
@@ -96,8 +97,7 @@ impl Output {
                 Value::Object(fields) => line.extend(fields),
                 value => drop(line.insert("value".to_owned(), value)),
             }
-            serde_json::to_writer(&mut self.out, &line)?;
-            writeln!(self.out)?;
+            writeln!(self.out, "{}", escape::lines(&serde_json::to_string(&line)?))?;
             return Ok(());
         }
         self.write_heading()?;
@@ -174,7 +174,7 @@ fn readable(name: &str, value: &Value) -> String {
                 fields.iter().map(|(name, value)| format!("{name}={}", readable(name, value))).collect();
             format!("{{{}}}", fields.join(", "))
         }
-        other => other.to_string(),
+        other => escape::lines(&other.to_string()).into_owned(),
     }
 }
 

@@ -11,6 +11,7 @@ use ottla_model::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::diagnosis::named;
+use crate::escape;
 use crate::exit::Failures;
 use crate::table::{Format, Severity, Table, print_json};
 
@@ -53,10 +54,10 @@ fn write(described: &[Described], members: bool) -> Result<()> {
         writeln!(
             out,
             "{}  state={}  coordinator={}  assignor={}  members={}  lag={lag}",
-            group.group.id,
+            escape::line(&group.group.id),
             group.group.state,
             group.group.coordinator.0,
-            Some(group.group.assignor.as_str()).filter(|name| !name.is_empty()).unwrap_or("-"),
+            escape::line(if group.group.assignor.is_empty() { "-" } else { &group.group.assignor }),
             group.group.members.len()
         )?;
         match members {

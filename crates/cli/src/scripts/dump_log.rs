@@ -7,13 +7,14 @@ mod batches;
 mod decoder;
 mod indexes;
 
-use std::io::{self, BufWriter, StdoutLock, Write};
+use std::io::{BufWriter, StdoutLock, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result};
 
 use self::decoder::Decoder;
 use super::options::{Exit, Options, Outcome};
+use crate::escape::{self, Guarded};
 use crate::exit;
 
 pub const OPTIONS: &str = "
@@ -40,7 +41,7 @@ struct Dump<'a> {
     /// The decoder of keys and values, if they are printed.
     decoder: Option<Decoder>,
     bytes_max: Option<u64>,
-    out: BufWriter<StdoutLock<'static>>,
+    out: BufWriter<Guarded<StdoutLock<'static>>>,
     /// The lines about inconsistencies, which go to stderr after the last file.
     findings: Vec<String>,
 }
@@ -53,7 +54,7 @@ pub fn run(options: &Options) -> Outcome {
         options,
         decoder: Decoder::new(options)?,
         bytes_max: options.number("max-bytes")?,
-        out: BufWriter::new(io::stdout().lock()),
+        out: BufWriter::new(escape::stdout()),
         findings: Vec::new(),
     };
     let dumped = files.trim_end_matches(',').split(',').try_for_each(|name| {

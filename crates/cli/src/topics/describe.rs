@@ -14,6 +14,7 @@ use ottla_client::admin::OffsetSpec;
 use ottla_model::TopicPartition;
 use serde_json::{Map, Value, json};
 
+use crate::escape;
 use crate::table::{Format, Severity, Table, print_json};
 
 const PARTITION: &[&str] =
@@ -128,7 +129,11 @@ fn write(topic: &TopicView, partitions: &Table) -> Result<()> {
     let (count, replicas) = (topic.partitions.len(), topic.replication_factor());
     write!(out, "{}  id={}  partitions={count}  replication={replicas}", topic.name, topic.id)?;
     for (name, value) in overrides(topic) {
-        write!(out, "  {name}={}", Format::Table.config_value(name, value.unwrap_or_default()))?;
+        write!(
+            out,
+            "  {name}={}",
+            escape::line(&Format::Table.config_value(name, value.unwrap_or_default()))
+        )?;
     }
     writeln!(out)?;
     partitions.write(&mut out, "  ")

@@ -45,6 +45,23 @@ fn every_line_of_a_json_log_is_an_object_including_a_fatal_error() {
 }
 
 #[test]
+fn text_with_control_characters_stays_within_its_line() {
+    for format in ["text", "json"] {
+        let home = Home::new();
+        // The node logs the path without quoting it.
+        let dirs = format!("log.dirs={}/a\nforged\r\x1b[2J\u{9b}\u{2028}b", home.data().display());
+        let mut node = home.start(&["--log-format", format, "--override", &dirs]);
+        assert!(node.stop(Signal::TERM).success());
+        assert!(node.log.contains(r"a\nforged\r"), "{}", node.log);
+        assert!(
+            !node.log.contains("\nforged") && !node.log.contains(['\r', '\x1b', '\u{9b}', '\u{2028}']),
+            "{}",
+            node.log
+        );
+    }
+}
+
+#[test]
 fn node_without_a_file_uses_port_9404_unless_the_listener_is_turned_off() {
     let home = Home::new();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));

@@ -1,7 +1,7 @@
 //! The parts that the console consumer and the console share consumer have in common.
 
 use std::collections::BTreeSet;
-use std::io::{Write, stdout};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use ottla_client::blocking::block_on;
@@ -126,7 +126,7 @@ impl Printer {
 
     /// Prints records up to the limit. Returns how many were taken, which includes one that found stdout closed.
     pub fn print(&mut self, records: &Records) -> usize {
-        let (mut out, mut taken) = (stdout().lock(), 0);
+        let (mut out, mut taken) = (crate::escape::stdout(), 0);
         for record in records {
             if self.is_full() {
                 break;

@@ -76,7 +76,7 @@ pub fn filter(options: &Options, name: &str, what: &str, valid: &[&'static str])
 pub fn of_type(admin: &Admin, options: &Options, kind: GroupType, valid: &[&'static str]) -> Done {
     let groups = listed(admin, kind, &filter(options, "state", "state", valid)?)?;
     if !options.has("state") {
-        groups.iter().for_each(|group| println!("{}", group.id));
+        groups.iter().for_each(|group| println!("{}", table::line(&[&group.id], &[])));
         return Ok(());
     }
     let widths = [table::width(15, groups.iter().map(|group| group.id.as_str()))];
