@@ -8,6 +8,7 @@ mod config;
 mod fetcher;
 mod group;
 mod heartbeat;
+mod leave;
 mod listener;
 mod offsets;
 mod records;

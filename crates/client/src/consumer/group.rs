@@ -1,6 +1,7 @@
 //! The task that drives the membership in a classic group: it performs the state machine's actions and feeds it
 //! responses, time and metadata.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use ottla_protocol::Str;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
 use tokio::sync::{mpsc, oneshot};
 
+use super::leave::{self, LEAVE_TIMEOUT};
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{CallOptions, CoordinatorKey, Interest, Lane, Portable, Target};
 use crate::error::{Error, Result};
@@ -18,11 +20,11 @@ use crate::state::metadata::Metadata;
 
 /// How much longer than the rebalance timeout a JoinGroup request may take.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
-/// How long closing waits for the LeaveGroup response. The request itself keeps the normal timeout, because a timeout
-/// closes the connection, which may be shared and busy.
-pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The name in [`Client::waits`](crate::Client::waits) of a member's requests while they fail.
 pub(super) const COORDINATOR_WAIT: &str = "reaching the group coordinator";
+
+/// A request in flight, if any. Replacing it discards its response, and cancels it if it has not been sent.
+pub(super) type InFlight<T> = Option<Pin<Box<dyn Future<Output = T> + Send>>>;
 
 /// A command to the group task.
 pub(super) enum Command {
@@ -52,6 +54,7 @@ pub(super) async fn run(
         key,
         watched: None,
         found: None,
+        leaving: None,
         join_timeout: Duration::from_millis(config.max_poll_interval_ms.max(0) as u64) + JOIN_GRACE,
         shared: Arc::clone(&shared),
     };
@@ -86,10 +89,19 @@ pub(super) async fn run(
                 Ok(()) => group.see_topics(),
                 Err(_) => return,
             },
+            () = completion(&mut group.leaving) => continue,
             () = tokio::time::sleep(wait) => Event::Tick,
         };
         group.step(event, cause.as_ref());
     }
+}
+
+/// Waits for the request in flight, or forever if there is none.
+pub(super) async fn completion<T>(in_flight: &mut InFlight<T>) -> T {
+    let Some(request) = in_flight else { return std::future::pending().await };
+    let output = request.await;
+    *in_flight = None;
+    output
 }
 
 struct GroupTask {
@@ -99,6 +111,7 @@ struct GroupTask {
     watched: Option<Interest>,
     /// The coordinator found last.
     found: Option<NodeId>,
+    leaving: InFlight<()>,
     join_timeout: Duration,
     shared: Arc<Shared>,
 }
@@ -146,10 +159,7 @@ impl GroupTask {
             Action::Heartbeat(attempt, request) => {
                 self.send(request, Lane::Main, None, move |response| Event::Heartbeat(attempt, response));
             }
-            Action::Leave(request) => {
-                let leave = self.leave(request);
-                self.shared.client.spawn(leave);
-            }
+            Action::Leave(request) => self.leave(request),
             Action::WatchTopics(topics) => self.watch(topics),
             Action::Revoke(partitions) => self.shared.notify(Notice::Revoke(partitions)),
             Action::Lose(partitions) => self.shared.notify(Notice::Lose(partitions)),
@@ -220,22 +230,29 @@ impl GroupTask {
         });
     }
 
-    fn leave(&self, request: LeaveGroupRequest) -> impl Future<Output = ()> + Send + 'static {
-        let (client, node) = (self.shared.client.clone(), self.membership.coordinator());
-        async move {
-            let Some(node) = node else { return };
-            if let Err(error) = client.request(Target::Node(node), request).await {
+    fn leave(&mut self, request: LeaveGroupRequest) {
+        let (client, key) = (self.shared.client.clone(), self.key.clone());
+        self.leaving = Some(Box::pin(async move {
+            let send = |node| {
+                let response = client.request(Target::Node(node), request.clone());
+                async { Error::check(response.await?.error_code, None::<&str>) }
+            };
+            if let Err(error) = leave::deliver(&client, &key, client.request_timeout(), send).await {
                 tracing::debug!(%error, "failed to leave the group");
             }
-        }
+        }));
     }
 
     async fn close(&mut self) {
         let now: Millis = self.shared.now();
         for action in self.membership.step(now, Event::Close) {
             if let Action::Leave(request) = action {
-                let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.leave(request)).await;
+                self.leave(request);
             }
+        }
+        // The request may also be that of an earlier unsubscribe.
+        if let Some(leaving) = self.leaving.take() {
+            let _ = tokio::time::timeout(LEAVE_TIMEOUT, leaving).await;
         }
     }
 }

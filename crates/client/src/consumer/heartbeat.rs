@@ -1,7 +1,6 @@
 //! The task that drives the membership in a consumer group (KIP-848) or a share group (KIP-932).
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use ottla_model::{ErrorCode, NodeId, Uuid};
@@ -14,14 +13,12 @@ use ottla_protocol::api::share_group_heartbeat::{self, ShareGroupHeartbeatReques
 use tokio::sync::mpsc;
 
 use super::config::Protocol;
-use super::group::{COORDINATOR_WAIT, Command, LEAVE_TIMEOUT, code_of};
+use super::group::{COORDINATOR_WAIT, Command, InFlight, code_of, completion};
+use super::leave::{self, LEAVE_TIMEOUT};
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{Client, CoordinatorKey, Interest, Target};
 use crate::error::{Error, Result};
 use crate::state::modern_membership::{Action, Event, ModernMembership};
-
-/// A request in flight, if any. Replacing it discards its response, and cancels it if it has not been sent.
-type InFlight<T> = Option<Pin<Box<dyn Future<Output = T> + Send>>>;
 
 /// Runs until the consumer is closed.
 pub(super) async fn run(
@@ -65,14 +62,6 @@ pub(super) async fn run(
         };
         task.step(event, cause.as_ref());
     }
-}
-
-/// Waits for the request in flight, or forever if there is none.
-async fn completion<T>(in_flight: &mut InFlight<T>) -> T {
-    let Some(request) = in_flight else { return std::future::pending().await };
-    let output = request.await;
-    *in_flight = None;
-    output
 }
 
 struct HeartbeatTask {
@@ -138,18 +127,25 @@ async fn send(
     shared: Arc<Shared>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse> {
-    if request.member_epoch >= 0 {
-        return send_once(&shared, request).await;
+    let (client, key) = (&shared.client, CoordinatorKey::Group(request.group_id.clone()));
+    if request.member_epoch < 0 {
+        return leave::deliver(client, &key, LEAVE_TIMEOUT, |node| send_to(&shared, node, request.clone()))
+            .await;
     }
-    shared.client.retry(LEAVE_TIMEOUT, "leaving the group", |_| send_once(&shared, request.clone())).await
+    let node = client.coordinator(&key).await?;
+    send_to(&shared, node, request).await.inspect_err(|error| {
+        if error.is_retriable() && error.code() != Some(ErrorCode::CoordinatorLoadInProgress) {
+            client.forget_coordinator(&key, node);
+        }
+    })
 }
 
-async fn send_once(
+async fn send_to(
     shared: &Shared,
+    node: NodeId,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse> {
-    let (client, key) = (&shared.client, CoordinatorKey::Group(request.group_id.clone()));
-    let node = client.coordinator(&key).await?;
+    let client = &shared.client;
     let (response, needs) = match shared.config.protocol {
         Protocol::Share => (
             send_share_heartbeat(client, node, request).await,
@@ -164,19 +160,14 @@ async fn send_once(
     let unsupported = || {
         Error::broker(ErrorCode::UnsupportedVersion, Some(format!("the cluster does not support {needs}")))
     };
-    let result = match response {
+    match response {
         Err(Error::Unsupported { .. }) => Err(unsupported()),
         Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => Err(unsupported()),
         Ok(response) => {
             Error::check(response.error_code, response.error_message.as_deref()).map(|()| response)
         }
         Err(error) => Err(error),
-    };
-    result.inspect_err(|error| {
-        if error.is_retriable() && error.code() != Some(ErrorCode::CoordinatorLoadInProgress) {
-            client.forget_coordinator(&key, node);
-        }
-    })
+    }
 }
 
 /// Sends the fields that a share group's heartbeat has, and converts the response back.

@@ -71,7 +71,7 @@ pub enum Action {
     Join(u64, JoinGroupRequest),
     Sync(u64, SyncGroupRequest),
     Heartbeat(u64, HeartbeatRequest),
-    /// The response is ignored.
+    /// The shell finds the coordinator and retries. The response is not passed back.
     Leave(LeaveGroupRequest),
     /// This member leads: it needs the partitions of these topics, now and whenever they change.
     WatchTopics(Vec<Arc<str>>),
@@ -559,8 +559,7 @@ impl Membership {
 
     fn leave(&mut self, reason: &'static str, actions: &mut Vec<Action>) {
         // A static member's place waits for it until its session ends.
-        if self.config.group_instance_id.is_none() && !self.member_id.is_empty() && self.coordinator.is_some()
-        {
+        if self.config.group_instance_id.is_none() && !self.member_id.is_empty() {
             actions.push(Action::Leave(self.leave_request(reason)));
         }
         self.end_generation(true);

@@ -364,3 +364,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn closing_member_leaves_although_it_has_lost_its_coordinator() {
+    let mut member = stable(Assignor::Range, &[0]);
+    member.step(NOW, Event::CoordinatorError(member.identity().0, ErrorCode::NotCoordinator));
+    assert_eq!(member.coordinator(), None);
+    let actions = member.step(NOW, Event::Close);
+    assert!(matches!(&actions[..], [Action::Leave(_)]), "{actions:?}");
+}

@@ -768,3 +768,28 @@ fn a_listener_may_pause_what_is_assigned() {
     consumer.resume(&topic.partition(0)).unwrap();
     assert_eq!(read(&mut consumer, 5).len(), 5);
 }
+
+#[test]
+fn member_has_left_after_close_although_its_first_leave_group_failed() {
+    let node = start(GROUPS);
+    Topic::create(&node, "t", 1).fill(0, 0, 1, Codec::None);
+    let once = || Fault::on(ApiKey::LeaveGroup).times(1);
+    for (group, fault) in [
+        ("moved", once().error(ErrorCode::NotCoordinator)),
+        ("loading", once().error(ErrorCode::CoordinatorLoadInProgress)),
+        ("disconnected", once().drop_connection()),
+        ("unsubscribed", once().error(ErrorCode::NotCoordinator)),
+    ] {
+        let config = config(&node, &[("group.id", group)]);
+        let (admin, mut consumer) = (Admin::new(&config).unwrap(), Consumer::new(&config).unwrap());
+        consumer.subscribe(["t"]).unwrap();
+        assert_eq!(read(&mut consumer, 1).len(), 1);
+        let failed = node.inject(fault);
+        if group == "unsubscribed" {
+            block_on(consumer.unsubscribe()).unwrap();
+        }
+        block_on(consumer.close()).unwrap();
+        let members = block_on(admin.describe_group(group)).unwrap().members;
+        assert_eq!((failed.hits(), members.len()), (1, 0), "{group}");
+    }
+}

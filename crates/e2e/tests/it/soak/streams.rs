@@ -2,6 +2,8 @@
 //!
 //! Ottla's client cannot join such a group, so the member sends its own heartbeats and commits.
 
+use std::time::{Duration, Instant};
+
 use ottla_client::blocking::{Consumer, block_on};
 use ottla_client::model::{ErrorCode, TopicPartition};
 use ottla_client::{CallOptions, Client, CoordinatorKey, Error, Target};
@@ -20,6 +22,8 @@ use super::run::{Group, Run};
 const SUBTOPOLOGY: &str = "0";
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
+/// How long a member tries to leave, as in Ottla's consumer.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a member for as long as `stays` returns true. It reads only right after a successful heartbeat.
 pub fn member(run: &Run, group: Group, ledgers: &Ledgers, stays: &dyn Fn() -> bool) -> anyhow::Result<()> {
@@ -47,7 +51,15 @@ pub fn member(run: &Run, group: Group, ledgers: &Ledgers, stays: &dyn Fn() -> bo
         }
     }
     member.epoch = LEAVING;
-    run.tolerate(member.heartbeat()).map(drop)
+    let deadline = Instant::now() + LEAVE_TIMEOUT;
+    loop {
+        match member.heartbeat() {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                member.client = Client::new(run.config())?;
+            }
+            left => return run.tolerate(left).map(drop),
+        }
+    }
 }
 
 struct Member {
