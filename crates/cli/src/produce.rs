@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use ottla_admin::selection::{self, Selection};
 use ottla_client::config::PRODUCER;
-use ottla_client::{ClientConfig, Header, Producer, Record};
+use ottla_client::{ClientConfig, Error, Header, Producer, Record};
 
 use self::input::{OwnedRecord, Text};
 use self::receipts::{Echo, Sent};
@@ -48,6 +48,9 @@ pub struct Args {
     /// json` prints it
     #[arg(long, conflicts_with_all = ["files", "key_separator", "null"])]
     json: bool,
+    /// With --json, ignore each record's partition and choose one by its key, as for a topic with fewer partitions
+    #[arg(long, requires = "json", conflicts_with = "partition")]
+    partition_by_key: bool,
     /// The separator between key and value; a line without it has no key
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = input::unescape, conflicts_with = "files")]
     key_separator: Option<Text>,
@@ -94,11 +97,25 @@ impl Args {
         own.headers().chain(fixed).collect()
     }
 
+    /// Returns the partition that a record of the input names, unless an option overrides it.
+    fn own_partition(&self, own: &OwnedRecord) -> Option<i32> {
+        own.partition.filter(|_| !self.partition_by_key && self.partition.is_none())
+    }
+
+    /// Describes the producer's rejection of the record at which the command stops.
+    fn rejection(&self, place: String, own: &OwnedRecord, error: Error) -> anyhow::Error {
+        let mut hint = format!("stopped at {place}; no later record was sent");
+        if matches!(error, Error::Invalid(_)) && self.own_partition(own).is_some() {
+            hint += "\nadd partitions to the topic, or pass --partition-by-key to ignore those of the input";
+        }
+        with_hint(anyhow::Error::from(error).context(place), hint)
+    }
+
     /// Applies the options to a record of the input.
     fn record<'a>(&'a self, own: &'a OwnedRecord, headers: &'a [Header<'a>]) -> Record<'a> {
         Record {
             topic: &self.topic,
-            partition: self.partition.or(own.partition),
+            partition: self.partition.or(self.own_partition(own)),
             timestamp: own.timestamp,
             key: own.key.as_deref().or(self.key.as_ref().map(String::as_bytes)),
             value: own.value.as_deref(),
@@ -161,7 +178,10 @@ async fn send_all(args: &Args, config: &ClientConfig) -> Result<()> {
 }
 
 /// Sends the input until it ends, a signal arrives or `is_lost` says that the cluster is unreachable. The unread rest
-/// can be sent later. A record that the producer rejects fails on its own.
+/// can be sent later.
+///
+/// A record that is too large fails on its own. Any other rejection, such as a partition or topic that does not exist,
+/// ends the input: the producer would wait for metadata again for each of the following records.
 async fn read(
     args: &Args,
     source: Source,
@@ -180,7 +200,13 @@ async fn read(
         }
         let taken = producer.send(args.record(&own, &args.headers_of(&own))).await;
         // The receiver outlives this sender.
-        let _ = receipts.send((place, taken));
+        match taken {
+            Err(error) if !matches!(error, Error::RecordTooLarge { .. }) => {
+                let _ = receipts.send(Sent::Stopped(args.rejection(place, &own, error)));
+                break;
+            }
+            taken => drop(receipts.send(Sent::Record(place, taken))),
+        }
         progress.inc(1);
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
+use anyhow::Context;
 use ottla_admin::units::plural;
 use ottla_client::{Receipt, RecordMetadata};
 use serde_json::json;
@@ -17,8 +18,13 @@ use crate::table::Format;
 /// The most failures that are reported individually.
 const FAILURES_REPORTED_MAX: u64 = 10;
 
-/// A record's position in the input, and its pending receipt.
-pub type Sent = (String, ottla_client::Result<Receipt>);
+/// The result of passing a record to the producer.
+pub enum Sent {
+    /// The record's position in the input, and its pending receipt.
+    Record(String, ottla_client::Result<Receipt>),
+    /// The record was rejected, and the rest of the input is not read.
+    Stopped(anyhow::Error),
+}
 
 /// How delivered records are reported.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,6 +75,8 @@ fn location(stored: &RecordMetadata) -> String {
 pub struct Tally {
     delivered: usize,
     failed: u64,
+    /// The failures that were not reported individually.
+    unreported: u64,
     /// The highest exit code of a failure.
     code: u8,
     last: Option<RecordMetadata>,
@@ -77,8 +85,12 @@ pub struct Tally {
 /// Waits for all receipts in order. Sets `is_lost` as soon as the cluster is unreachable.
 pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, is_lost: &AtomicBool) -> Tally {
     let mut tally = Tally::default();
-    for (place, receipt) in receipts {
-        match receipt.and_then(Receipt::wait) {
+    for sent in receipts {
+        let (outcome, is_last) = match sent {
+            Sent::Record(place, receipt) => (receipt.and_then(Receipt::wait).context(place), false),
+            Sent::Stopped(error) => (Err(error), true),
+        };
+        match outcome {
             Ok(stored) => {
                 echo.delivered(&stored);
                 tally.delivered += 1;
@@ -86,11 +98,12 @@ pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, is_lost: &AtomicBool) -
             }
             Err(error) => {
                 tally.failed += 1;
-                let error = anyhow::Error::from(error).context(place);
                 tally.code = tally.code.max(exit::code(&error));
                 is_lost.fetch_or(exit::code(&error) == 3, Ordering::Relaxed);
-                if tally.failed <= FAILURES_REPORTED_MAX {
+                if tally.failed <= FAILURES_REPORTED_MAX || is_last {
                     exit::report(&error);
+                } else {
+                    tally.unreported += 1;
                 }
             }
         }
@@ -101,8 +114,8 @@ pub fn check(receipts: mpsc::Receiver<Sent>, echo: Echo, is_lost: &AtomicBool) -
 impl Tally {
     /// Prints why the input has ended early, if it has, and then the counts. Returns the exit code.
     pub fn report(&self, topic: &str, echo: Echo, unread: Option<&anyhow::Error>) -> u8 {
-        if self.failed > FAILURES_REPORTED_MAX {
-            labelled("error", format_args!("… and {} more", self.failed - FAILURES_REPORTED_MAX));
+        if self.unreported > 0 {
+            labelled("error", format_args!("… and {} more", self.unreported));
         }
         // Only a signal ends the input with an error that needs no report.
         let failure = unread.filter(|error| !error.is::<Reported>());

@@ -152,7 +152,7 @@ impl Sender<'_> {
         let headers = self.args.headers_of(&own);
         if let Err(error) = self.producer.send_with(self.args.record(&own, &headers), done).await {
             // An earlier record may be the reason why the producer rejects this one.
-            return Err(self.failures.try_recv().unwrap_or_else(|_| anyhow!(error).context(place)));
+            return Err(self.failures.try_recv().unwrap_or_else(|_| self.args.rejection(place, &own, error)));
         }
         open.records += 1;
         open.last = place;

@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
+use ottla_client::blocking::block_on;
+use ottla_testing::TestBroker;
 use serde_json::{Value, json};
 
 use crate::commands::{self, broker, prints, produce, remarks, run, start, terminate, with_notes};
@@ -147,4 +149,41 @@ fn transactions_and_the_consumer_group_protocol_work_on_a_single_node() {
         prints(&bootstrap, "consume t -n 3 -g g --read-committed -X group.protocol=consumer"),
         "a\nb\nc\n"
     );
+}
+
+#[test]
+fn produce_stops_at_the_first_missing_partition_unless_it_partitions_by_key() {
+    let broker = broker();
+    let bootstrap = broker.bootstrap_servers();
+    prints(&bootstrap, "topics create t -p 2");
+    let lines = [0, 1, 5, 0, 4].map(|partition| json!({"partition": partition, "key": "k"}).to_string());
+    let input = commands::file(&lines.join("\n"));
+    let words = format!("produce t --json --output json -l {}", input.path().display());
+    let output = run(&bootstrap, &words);
+    assert_eq!((output.status.code(), stdout(&output).lines().count()), (Some(2), 2));
+    assert_eq!(
+        stderr(&output),
+        "error: record 3: partition 5 does not exist: topic t has 2 partitions\n\
+         hint: stopped at record 3; no later record was sent\n\
+         hint: add partitions to the topic, or pass --partition-by-key to ignore those of the input\n\
+         error: 2 records delivered, 1 failed\n"
+    );
+    remarks(&bootstrap, &format!("{words} --transactional-id x"), 2, "pass --partition-by-key");
+
+    let partitions = |words: &str| -> Vec<Value> {
+        let partition = |line| serde_json::from_str::<Value>(line).unwrap()["partition"].take();
+        let printed = prints(&bootstrap, words);
+        printed.lines().map(partition).collect()
+    };
+    let of_key = partitions("produce t -k k --value v --output json").remove(0);
+    assert_eq!(partitions(&format!("{words} --partition-by-key")), vec![of_key; 5]);
+}
+
+#[test]
+fn produce_waits_only_once_for_a_topic_that_the_cluster_does_not_create() {
+    let broker = block_on(TestBroker::builder().property("auto.create.topics.enable", false).start());
+    let output =
+        run(&broker.bootstrap_servers(), "produce t --create --value a --value b -X max.block.ms=300");
+    let end = "hint: stopped at record 1; no later record was sent\nerror: 0 records delivered, 1 failed\n";
+    assert!(!output.status.success() && stderr(&output).ends_with(end), "{}", stderr(&output));
 }
