@@ -40,7 +40,7 @@ pub enum Action {
         /// Topics with optional partitions: orders, orders:0,3-5
         #[arg(required = true, value_name = "TOPIC[:PARTITIONS]", value_parser = select::partitions)]
         topics: Vec<Selection>,
-        /// The target brokers, such as 1,2,3 [default: all live brokers]
+        /// The target brokers, such as 1,2,3; cordoned ones are left out [default: all live brokers]
         #[arg(long, value_name = "IDS", value_parser = |ids: &str| select::numbers(ids).map(Brokers))]
         brokers: Option<Brokers>,
         /// The new replication factor [default: unchanged]
@@ -118,8 +118,8 @@ pub fn run(args: Args) -> Result<()> {
             let current = reassign::current(&metadata, &selection::partitions(&metadata, &topics)?)?;
             let brokers = brokers.map_or_else(|| Vec::from_iter(selection::brokers(&metadata)), |ids| ids.0);
             selection::require_brokers(&metadata, brokers.iter().copied())?;
-            let replication = replication.map(usize::from);
-            let rebalance = Rebalance { replication, ..Rebalance::over(&metadata, &brokers) };
+            let mut rebalance = Rebalance::over(&admin, &metadata, &brokers, |text| warning!("{text}")).await;
+            rebalance.replication = replication.map(usize::from);
             print_json(&file::to_json(&rebalance.plan(&reassign::before(current, &ongoing))?, None))
         }
         Action::Execute { plan, rollback, throttle, wait } => {

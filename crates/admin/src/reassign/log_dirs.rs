@@ -3,11 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::Admin;
+use ottla_client::admin::LogDir;
 use ottla_client::metadata::Metadata;
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::Replica;
 use crate::{Error, Result};
+
+/// A log directory is nearly full with less than this, if that is also less than a twentieth of its disk.
+const USABLE_BYTES_MIN: i64 = 64 << 20;
 
 /// A log directory for each replica.
 pub type Placement = BTreeMap<Replica, String>;
@@ -45,6 +49,17 @@ impl LogDirs {
         let moving = moves.keys().filter(|replica| self.future.contains_key(*replica));
         moving.filter_map(|replica| Some((replica.clone(), self.current.get(replica)?.clone()))).collect()
     }
+}
+
+/// Returns whether a broker with these directories accepts no replicas, because all that are online are cordoned.
+pub fn are_cordoned(directories: &[LogDir]) -> bool {
+    let mut online = directories.iter().filter(|directory| directory.error_code == 0).peekable();
+    online.peek().is_some() && online.all(|directory| directory.is_cordoned)
+}
+
+/// Returns whether a directory has less than both 64 MiB and 5 % of its disk left. Brokers before 3.3 do not say.
+pub fn is_nearly_full(directory: &LogDir) -> bool {
+    (0..USABLE_BYTES_MIN.min(directory.total_bytes / 20)).contains(&directory.usable_bytes)
 }
 
 /// Tries once to start each move. Calls `started` for each move that starts and removes it from `pending`. A replica

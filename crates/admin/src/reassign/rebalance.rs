@@ -1,11 +1,18 @@
 //! Plans an assignment that spreads replicas and leaders evenly over brokers while moving as little as possible.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use ottla_client::Admin;
 use ottla_client::metadata::Metadata;
 
 use super::Assignment;
+use super::log_dirs::{are_cordoned, is_nearly_full};
+use crate::survey::Storage;
 use crate::{Error, Result};
+
+/// How long the brokers have to describe their log directories.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The brokers over which partitions are spread.
 #[derive(Clone, Debug)]
@@ -14,14 +21,47 @@ pub struct Rebalance {
     pub racks: BTreeMap<i32, Option<String>>,
     /// The new replication factor; `None` keeps that of each partition.
     pub replication: Option<usize>,
+    /// The brokers without free space. They gain a replica only if the replication factor requires it.
+    full: BTreeSet<i32>,
 }
 
 impl Rebalance {
-    /// Spreads over those of `brokers` that are live, and keeps the replication factors.
-    pub fn over(metadata: &Metadata, brokers: &[i32]) -> Self {
-        let live = metadata.brokers.values().filter(|broker| brokers.contains(&broker.id.0));
-        let racks = live.map(|broker| (broker.id.0, broker.rack.as_deref().map(str::to_owned)));
-        Self { racks: racks.collect(), replication: None }
+    /// Spreads over those of `brokers` that are live and not cordoned, and keeps the replication factors. Calls `warn`
+    /// for each broker that is cordoned or full, or does not describe its log directories.
+    ///
+    /// A cordoned broker cannot keep its replicas either, because the controller rejects any target that names it.
+    pub async fn over(
+        admin: &Admin,
+        metadata: &Metadata,
+        brokers: &[i32],
+        mut warn: impl FnMut(String),
+    ) -> Self {
+        let mut live = metadata.clone();
+        live.brokers.retain(|id, _| brokers.contains(&id.0));
+        let storage = Storage::fetch(admin, &live, Some(&[]), DESCRIBE_TIMEOUT).await;
+        let (mut racks, mut full) = (BTreeMap::new(), BTreeSet::new());
+        for (id, broker) in &live.brokers {
+            match storage.brokers.get(id) {
+                Some(directories) if are_cordoned(directories) => {
+                    warn(format!(
+                        "broker {id} is cordoned, so the plan leaves no replica of these partitions on it"
+                    ));
+                    continue;
+                }
+                Some(directories) => {
+                    if directories.iter().all(|it| it.error_code != 0 || it.is_cordoned || is_nearly_full(it))
+                    {
+                        warn(format!("broker {id} is nearly full, so the plan avoids adding replicas to it"));
+                        full.insert(id.0);
+                    }
+                }
+                None => warn(format!(
+                    "broker {id} did not describe its log directories; the plan assumes that it is not cordoned"
+                )),
+            }
+            racks.insert(id.0, broker.rack.as_deref().map(str::to_owned));
+        }
+        Self { racks, replication: None, full }
     }
 
     /// Returns an assignment in which the brokers have equal shares of replicas and preferred leaders, and a
@@ -54,7 +94,16 @@ impl Rebalance {
                 let now = &current[partition];
                 let free = self.racks.keys().filter(|id| !chosen.contains(id));
                 let best = free
-                    .min_by_key(|id| (!self.fits(**id, chosen), replicas[*id], !now.contains(id), **id))
+                    .min_by_key(|id| {
+                        let is_new = !now.contains(id);
+                        (
+                            is_new && self.full.contains(id),
+                            !self.fits(**id, chosen),
+                            replicas[*id],
+                            is_new,
+                            **id,
+                        )
+                    })
                     .copied();
                 let Some(best) = best else { break };
                 *replicas.entry(best).or_default() += 1;
@@ -98,7 +147,7 @@ mod tests {
 
     fn rebalance(brokers: &[i32], racks: &[&str]) -> Rebalance {
         let racks = brokers.iter().zip(racks).map(|(id, rack)| (*id, Some(rack.to_string())));
-        Rebalance { racks: racks.collect(), replication: None }
+        Rebalance { racks: racks.collect(), replication: None, full: BTreeSet::new() }
     }
 
     #[test]
@@ -113,6 +162,15 @@ mod tests {
         assert_eq!(moved, plan(&[&[1], &[1], &[2], &[2]]));
         let moved = rebalance(&[2, 3], &["a", "b"]).plan(&plan(&[&[1, 2], &[2, 1]])).unwrap();
         assert!(moved.len() == 2 && moved.values().all(|ids| *ids == [2, 3] || *ids == [3, 2]), "{moved:?}");
+    }
+
+    #[test]
+    fn full_broker_gains_only_the_replicas_that_have_no_other_place() {
+        let avoiding = Rebalance { full: [2].into(), ..rebalance(&[1, 2], &["a", "b"]) };
+        let uneven = plan(&[&[1], &[1], &[1], &[2]]);
+        assert_eq!(avoiding.plan(&uneven).unwrap(), uneven);
+        let wider = Rebalance { replication: Some(2), ..avoiding };
+        assert_eq!(wider.plan(&plan(&[&[1]])).unwrap(), plan(&[&[1, 2]]));
     }
 
     #[test]

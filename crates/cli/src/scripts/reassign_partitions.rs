@@ -398,7 +398,8 @@ fn generate(admin: &Admin, options: &Options) -> Done {
     }
     let current = reassign::current(&metadata, &partitions)?;
     let rollback = rollback(admin, &metadata, &current)?;
-    let mut rebalance = Rebalance::over(&metadata, &brokers);
+    let mut rebalance =
+        block_on(Rebalance::over(admin, &metadata, &brokers, |text| eprintln!("WARN {text}")));
     if options.has("disable-rack-aware") {
         rebalance.racks.values_mut().for_each(|rack| *rack = None);
     }

@@ -17,6 +17,7 @@ mod health;
 mod input;
 mod logs;
 mod node;
+mod reassign;
 mod records;
 mod released;
 mod remarks;
