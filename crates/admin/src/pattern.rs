@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
-use regex::Regex;
+use ottla_auth::{JavaPattern, RuleError};
 
 /// A pattern that cannot be compiled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,21 +83,21 @@ pub(crate) fn choose<'a>(all: impl Iterator<Item = &'a str>, globs: &[Glob]) -> 
     Ok(chosen.map(|name| (*name).to_owned()).collect())
 }
 
-/// A topic pattern of Apache Kafka's tools: a regular expression in which commas separate alternatives.
+/// A topic pattern of Apache Kafka's tools: a Java regular expression in which commas separate alternatives.
 #[derive(Clone, Debug)]
-pub struct TopicRegex(Regex);
+pub struct TopicRegex(JavaPattern);
 
 impl TopicRegex {
     /// Compiles the pattern, ignoring spaces and surrounding quotes.
     pub fn new(text: &str) -> Result<Self, PatternError> {
         let text = text.trim().replace(',', "|").replace(' ', "");
         let text = text.trim_matches(['"', '\'']);
-        Regex::new(&format!("^(?:{text})$")).map(Self).map_err(|_| PatternError::Regex(text.into()))
+        JavaPattern::new(text).map(Self).map_err(|_| PatternError::Regex(text.into()))
     }
 
-    /// Returns whether the pattern matches the whole name.
-    pub fn matches(&self, name: &str) -> bool {
-        self.0.is_match(name)
+    /// Returns whether the pattern matches the whole name. Fails if that takes too much backtracking.
+    pub fn matches(&self, name: &str) -> Result<bool, RuleError> {
+        self.0.matches(name)
     }
 }
 
@@ -146,9 +146,28 @@ mod tests {
     }
 
     #[test]
+    fn regex_has_javas_syntax() {
+        for (pattern, matching, other) in [
+            ("^(?!__).*", "orders", "__consumer_offsets"),
+            (".*(?<!-dlq)", "orders", "orders-dlq"),
+            (".*(?<!-(changelog|repartition))", "app-log", "app-changelog"),
+            (r".*(?<=-v\d?)", "a-v2", "a-2"),
+            (r"(\w+)-\1", "a-a", "a-b"),
+            (r"\Qa.b\E\p{Digit}++", "a.b1", "a-b1"),
+            ("(?i)ORDERS", "orders", "order"),
+        ] {
+            let regex = TopicRegex::new(pattern).unwrap();
+            assert_eq!((regex.matches(matching), regex.matches(other)), (Ok(true), Ok(false)), "{pattern}");
+        }
+    }
+
+    #[test]
     fn regex_matches_whole_names() {
         let pattern = TopicRegex::new("'orders, t-.*'").unwrap();
-        assert!(pattern.matches("orders") && pattern.matches("t-1") && !pattern.matches("my-orders"));
+        assert_eq!(
+            ["orders", "t-1", "my-orders"].map(|name| pattern.matches(name).unwrap()),
+            [true, true, false]
+        );
         assert_eq!(TopicRegex::new("t[").unwrap_err().to_string(), "t[ is an invalid regex.");
     }
 }

@@ -8,7 +8,7 @@ use ottla_client::admin::ResourceType;
 use ottla_client::metadata::{Metadata, PartitionMetadata, TopicMetadata};
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
 
-use crate::pattern::{self, Glob, TopicRegex};
+use crate::pattern::{self, Glob};
 use crate::{Error, Result};
 
 /// Fetches the metadata for a command that names these topics or globs.
@@ -40,11 +40,9 @@ pub fn topics<'a>(metadata: &'a Metadata, globs: &[Glob]) -> Result<Vec<&'a Topi
     names.map_err(Error::UnknownTopic)?.iter().map(|name| topic(metadata, name)).collect()
 }
 
-/// Returns the topics that the regex matches, sorted by name; all topics without a regex.
-pub fn topics_by_regex<'a>(metadata: &'a Metadata, regex: Option<&TopicRegex>) -> Vec<&'a TopicMetadata> {
-    let all = metadata.topics.values().map(|topic| &**topic);
-    let mut topics: Vec<_> =
-        all.filter(|topic| regex.is_none_or(|regex| regex.matches(&topic.name))).collect();
+/// Returns all topics, sorted by name.
+pub fn all_topics(metadata: &Metadata) -> Vec<&TopicMetadata> {
+    let mut topics: Vec<_> = metadata.topics.values().map(|topic| &**topic).collect();
     topics.sort_by_key(|topic| &topic.name);
     topics
 }

@@ -14,7 +14,7 @@ mod security_protocol;
 
 pub use delegation_token::{delegation_token_credential, delegation_token_hmac, is_delegation_token_hmac};
 pub use jaas::{JaasError, JaasFile, LoginModule};
-pub use name_rules::{KerberosNameMapper, RuleError, SslPrincipalMapper};
+pub use name_rules::{JavaPattern, KerberosNameMapper, RuleError, SslPrincipalMapper};
 pub use peer_text::quote;
 pub use sasl::scram::{ScramCredential, ScramMechanism};
 pub use sasl::{CredentialStore, Identity, TokenOwner};

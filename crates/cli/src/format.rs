@@ -17,7 +17,7 @@ use crate::utc::Timestamp;
 pub struct FormatArgs {
     /// The node's server.properties [default: the built-in single-node config]
     #[arg(short, long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// The cluster id, the same on all nodes (see random-uuid)
     #[arg(short = 't', long, value_name = "ID")]
     cluster_id: String,
@@ -53,7 +53,7 @@ pub struct FormatArgs {
 pub struct InfoArgs {
     /// The node's server.properties [default: the built-in single-node config]
     #[arg(short, long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
 }
 
 pub fn format(args: FormatArgs) -> Result<()> {

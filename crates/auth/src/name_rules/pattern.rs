@@ -19,6 +19,7 @@ pub enum Matches {
 }
 
 impl Pattern {
+    /// Compiles a pattern in Java's syntax, including look-around and backreferences.
     pub fn new(java: &str) -> Result<Self, RuleError> {
         let compile = |pattern: &str| {
             Regex::new(pattern)
@@ -33,8 +34,18 @@ impl Pattern {
         self.whole.is_match(text).map_err(|error| self.failed(&error))
     }
 
+    /// Returns the parts of `text` between the matches, including empty ones.
+    pub fn split<'a>(&self, text: &'a str) -> Result<Vec<&'a str>, RuleError> {
+        self.anywhere.split(text).map(|part| part.map_err(|error| self.failed(&error))).collect()
+    }
+
     /// Replaces matches by `replacement`. As in Java, an empty match may directly follow another match.
-    pub fn replace(&self, text: &str, replacement: &str, matches: Matches) -> Result<String, RuleError> {
+    pub(super) fn replace(
+        &self,
+        text: &str,
+        replacement: &str,
+        matches: Matches,
+    ) -> Result<String, RuleError> {
         let mut result = String::new();
         let (mut copied, mut from) = (0, 0);
         while let Some(groups) = self.anywhere.captures_from_pos(text, from).map_err(|e| self.failed(&e))? {

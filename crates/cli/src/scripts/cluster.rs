@@ -11,7 +11,7 @@ use super::{session, storage, table};
 
 /// The Kafka cluster tool.
 #[derive(Parser)]
-#[command(name = "kafka-cluster", infer_long_args = true, args_override_self = true)]
+#[command(name = "kafka-cluster", args_override_self = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -1,5 +1,6 @@
 //! The options that the console producer and consumers share: client configs and `name=value` properties.
 
+mod deserializer;
 mod formatter;
 mod internal;
 mod reader;

@@ -32,7 +32,7 @@ pub const OPTIONS: &str = "
     --reporting-interval <ms>        The reporting interval (default: 5000)
     --date-format <pattern>          The format of times, which are in UTC (default: yyyy-MM-dd HH:mm:ss:SSS)
     --hide-header                    Do not print the names of the columns
-    --print-metrics                  Not supported
+    --print-metrics                  Has no effect: the metrics are those of the Java client
 ";
 
 const COLUMNS: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, \
@@ -70,11 +70,7 @@ pub fn run(options: &Options) -> Outcome {
     let mut consumer = Consumer::new(&config).map_err(request_failed)?;
     let joins = Joins::new();
     consumer.set_listener(joins.clone());
-    let subscribed = match options.value("topic")? {
-        Some(topic) => consumer.subscribe([topic]),
-        None => consumer.subscribe_pattern(options.value("include")?.unwrap_or_default()),
-    };
-    subscribed.map_err(request_failed)?;
+    session::subscribe(&mut consumer, options)?;
     let measured = test.measure(&mut consumer, &joins);
     measured.and(block_on(consumer.close()).map_err(request_failed))
 }
@@ -109,7 +105,7 @@ impl<'a> Test<'a> {
         }
         options.exclude("consumer.config", &["command-config"])?;
         if options.has("print-metrics") {
-            return Err(Exit::Failed(NO_METRICS.into()));
+            eprintln!("{NO_METRICS}");
         }
         for (old, new) in [("messages", "num-records"), ("consumer.config", "command-config")] {
             if options.has(old) {

@@ -14,7 +14,7 @@ use super::{java, session, storage};
 
 /// This tool manages feature flags in Kafka.
 #[derive(Parser)]
-#[command(name = "kafka-features", infer_long_args = true, args_override_self = true)]
+#[command(name = "kafka-features", args_override_self = true)]
 struct Arguments {
     /// The bootstrap brokers
     #[arg(long, value_name = "HOST:PORT")]

@@ -36,12 +36,17 @@ fn print(options: &Options) -> Result<(), String> {
     let admin = session::open(options).map_err(Exit::message)?;
     let metadata = block_on(admin.metadata()).map_err(|error| java::message(&error))?;
     let excluded = options.has("exclude-internal-topics");
-    let topics = selection::topics_by_regex(&metadata, None).into_iter();
-    let partitions: Vec<_> = topics
-        .filter(|topic| !(excluded && topic.is_internal))
-        .flat_map(selection::partitions_of)
-        .filter(|place| filters.iter().any(|filter| filter.matches(&place.topic, place.partition)))
-        .collect();
+    let topics =
+        selection::all_topics(&metadata).into_iter().filter(|topic| !(excluded && topic.is_internal));
+    let mut partitions = Vec::new();
+    for place in topics.flat_map(selection::partitions_of) {
+        for filter in &filters {
+            if filter.matches(&place.topic, place.partition)? {
+                partitions.push(place);
+                break;
+            }
+        }
+    }
     if partitions.is_empty() {
         return Err("Could not match any topic-partitions with the specified filters".into());
     }
@@ -134,12 +139,12 @@ impl Filter {
         Ok(Self { topics: regex(if topic.is_empty() { ".*" } else { topic })?, partitions })
     }
 
-    fn matches(&self, topic: &str, partition: i32) -> bool {
+    fn matches(&self, topic: &str, partition: i32) -> Result<bool, String> {
         let number = match &self.partitions {
             Partitions::These(ids) => ids.is_empty() || ids.contains(&partition),
             Partitions::Range(from, to) => (*from..*to).contains(&partition),
         };
-        number && self.topics.matches(topic)
+        Ok(number && self.topics.matches(topic).map_err(|error| error.to_string())?)
     }
 }
 
@@ -151,7 +156,7 @@ mod tests {
     fn rules_choose_partitions() {
         let matching = |rule: &str| {
             let filter = Filter::parse(rule).unwrap();
-            (0..5).filter(|partition| filter.matches("one", *partition)).collect::<Vec<_>>()
+            (0..5).filter(|partition| filter.matches("one", *partition).unwrap()).collect::<Vec<_>>()
         };
         assert_eq!(matching("one"), [0, 1, 2, 3, 4]);
         assert_eq!(matching(":2"), [2]);

@@ -1,5 +1,8 @@
 //! Java details that show in the output of Apache Kafka's tools: exception names, their messages and `HashMap` order.
 
+use std::fmt::{Display, UpperExp};
+use std::str::FromStr;
+
 use ottla_client::Error;
 use ottla_client::model::{ErrorCode, TopicPartition};
 
@@ -99,16 +102,18 @@ pub fn principal(text: &str) -> Result<&str, String> {
     }
 }
 
-/// A number as `Double.toString` prints it.
-pub fn double(value: f64) -> String {
-    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        return format!("{value:?}");
+/// Formats a number like `Double.toString`, or an `f32` like `Float.toString`, from Java 19 on.
+pub fn double<F: Copy + PartialEq + Into<f64> + Display + UpperExp + FromStr>(value: F) -> String {
+    let wide: f64 = value.into();
+    if !wide.is_finite() {
+        return wide.to_string().replace("inf", "Infinity");
     }
-    let text = format!("{value:E}");
-    match text.split_once('E') {
-        Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
-        _ => text,
-    }
+    let is_plain = wide == 0.0 || (1e-3..1e7).contains(&wide.abs());
+    let shortest = if is_plain { format!("{value}") } else { format!("{value:E}") };
+    // Java prints at least one decimal, and of two equally close last digits the even one.
+    let decimals = shortest.split_once('.').map_or(1, |(_, rest)| rest.find('E').unwrap_or(rest.len()));
+    let rounded = if is_plain { format!("{value:.decimals$}") } else { format!("{value:.decimals$E}") };
+    if rounded.parse().ok() == Some(value) { rounded } else { shortest }
 }
 
 /// Sorts items into the iteration order of a Java `HashMap` that is sized for them.
@@ -172,6 +177,10 @@ mod tests {
     fn javas_doubles() {
         let printed = [0.0, 1000.0, 0.25, 1e7, 1_234_567_890.0, 1e-4].map(double);
         assert_eq!(printed, ["0.0", "1000.0", "0.25", "1.0E7", "1.23456789E9", "1.0E-4"]);
+        let printed = [-0.0, f64::NAN, f64::NEG_INFINITY, f64::from_bits(1), f64::MAX].map(double);
+        assert_eq!(printed, ["-0.0", "NaN", "-Infinity", "4.9E-324", "1.7976931348623157E308"]);
+        let printed = [0.1, 0.001, 1e10, f32::from_bits(1), 1_048_576.0 + 0.25].map(double);
+        assert_eq!(printed, ["0.1", "0.001", "1.0E10", "1.4E-45", "1048576.2"]);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::utc::Timestamp;
 
 /// This tool describes kraft metadata quorum status.
 #[derive(Parser)]
-#[command(name = "kafka-metadata-quorum")]
+#[command(name = "kafka-metadata-quorum", args_override_self = true)]
 struct Arguments {
     /// The bootstrap brokers
     #[arg(long, value_name = "HOST:PORT", required_unless_present = "bootstrap_controller")]

@@ -1,4 +1,5 @@
-//! Options as Apache's tools take them: `--name value`, `--name=value`, repeated or not, in any order.
+//! Options as Apache's tools take them: `--name value`, `--name=value`, repeated or not, in any order. After `--`,
+//! an unambiguous prefix stands for the name.
 //!
 //! This module knows no particular tool. Its error messages are those of Apache Kafka's tools.
 
@@ -62,6 +63,27 @@ impl Table {
         Self(rows)
     }
 
+    /// Returns the option that a word such as `--topic`, `--top` or `-topic` names.
+    fn find(&self, word: &str) -> Result<&Opt, String> {
+        let prefix = word.strip_prefix("--");
+        let name = prefix.or(word.strip_prefix('-')).unwrap_or(word);
+        if let Some(row) = self.0.iter().find(|row| row.name == name) {
+            return Ok(row);
+        }
+        let is_meant = |row: &&Opt| prefix.is_some_and(|it| !it.is_empty() && row.name.starts_with(it));
+        match &self.0.iter().filter(is_meant).collect::<Vec<_>>()[..] {
+            [] => Err(format!("{name} is not a recognized option")),
+            [row] => Ok(row),
+            rows => {
+                let names: Vec<_> = rows.iter().map(|row| format!("--{}", row.name)).collect();
+                Err(format!(
+                    "{name} is not a recognized option: it is ambiguous between {}",
+                    names.join(", ")
+                ))
+            }
+        }
+    }
+
     /// The table as help shows it.
     pub fn help(&self) -> String {
         let width = self.0.iter().map(|row| row.shown.len()).max().unwrap_or(0);
@@ -99,22 +121,22 @@ impl Options {
         let mut options = Self { found: Vec::new(), line: arguments.join(" ") };
         let mut rest = arguments.iter().peekable();
         while let Some(word) = rest.next() {
-            let Some(name) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else { continue };
+            if !word.starts_with('-') {
+                continue;
+            }
             if word == "--" {
                 break;
             }
-            let (name, attached) = match name.split_once('=') {
+            let (name, attached) = match word.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_owned())),
-                None => (name, None),
+                None => (word.as_str(), None),
             };
-            let Some(row) = table.0.iter().find(|row| row.name == name) else {
-                return Err(format!("{name} is not a recognized option"));
-            };
+            let row = table.find(name)?;
             let value = match row.argument {
                 Argument::None => None,
                 Argument::Required => match attached.or_else(|| rest.next().cloned()) {
                     Some(value) => Some(value),
-                    None => return Err(format!("Option {name} requires an argument")),
+                    None => return Err(format!("Option {} requires an argument", row.name)),
                 },
                 Argument::Optional => {
                     attached.or_else(|| rest.next_if(|next| !next.starts_with('-')).cloned())
@@ -213,6 +235,19 @@ mod tests {
         assert_eq!(options.number("max"), Ok(Some(7)));
         assert_eq!(parse("--state Empty").unwrap().value("state"), Ok(Some("Empty")));
         assert_eq!(parse("--topic --list").unwrap().value("topic"), Ok(Some("--list")));
+    }
+
+    #[test]
+    fn prefix_names_an_option_only_if_it_is_unambiguous() {
+        let table = Table::new(&[TABLE, "--topic-id <id>  Its id"]);
+        let name = |word| table.find(word).map(|row| row.name);
+        assert_eq!(
+            ["--l", "--topic", "--topic-", "-max"].map(name),
+            ["list", "topic", "topic-id", "max"].map(Ok)
+        );
+        assert!(name("--top").unwrap_err().ends_with("ambiguous between --topic, --topic-id"));
+        assert_eq!(name("-l").unwrap_err(), "l is not a recognized option");
+        assert_eq!(parse("--to=a").unwrap().value("topic"), Ok(Some("a")));
     }
 
     #[test]

@@ -19,14 +19,14 @@ use super::{java, session, storage};
 
 /// The bytes of what Apache Kafka's tools call a MB.
 pub const MIB: f64 = 1024.0 * 1024.0;
-pub const NO_METRICS: &str = "--print-metrics is not supported: the metrics are those of the Java client";
+pub const NO_METRICS: &str = "WARN --print-metrics has no effect: the metrics are those of the Java client";
 
 const TRANSACTIONAL_ID: &str = "transactional.id";
 const TRANSACTION_MS: u64 = 3000;
 
 /// This tool is used to verify the producer performance.
 #[derive(Parser)]
-#[command(name = "kafka-producer-perf-test", infer_long_args = true, args_override_self = true)]
+#[command(name = "kafka-producer-perf-test", args_override_self = true)]
 #[command(group = ArgGroup::new("payload").required(true))]
 struct Arguments {
     /// The bootstrap brokers; overrides bootstrap.servers
@@ -77,7 +77,7 @@ struct Arguments {
     /// Print the progress at this interval
     #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = value_parser!(u64).range(1..))]
     reporting_interval: u64,
-    /// Not supported
+    /// Has no effect: the metrics are those of the Java client
     #[arg(long)]
     print_metrics: bool,
 }
@@ -91,6 +91,9 @@ pub fn run(words: &[String]) -> Outcome {
     let arguments: Arguments =
         storage::parsed("kafka-producer-perf-test", words).map_err(|_| Exit::Status(1))?;
     arguments.check().map_err(|message| Exit::Failed(message.into()))?;
+    if arguments.print_metrics {
+        eprintln!("{NO_METRICS}");
+    }
     let mut payloads = match (&arguments.payload_file, arguments.record_size) {
         (Some(path), _) => Payloads::from_file(path, &arguments.payload_delimiter).map_err(Exit::Failed)?,
         (None, Some(size)) => Payloads::letters(size as usize, arguments.num_records),
@@ -113,9 +116,6 @@ impl Arguments {
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        if self.print_metrics {
-            return Err(NO_METRICS);
-        }
         if self.warmup() >= self.num_records {
             return Err("--warmup-records must be less than --num-records");
         }

@@ -1,8 +1,10 @@
 //! Connects a script to the cluster, from `--bootstrap-server`, `--bootstrap-controller` and `--command-config`.
 
+use ottla_auth::JavaPattern;
 use ottla_client::config::{Setting, setting};
-use ottla_client::{Admin, ClientConfig};
+use ottla_client::{Admin, ClientConfig, Consumer};
 
+use super::java;
 use super::options::{Exit, Options, Outcome};
 
 /// Creates an admin client for the brokers or controllers that the options name. It connects on the first request.
@@ -86,4 +88,22 @@ pub fn config(
         eprintln!("WARN {warning}");
     }
     Ok(config)
+}
+
+/// Subscribes to `--topic`, or else to the topics that the Java regular expression of `--include` matches.
+pub fn subscribe(consumer: &mut Consumer, options: &Options) -> Outcome {
+    let subscribed = match options.value("topic")? {
+        Some(topic) => consumer.subscribe([topic]),
+        None => {
+            let pattern = JavaPattern::new(options.value("include")?.unwrap_or_default())
+                .map_err(|error| Exit::Failed(format!("--include: {error}")))?;
+            consumer.subscribe_matching(move |topic| {
+                let matches = pattern.matches(topic);
+                matches
+                    .inspect_err(|error| eprintln!("WARN Skipping topic {topic}: {error}"))
+                    .unwrap_or(false)
+            })
+        }
+    };
+    subscribed.map_err(|error| Exit::Failed(java::message(&error)))
 }

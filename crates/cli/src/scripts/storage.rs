@@ -9,7 +9,7 @@ use crate::format::{self, FormatArgs, InfoArgs};
 
 /// The Kafka storage tool.
 #[derive(Parser)]
-#[command(name = "kafka-storage")]
+#[command(name = "kafka-storage", args_override_self = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -39,8 +39,12 @@ enum Command {
 
 pub fn run(words: &[String]) -> Outcome {
     let arguments: Arguments = parsed("kafka-storage", words)?;
-    let names_config = |word: &String| word.starts_with("--config") || word.starts_with("-c");
-    if matches!(arguments.command, Command::Info(_) | Command::Format(_)) && !words.iter().any(names_config) {
+    let lacks_config = match &arguments.command {
+        Command::Info(args) => args.config.is_none(),
+        Command::Format(args) => args.config.is_none(),
+        _ => false,
+    };
+    if lacks_config {
         return Err(Exit::Failed("kafka-storage: error: argument --config/-c is required".into()));
     }
     let outcome = match arguments.command {
@@ -108,9 +112,12 @@ pub fn feature_dependencies(text: &str) -> Outcome {
     Ok(())
 }
 
-/// Parses the arguments of a script with clap. A usage error exits with 1, not 2, as in Apache Kafka's tools.
+/// Parses the arguments of a script with clap. As in Apache Kafka's tools, an unambiguous prefix stands for an option
+/// or a subcommand, and a usage error exits with 1, not 2.
 pub fn parsed<A: Parser>(name: &str, words: &[String]) -> Outcome<A> {
-    A::try_parse_from(std::iter::once(name).chain(words.iter().map(String::as_str))).map_err(|error| {
+    let command = A::command().infer_long_args(true).infer_subcommands(true);
+    let matches = command.try_get_matches_from(std::iter::once(name).chain(words.iter().map(String::as_str)));
+    matches.and_then(|matches| A::from_arg_matches(&matches)).map_err(|error| {
         let status = u8::from(error.use_stderr());
         let _ = error.print();
         Exit::Status(status)

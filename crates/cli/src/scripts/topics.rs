@@ -238,7 +238,11 @@ fn existing<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a Top
 fn matching<'a>(metadata: &'a Metadata, options: &Options) -> Result<Vec<&'a TopicMetadata>, Failure> {
     let regex =
         options.value("topic")?.map(TopicRegex::new).transpose().map_err(|error| error.to_string())?;
-    let mut topics = selection::topics_by_regex(metadata, regex.as_ref());
+    let mut topics = Vec::new();
+    for topic in selection::all_topics(metadata) {
+        let matches = regex.as_ref().map_or(Ok(true), |regex| regex.matches(&topic.name));
+        topics.extend(matches.map_err(|error| error.to_string())?.then_some(topic));
+    }
     topics.retain(|topic| !(options.has("exclude-internal") && selection::is_internal(topic)));
     Ok(topics)
 }

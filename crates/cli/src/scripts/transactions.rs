@@ -16,7 +16,7 @@ const MINUTE_MS: i64 = 60_000;
 
 /// Inspects the transactions of a cluster, and finds and aborts hanging ones.
 #[derive(Parser)]
-#[command(name = "kafka-transactions", infer_long_args = true, args_override_self = true)]
+#[command(name = "kafka-transactions", args_override_self = true)]
 struct Arguments {
     /// The bootstrap brokers
     #[arg(long, value_name = "HOST:PORT")]

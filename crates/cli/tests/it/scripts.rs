@@ -6,7 +6,7 @@ use ottla_client::blocking::block_on;
 use ottla_protocol::ApiKey;
 use ottla_testing::{ErrorCode, Fault, TestBroker, TestCluster};
 
-use crate::commands::{file, prints, produce, run};
+use crate::commands::{broker, file, prints, produce, remarks, run};
 use crate::{golden, ottla, stderr, stdout};
 
 const AT: &str = "--bootstrap-server {bootstrap}";
@@ -18,11 +18,13 @@ fn unsupported_options_and_invalid_values_fail_with_the_cause() {
     let produce = "kafka-producer-perf-test --topic t --num-records 1 --record-size 1 --throughput";
     let consume = format!("kafka-consumer-perf-test {AT} --topic t --num-records 1");
     for (words, cause) in [
-        (format!("{produce} -1 {AT} --print-metrics"), "--print-metrics is not supported"),
         (format!("{produce} 0 {AT}"), "--throughput must be positive"),
         (format!("{produce} -1 --command-property acks=1"), "bootstrap.servers is required"),
         (format!("{produce} -1 {AT} --command-property acks"), "Invalid property: acks"),
-        (format!("{consume} --print-metrics"), "--print-metrics is not supported"),
+        (format!("kafka-console-consumer {AT} --include ("), "--include: invalid regular expression ("),
+        (format!("kafka-topics {AT} --de"), "ambiguous between --delete, "),
+        ("kafka-storage info".into(), "--config/-c is required"),
+        ("kafka-storage info --conf /no/file".into(), "/no/file"),
         (format!("{consume} --date-format ww"), "--date-format ww: the pattern letter 'w'"),
         (
             format!("kafka-delete-records {AT} --offset-json-file /no/file"),
@@ -150,4 +152,52 @@ fn perf_tests_count_only_delivered_records() {
     let printed = prints(&bootstrap, &consume);
     let columns: Vec<_> = printed.split(", ").collect();
     assert_eq!((columns.len(), columns[2], columns[4]), (10, "0.5000", "512"), "{printed}");
+}
+
+#[test]
+fn scripts_accept_prefixes_of_options_look_around_and_print_metrics() {
+    let broker = broker();
+    let bootstrap = broker.bootstrap_servers();
+    prints(&bootstrap, "topics create t -p 1");
+    prints(&bootstrap, "topics create t-dlq -p 1");
+    prints(&bootstrap, "produce t-dlq --value other");
+    let warns = |words: String| remarks(&bootstrap, &words, 0, "WARN --print-metrics has no effect");
+    let sent = warns(format!(
+        "kafka-producer-perf-test {AT} --topic t --num 2 --payload-m --thr -1 --print-metrics"
+    ));
+    assert!(sent.starts_with("2 records sent, "), "{sent}");
+
+    let pattern = "^(?!__).*(?<!-dlq)";
+    let read = warns(format!(
+        "kafka-consumer-perf-test {AT} --inc {pattern} --num 2 --timeout 60000 --hide --print-m"
+    ));
+    assert_eq!(read.split(", ").nth(4), Some("2"), "{read}");
+    for (words, expected) in [
+        ("kafka-topics --li --topic", "t\n"),
+        ("kafka-get-offsets --topic", "t:0:2\n"),
+        ("kafka-get-offsets --topic-p", "t:0:2\n"),
+        ("kafka-console-consumer --from-b --max-m 2 --include", "0\n1\n"),
+    ] {
+        assert_eq!(prints(&bootstrap, &format!("{words} {pattern} {AT}")), expected, "{words}");
+    }
+    let quorum = prints(&bootstrap, "kafka-metadata-quorum --bootstrap-s {bootstrap} desc --re");
+    assert!(quorum.starts_with("NodeId"), "{quorum}");
+    assert!(prints(&bootstrap, "kafka-storage version-mapping --rel 4.0").starts_with("metadata.version="));
+}
+
+#[test]
+fn console_consumer_describes_or_skips_what_its_deserializer_rejects() {
+    let broker = broker();
+    let bootstrap = broker.bootstrap_servers();
+    prints(&bootstrap, "topics create t -p 1");
+    produce(&bootstrap, "produce t --json", "{\"value\":\"abc\"}\n{\"value_base64\":\"P/gAAAAAAAA=\"}\n{}\n");
+    let overridden = file("value.deserializer=LongDeserializer");
+    let consume = format!(
+        "kafka-console-consumer {AT} --topic t --partition 0 --offset 0 --max-messages 3 --formatter-config {} \
+         --value-deserializer org.apache.kafka.common.serialization.DoubleDeserializer",
+        overridden.path().display()
+    );
+    assert_eq!(prints(&bootstrap, &consume), "(3 bytes, not a 8-byte number)\n1.5\nnull\n");
+    let skipping = format!("{consume} --skip-message-on-error");
+    assert_eq!(remarks(&bootstrap, &skipping, 0, "skipping this message: t-0 at offset 0"), "1.5\nnull\n");
 }

@@ -107,7 +107,7 @@ pub async fn list(visit: &Visit) -> Outcome {
     let filters = [("", "Topics"), ("problems", "With problems"), ("internal", "Internal")];
     let mut list = List::new(visit, "topic", COLUMNS).filters(visit, &filters);
     let show = visit.params.get("show");
-    let mut topics = selection::topics_by_regex(&metadata, None);
+    let mut topics = selection::all_topics(&metadata);
     topics.retain(|topic| {
         list.matches(&topic.name)
             && match show {

@@ -22,7 +22,7 @@ pub const OPTIONS: &str = "
     --group <id>               The group id (default: a generated one)
     --isolation-level <level>  read_uncommitted (the default) or read_committed
     --consumer.config <file>   Deprecated name of --command-config
-    --skip-message-on-error    Has no effect: unreadable records are always reported and skipped
+    --skip-message-on-error    Report a record that cannot be deserialized on stderr, and do not print it
 ";
 
 pub fn run(options: &Options) -> Outcome {
@@ -112,14 +112,12 @@ fn start(options: &Options) -> Outcome<Start> {
 /// Assigns or subscribes the consumer.
 fn subscribe(consumer: &mut Consumer, options: &Options, start: Start) -> Outcome {
     let partition = options.number::<i32>("partition")?;
-    let placed = match (options.value("topic")?, partition) {
-        (Some(topic), Some(partition)) => {
-            let partition = TopicPartition { topic: topic.into(), partition };
-            consumer.assign([partition.clone()]).and_then(|()| block_on(start.seek(consumer, &[partition])))
-        }
-        (Some(topic), None) => consumer.subscribe([topic]),
-        (None, _) => consumer.subscribe_pattern(or(options, "include", "")?),
+    let Some((topic, partition)) = options.value("topic")?.zip(partition) else {
+        return session::subscribe(consumer, options);
     };
+    let partition = TopicPartition { topic: topic.into(), partition };
+    let placed =
+        consumer.assign([partition.clone()]).and_then(|()| block_on(start.seek(consumer, &[partition])));
     placed.map_err(|error| Exit::Failed(java::message(&error)))
 }
 

@@ -5,6 +5,7 @@ use std::io::{Result, Write};
 use ottla_client::RecordRef;
 use ottla_record::TimestampType;
 
+use super::deserializer::{self, Deserializer};
 use super::internal::Internal;
 use super::{Properties, bytes, is_true};
 
@@ -30,28 +31,33 @@ pub struct Columns {
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
     null: Vec<u8>,
-    key_form: Form,
-    value_form: Form,
-    headers_form: Form,
+    key_deserializer: Option<Deserializer>,
+    value_deserializer: Option<Deserializer>,
+    headers_deserializer: Option<Deserializer>,
+    on_error: OnError,
 }
 
-/// The deserializer for a key, value or header.
+/// The treatment of a record with a field that its deserializer rejects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
-    Raw,
-    Text,
-    Number(usize),
+pub enum OnError {
+    /// Print the reason in place of the field.
+    Describe,
+    /// Report the record on stderr, and do not print it.
+    Skip,
 }
+
+/// The text of a column, or the reason why the record is skipped.
+type Column = std::result::Result<Vec<u8>, String>;
 
 impl Formatter {
     /// The formatter of a class's name, with or without its package.
-    pub fn new(class: &str, properties: &Properties) -> std::result::Result<Self, String> {
+    pub fn new(class: &str, properties: &Properties, on_error: OnError) -> std::result::Result<Self, String> {
         let name = class.rsplit('.').next().unwrap_or(class);
         match name {
             "NoOpMessageFormatter" => Ok(Self::NoOp),
             // `LoggingMessageFormatter` also logs each record, at a level that Apache Kafka's tools do not show.
             "DefaultMessageFormatter" | "LoggingMessageFormatter" => {
-                Columns::new(properties).map(|columns| Self::Default(Box::new(columns)))
+                Columns::new(properties, on_error).map(|columns| Self::Default(Box::new(columns)))
             }
             _ => Internal::new(name).map(Self::Internal).ok_or_else(|| {
                 format!("--formatter {class}: cannot load Java classes; only Apache Kafka's own formatters are supported")
@@ -69,8 +75,12 @@ impl Formatter {
 }
 
 impl Columns {
-    fn new(properties: &Properties) -> std::result::Result<Self, String> {
-        let form = |name: &str| properties.get(name).map_or(Ok(Form::Raw), |class| Form::new(name, class));
+    fn new(properties: &Properties, on_error: OnError) -> std::result::Result<Self, String> {
+        let deserializer = |name: &str| {
+            let named =
+                |class: &String| deserializer::named(class).map_err(|why| format!("{name}={class}: {why}"));
+            properties.get(name).map(named).transpose()
+        };
         Ok(Self {
             timestamp: is_true(properties, "print.timestamp", false),
             partition: is_true(properties, "print.partition", false),
@@ -84,9 +94,10 @@ impl Columns {
             line_separator: bytes(properties, "line.separator", "\n"),
             headers_separator: bytes(properties, "headers.separator", ","),
             null: bytes(properties, "null.literal", "null"),
-            key_form: form("key.deserializer")?,
-            value_form: form("value.deserializer")?,
-            headers_form: form("headers.deserializer")?,
+            key_deserializer: deserializer("key.deserializer")?,
+            value_deserializer: deserializer("value.deserializer")?,
+            headers_deserializer: deserializer("headers.deserializer")?,
+            on_error,
         })
     }
 
@@ -113,71 +124,46 @@ impl Columns {
         if self.epoch {
             columns.push(b"Epoch:NOT_PRESENT".to_vec());
         }
-        if self.headers {
-            columns.push(self.headers(record));
-        }
-        if self.key {
-            columns.push(self.field(self.key_form, record.key()));
-        }
-        if self.value {
-            columns.push(self.field(self.value_form, record.value()));
+        let fields = [
+            self.headers.then(|| self.headers(record)),
+            self.key.then(|| self.field(self.key_deserializer, record.key())),
+            self.value.then(|| self.field(self.value_deserializer, record.value())),
+        ];
+        for field in fields.into_iter().flatten() {
+            match field {
+                Ok(column) => columns.push(column),
+                Err(reason) => {
+                    let place = format!("{} at offset {}", record.topic_partition(), record.offset());
+                    eprintln!("ERROR Error processing message, skipping this message: {place}: {reason}");
+                    return Ok(());
+                }
+            }
         }
         out.write_all(&columns.join(&self.key_separator[..]))?;
         if columns.is_empty() { Ok(()) } else { out.write_all(&self.line_separator) }
     }
 
-    fn headers(&self, record: &RecordRef<'_>) -> Vec<u8> {
-        let headers: Vec<_> = record
-            .headers()
-            .map(|(key, value)| [key, b":", &self.field(self.headers_form, value)].concat())
-            .collect();
-        if headers.is_empty() { b"NO_HEADERS".to_vec() } else { headers.join(&self.headers_separator[..]) }
-    }
-
-    fn field(&self, form: Form, bytes: Option<&[u8]>) -> Vec<u8> {
-        form.print(bytes.unwrap_or(&self.null))
-    }
-}
-
-impl Form {
-    fn new(name: &str, class: &str) -> std::result::Result<Self, String> {
-        match class.rsplit('.').next().unwrap_or(class) {
-            "StringDeserializer" => Ok(Self::Text),
-            "ShortDeserializer" => Ok(Self::Number(2)),
-            "IntegerDeserializer" => Ok(Self::Number(4)),
-            "LongDeserializer" => Ok(Self::Number(8)),
-            _ => Err(format!(
-                "{name}={class}: cannot load Java classes; only StringDeserializer, ShortDeserializer, \
-                 IntegerDeserializer and LongDeserializer are supported"
-            )),
+    fn headers(&self, record: &RecordRef<'_>) -> Column {
+        let mut headers = Vec::new();
+        for (key, value) in record.headers() {
+            headers.push([key, b":", &self.field(self.headers_deserializer, value)?].concat());
         }
+        Ok(if headers.is_empty() {
+            b"NO_HEADERS".to_vec()
+        } else {
+            headers.join(&self.headers_separator[..])
+        })
     }
 
-    fn print(self, bytes: &[u8]) -> Vec<u8> {
-        match self {
-            Self::Raw => bytes.to_vec(),
-            Self::Text => String::from_utf8_lossy(bytes).into_owned().into_bytes(),
-            Self::Number(size) if bytes.len() == size => {
-                let negative = bytes.first().is_some_and(|first| *first >= 0x80);
-                let start = if negative { -1_i64 } else { 0 };
-                let number = bytes.iter().fold(start, |number, byte| number << 8 | i64::from(*byte));
-                number.to_string().into_bytes()
-            }
-            Self::Number(size) => format!("({} bytes, not a {size}-byte number)", bytes.len()).into_bytes(),
+    fn field(&self, deserializer: Option<Deserializer>, field: Option<&[u8]>) -> Column {
+        // As in Apache Kafka's formatter, the deserializer receives `null.literal` in place of a null.
+        let bytes = field.unwrap_or(&self.null);
+        let Some(deserialize) = deserializer else { return Ok(bytes.to_vec()) };
+        match deserialize(bytes) {
+            Ok(text) => Ok(text.into()),
+            Err(_) if field.is_none() => Ok(bytes.to_vec()),
+            Err(reason) if self.on_error == OnError::Describe => Ok(format!("({reason})").into()),
+            Err(reason) => Err(reason),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_printed() {
-        assert_eq!(Form::Number(4).print(&[255, 255, 255, 254]), b"-2");
-        assert_eq!(Form::Number(8).print(&[0, 0, 0, 0, 0, 0, 1, 0]), b"256");
-        assert_eq!(Form::Text.print(b"ab"), b"ab");
-        assert_eq!(Form::Number(2).print(b"abc"), b"(3 bytes, not a 2-byte number)");
-        assert!(Form::new("key.deserializer", "my.Own").is_err_and(|error| error.contains("my.Own")));
     }
 }

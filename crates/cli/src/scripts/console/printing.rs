@@ -9,7 +9,7 @@ use ottla_client::{Error, Records};
 
 use super::super::java;
 use super::super::options::{Exit, Options, Outcome};
-use super::formatter::Formatter;
+use super::formatter::{Formatter, OnError};
 use super::{Properties, or, properties};
 use crate::interrupt::Interrupt;
 
@@ -80,14 +80,18 @@ impl Printer {
         for (option, name) in
             [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")]
         {
-            if let Some(class) = options.value(option)? {
-                formatting.entry(name.to_owned()).or_insert_with(|| class.to_owned());
+            // The option overrides the file, and a property on the command line overrides the option.
+            let mut pairs = options.values("formatter-property").chain(options.values("property"));
+            let is_overridden = pairs.any(|pair| pair.split('=').next() == Some(name));
+            if let Some(class) = options.value(option)?.filter(|class| !class.is_empty() && !is_overridden) {
+                formatting.insert(name.to_owned(), class.to_owned());
             }
         }
+        let on_error = if options.has("skip-message-on-error") { OnError::Skip } else { OnError::Describe };
         // A negative number means no limit.
         let number = |name| options.number::<i64>(name).map(|it| it.and_then(|it| u64::try_from(it).ok()));
         Ok(Self {
-            formatter: Formatter::new(or(options, "formatter", DEFAULT)?, &formatting)
+            formatter: Formatter::new(or(options, "formatter", DEFAULT)?, &formatting, on_error)
                 .map_err(Exit::Failed)?,
             limit: number("max-messages")?,
             timeout: number("timeout-ms")?.map(Duration::from_millis),

@@ -1,6 +1,6 @@
 //! Parses the console producer's lines: a value, optionally preceded by headers and a key.
 
-use regex::Regex;
+use ottla_auth::JavaPattern;
 
 use super::{Properties, is_true};
 
@@ -16,7 +16,7 @@ pub struct LineReader {
 #[derive(Debug)]
 struct HeaderSyntax {
     delimiter: String,
-    separator: Regex,
+    separator: JavaPattern,
     key_separator: String,
 }
 
@@ -36,7 +36,7 @@ impl LineReader {
         let separator = text("headers.separator", ",");
         let headers = HeaderSyntax {
             delimiter: text("headers.delimiter", "\t"),
-            separator: Regex::new(&separator)
+            separator: JavaPattern::new(&separator)
                 .map_err(|_| format!("headers.separator {separator} is an invalid regex"))?,
             key_separator: text("headers.key.separator", ":"),
         };
@@ -118,7 +118,8 @@ impl LineReader {
             None if self.ignore_error => Ok((pair, None)),
             None => Err(format!("No header key separator found in pair '{pair}' on line number {number}")),
         };
-        let mut pairs: Vec<&str> = syntax.separator.split(text).collect();
+        let mut pairs =
+            syntax.separator.split(text).map_err(|error| format!("{error} on line number {number}"))?;
         // Like Java's `split`, drop trailing empty parts unless the whole text is empty.
         while !text.is_empty() && pairs.last() == Some(&"") {
             pairs.pop();

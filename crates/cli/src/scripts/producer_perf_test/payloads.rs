@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use regex::Regex;
+use ottla_auth::{JavaPattern, RuleError};
 
 /// The most random letters that are generated before they repeat. No codec looks back that far within a batch.
 const LETTERS_BYTES_MAX: usize = 4 << 20;
@@ -28,9 +28,10 @@ impl Payloads {
     pub fn from_file(path: &Path, delimiter: &str) -> Result<Self, String> {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         println!("Reading payloads from: {}", path.display());
-        let delimiter = Regex::new(delimiter).map_err(|error| format!("--payload-delimiter: {error}"))?;
+        let invalid = |error| format!("--payload-delimiter: {error}");
+        let delimiter = JavaPattern::new(delimiter).map_err(invalid)?;
         let values = match crate::text::read(&path) {
-            Ok(text) => split(&text, &delimiter),
+            Ok(text) => split(&text, &delimiter).map_err(invalid)?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
         };
@@ -61,13 +62,13 @@ impl Payloads {
 }
 
 /// Splits like Java's `Scanner`: a delimiter at the start or at the end adds no value.
-fn split(text: &str, delimiter: &Regex) -> Vec<String> {
-    let mut values: Vec<_> = delimiter.split(text).map(str::to_owned).collect();
+fn split(text: &str, delimiter: &JavaPattern) -> Result<Vec<String>, RuleError> {
+    let mut values: Vec<_> = delimiter.split(text)?.into_iter().map(str::to_owned).collect();
     values.pop_if(|last| last.is_empty());
     if values.first().is_some_and(String::is_empty) {
         values.remove(0);
     }
-    values
+    Ok(values)
 }
 
 #[cfg(test)]
@@ -76,7 +77,12 @@ mod tests {
 
     #[test]
     fn only_inner_empty_values_are_kept() {
-        assert_eq!(split("\na\n\nb\n", &Regex::new(r"\n").unwrap()), ["a", "", "b"]);
+        assert_eq!(split("\na\n\nb\n", &JavaPattern::new(r"\n").unwrap()).unwrap(), ["a", "", "b"]);
+    }
+
+    #[test]
+    fn delimiter_may_look_behind() {
+        assert_eq!(split("a,b;,c", &JavaPattern::new("(?<=;),").unwrap()).unwrap(), ["a,b;", "c"]);
     }
 
     #[test]
