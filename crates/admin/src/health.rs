@@ -24,11 +24,9 @@ use crate::quorum::QuorumView;
 use crate::survey::within;
 
 /// A separate connection, because a broker that cannot forward DescribeQuorum delays all later requests on it.
-const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
+pub(crate) const QUORUM_LANE: Lane = Lane::Coordinator(u64::MAX);
 /// The number of brokers that are asked for the state of the quorum and the cluster.
 const WITNESSES_MAX: usize = 3;
-/// A voter that has not fetched for this long is reported.
-const VOTER_SILENCE_MS_MAX: i64 = 10_000;
 /// The number of partitions that a problem names.
 const NAMED_MAX: usize = 5;
 
@@ -49,6 +47,10 @@ pub struct Health {
     pub under_replicated: Vec<TopicPartition>,
     /// Those of `under_replicated` that reject `acks=all`, as far as this client may read `min.insync.replicas`.
     pub under_min_isr: Vec<TopicPartition>,
+    /// Whether `metadata` is from an earlier call, because no node has sent any in time.
+    is_metadata_old: bool,
+    /// Whether the request for the fenced brokers has had no response.
+    lacks_fenced: bool,
 }
 
 /// The state of the metadata quorum.
@@ -120,17 +122,14 @@ impl Health {
     /// Fails if the client is not authenticated, or has never received metadata.
     pub async fn check(admin: &Admin, timeout: Duration) -> Result<Self> {
         let client = admin.client();
-        let metadata = match client.updated_metadata_within(timeout / 3).await {
+        let (metadata, is_metadata_old) = match client.updated_metadata_within(timeout / 3).await {
             // The last known nodes show which of them are down.
-            Err(Error::TimedOut { .. }) if !client.metadata().brokers.is_empty() => client.metadata(),
-            metadata => metadata?,
+            Err(Error::TimedOut { .. }) if !client.metadata().brokers.is_empty() => (client.metadata(), true),
+            metadata => (metadata?, false),
         };
         let timeout = timeout - timeout / 3;
-        let probe = Probe {
-            client,
-            timeout,
-            health: Mutex::new(Self::of(metadata.clone(), client.peers(), timeout)),
-        };
+        let health = Self { is_metadata_old, ..Self::of(metadata.clone(), client.peers(), timeout) };
+        let probe = Probe { client, timeout, health: Mutex::new(health) };
         let contacts: Vec<_> = metadata.brokers.keys().map(|id| probe.contact(*id)).collect();
         let all = async { Ok(join_all(contacts).await) };
         // A request that is still pending leaves the pessimistic initial state.
@@ -159,7 +158,17 @@ impl Health {
         offline.sort();
         under_replicated.sort();
         let (quorum, under_min_isr) = (Quorum::Missing, Vec::new());
-        Self { peers, metadata, quorum, nodes, offline, under_replicated, under_min_isr }
+        Self {
+            peers,
+            metadata,
+            quorum,
+            nodes,
+            offline,
+            under_replicated,
+            under_min_isr,
+            is_metadata_old: true,
+            lacks_fenced: peers == Peers::Brokers,
+        }
     }
 
     /// Returns the number of nodes that respond.
@@ -191,15 +200,10 @@ impl Health {
                 let text = format!("no active controller; {up} of {all} {kind}s can be reached");
                 problems.push((Status::Unavailable, text));
             }
-            Quorum::Active(view) => {
-                for voter in &view.quorum.current_voters {
-                    let silence_ms = view.leader.last_caught_up_timestamp - voter.last_fetch_timestamp;
-                    if voter.replica_id != view.leader.replica_id && silence_ms > VOTER_SILENCE_MS_MAX {
-                        let text = format!("voter {} does not replicate the metadata log", voter.replica_id);
-                        problems.push((Status::Degraded, text));
-                    }
-                }
-            }
+            Quorum::Active(view) => problems.extend(
+                self.cut_off(view)
+                    .map(|node| (Status::Degraded, format!("{node} does not replicate the metadata log"))),
+            ),
             Quorum::Unknown(_) => {}
         }
         for (id, NodeHealth { address, state, .. }) in &self.nodes {
@@ -230,8 +234,34 @@ impl Health {
                 problems.push((status, format!("{count} {subject} {condition}: {}{more}", named.join(", "))));
             }
         }
+        for (is_unknown, what) in
+            [(self.is_metadata_old, "current metadata"), (self.lacks_fenced, "list of fenced brokers")]
+        {
+            // Any other problem is the likely cause.
+            if is_unknown && problems.is_empty() {
+                problems.push((
+                    Status::Degraded,
+                    format!("the check is incomplete: the {what} did not arrive in time"),
+                ));
+            }
+        }
         problems.sort_by_key(|(status, _)| std::cmp::Reverse(*status));
         problems
+    }
+
+    /// Names the voters and the responding brokers that do not fetch from the active controller. Such a broker serves
+    /// old metadata, in which it is not fenced and all may look well.
+    fn cut_off(&self, view: &QuorumView) -> impl Iterator<Item = String> {
+        let voters = &view.quorum.current_voters;
+        let observers = view.quorum.observers.iter().filter(|observer| view.replicates(observer));
+        let covered: BTreeSet<_> = voters.iter().chain(observers).map(|replica| replica.replica_id).collect();
+        let brokers = self.nodes.iter().filter(move |(id, node)| {
+            self.peers == Peers::Brokers && node.state == NodeState::Up && !covered.contains(&id.0)
+        });
+        let voters = voters.iter().filter(|voter| !view.replicates(voter));
+        voters
+            .map(|voter| format!("voter {}", voter.replica_id))
+            .chain(brokers.map(|(id, _)| format!("broker {id}")))
     }
 }
 
@@ -301,9 +331,11 @@ impl Probe<'_> {
 
     async fn fenced(&self, node: NodeId) {
         let request = DescribeClusterRequest { include_fenced_brokers: true, ..Default::default() };
-        // Brokers before 4.0 cannot list fenced brokers.
-        let Ok(cluster) = self.call(node, Lane::Main, request).await else { return };
+        let described = self.call(node, Lane::Main, request).await;
         let mut health = self.health();
+        // Brokers before 4.0 cannot list fenced brokers, which is not a retriable error.
+        health.lacks_fenced = described.as_ref().is_err_and(Error::is_retriable);
+        let Ok(cluster) = described else { return };
         for broker in cluster.brokers.iter().filter(|broker| broker.is_fenced) {
             let (address, rack) =
                 (address(&broker.host, broker.port), broker.rack.as_deref().map(str::to_owned));
@@ -339,4 +371,36 @@ impl Probe<'_> {
 
 fn address(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::admin::QuorumDescription;
+
+    use super::*;
+    use crate::quorum::ReplicaState;
+
+    #[test]
+    fn responding_broker_is_a_problem_unless_it_fetches_from_the_active_controller() {
+        let replica = |(replica_id, at)| ReplicaState {
+            replica_id,
+            last_fetch_timestamp: at,
+            last_caught_up_timestamp: at,
+            ..Default::default()
+        };
+        let quorum = QuorumDescription {
+            leader_id: 1,
+            current_voters: vec![replica((1, 60_000))],
+            observers: [(2, 59_000), (3, 40_000)].map(replica).into(),
+            ..Default::default()
+        };
+        let up = NodeHealth { address: String::new(), rack: None, state: NodeState::Up };
+        let health = Health {
+            quorum: Quorum::Active(QuorumView::new(quorum).unwrap()),
+            nodes: (1..=4).map(|id| (NodeId(id), up.clone())).collect(),
+            ..Health::of(Arc::default(), Peers::Brokers, Duration::ZERO)
+        };
+        let problem = |id| (Status::Degraded, format!("broker {id} does not replicate the metadata log"));
+        assert_eq!(health.problems(), [3, 4].map(problem));
+    }
 }

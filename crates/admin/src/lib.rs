@@ -11,6 +11,7 @@ pub mod envelope;
 mod error;
 pub mod groups;
 pub mod health;
+pub mod health_notes;
 pub mod json;
 pub mod offsets;
 pub mod partition_file;

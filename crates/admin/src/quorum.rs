@@ -7,6 +7,9 @@ pub use ottla_protocol::api::describe_quorum::ReplicaState;
 
 use crate::{Error, Result};
 
+/// A replica that has not fetched for this long does not count as replicating.
+const SILENCE_MS_MAX: i64 = 10_000;
+
 /// The metadata quorum as its leader describes it.
 #[derive(Clone, Debug)]
 pub struct QuorumView {
@@ -59,6 +62,12 @@ impl QuorumView {
 
     fn followers(&self) -> impl Iterator<Item = &ReplicaState> {
         self.quorum.current_voters.iter().filter(|voter| voter.replica_id != self.leader.replica_id)
+    }
+
+    /// Returns whether a replica is the leader, or has fetched from it in the last ten seconds.
+    pub fn replicates(&self, replica: &ReplicaState) -> bool {
+        *replica == self.leader
+            || self.leader.last_caught_up_timestamp - replica.last_fetch_timestamp <= SILENCE_MS_MAX
     }
 
     /// Returns by how many offsets a replica trails the leader.

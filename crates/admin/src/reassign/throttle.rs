@@ -11,7 +11,8 @@ use crate::error::list;
 use crate::selection::{self, ids};
 use crate::{Result, configs};
 
-const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+pub(crate) const RATES: [&str; 2] =
+    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LOG_DIR_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];

@@ -1,6 +1,7 @@
 //! Plans and views against a broker inside the test.
 
 mod health;
+mod health_notes;
 
 use ottla_admin::configs::{self, Scope};
 use ottla_admin::offsets::Leaderless;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use ottla_admin::health::{Health, NodeState, Quorum, Status};
+use ottla_admin::health_notes;
 use ottla_admin::utc::period;
 use ottla_client::{Admin, Peers};
 use ottla_model::TopicPartition;
@@ -26,7 +27,7 @@ pub struct Args {
     /// Require at least this many brokers to respond. A broker that has never registered is not missed otherwise
     #[arg(long, value_name = "COUNT", default_value_t = 1, conflicts_with = "bootstrap_controller")]
     brokers: usize,
-    /// The time limit of one check
+    /// The time limit of one check, and again of collecting the notes
     #[arg(long, value_name = "PERIOD", default_value = "3s", value_parser = period)]
     timeout: Duration,
 }
@@ -36,6 +37,7 @@ struct Report {
     health: Health,
     status: Status,
     problems: Vec<String>,
+    notes: Vec<String>,
 }
 
 pub fn run(connection: &Options, args: &Args) -> Result<()> {
@@ -57,7 +59,12 @@ pub fn run(connection: &Options, args: &Args) -> Result<()> {
                 Err(error) => (exit::code(error) == 3).then(|| exit::text(error)),
             };
             match obstacle.filter(|_| Instant::now() < deadline) {
-                None => return outcome?.print(connection.output),
+                None => {
+                    let mut report = outcome?;
+                    let admin = admin.as_ref().expect("a check has succeeded");
+                    report.notes = health_notes::collect(admin, &report.health, args.timeout).await;
+                    return report.print(connection.output);
+                }
                 Some(obstacle) if obstacle != announced => {
                     labelled("waiting", &obstacle);
                     announced = obstacle;
@@ -77,7 +84,7 @@ async fn check(admin: &Admin, args: &Args) -> Result<Report> {
         status = status.max(Status::Degraded);
         problems.push(format!("{up} of {} required brokers can be reached", args.brokers));
     }
-    Ok(Report { health, status, problems })
+    Ok(Report { health, status, problems, notes: Vec::new() })
 }
 
 impl Report {
@@ -117,6 +124,9 @@ impl Report {
         for problem in &self.problems {
             writeln!(out, "problem      {problem}")?;
         }
+        for note in &self.notes {
+            writeln!(out, "note         {note}")?;
+        }
         Ok(())
     }
 
@@ -147,6 +157,7 @@ impl Report {
             "offline": names(&health.offline),
             "under_replicated": names(&health.under_replicated),
             "under_min_isr": names(&health.under_min_isr),
+            "notes": self.notes,
         })
     }
 }

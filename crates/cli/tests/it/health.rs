@@ -4,7 +4,7 @@ use ottla_client::blocking::block_on;
 use ottla_testing::{TestBroker, TestCluster};
 use serde_json::Value;
 
-use crate::commands::{prints, remarks, run, with_notes};
+use crate::commands::{json, prints, remarks, run, with_notes};
 use crate::{stderr, stdout};
 
 #[test]
@@ -46,4 +46,19 @@ fn health_keeps_waiting_for_a_cluster_that_is_down_and_then_exits_with_3() {
         with_notes(&bootstrap, "cluster health --wait 1s -X default.api.timeout.ms=200").output().unwrap();
     assert_eq!(output.status.code(), Some(3), "{}", stderr(&output));
     assert!(stderr(&output).starts_with("waiting: cannot reach a Kafka broker at "), "{}", stderr(&output));
+}
+
+#[test]
+fn note_keeps_the_status_and_disappears_after_its_command() {
+    let broker = block_on(TestBroker::start());
+    let (bootstrap, health) = (broker.bootstrap_servers(), "cluster health --timeout 60s");
+    for config in ["cordoned.log.dirs=*", "follower.replication.throttled.rate=1000"] {
+        prints(&bootstrap, &format!("configs set broker 1 {config}"));
+        let report = json(&bootstrap, health);
+        let note = report["notes"][0].as_str().unwrap();
+        assert_eq!(report["status"], "healthy");
+        assert!(prints(&bootstrap, health).ends_with(&format!("\nnote         {note}\n")));
+        prints(&bootstrap, note.split_once("`ottla ").unwrap().1.trim_end_matches('`'));
+        assert_eq!(json(&bootstrap, health)["notes"], Value::Array(Vec::new()));
+    }
 }

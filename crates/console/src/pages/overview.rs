@@ -1,6 +1,7 @@
 //! The overview: health, key figures, throughput, brokers and the metadata quorum.
 
 use ottla_admin::health::{Health, Quorum};
+use ottla_admin::health_notes;
 use ottla_admin::quorum::{QuorumView, Role};
 use ottla_admin::reach::Reach;
 use ottla_admin::selection;
@@ -10,7 +11,7 @@ use ottla_admin::units;
 use super::brokers;
 use crate::history::{self, Subject};
 use crate::session::Session;
-use crate::ui::blocks::{Figures, Notice};
+use crate::ui::blocks::{Figures, Notes, Notice};
 use crate::ui::cell::{Cell, Tone};
 use crate::ui::chart::{Chart, Charts, Unit};
 use crate::ui::page::{OVERVIEW, Page};
@@ -21,8 +22,10 @@ use crate::{health, live};
 
 pub async fn page(visit: &Visit) -> Outcome {
     let (health, storage) = brokers::survey(visit).await?;
+    let notes = health_notes::collect(visit.admin(), &health, visit.detail_timeout()).await;
     let page = Page::of(OVERVIEW)
         .with(status(visit.health().await))
+        .with(Notes::new(notes))
         .with(figures(&health))
         .with(charts(visit.session()));
     let page = page.with(broker_table(&health, &storage)).live();

@@ -43,6 +43,19 @@ impl Notice {
     }
 }
 
+/// The notes of a health check. Without any it is an empty element, which a live update can replace.
+#[derive(Template)]
+#[template(path = "notes.html")]
+pub struct Notes {
+    notice: Option<Notice>,
+}
+
+impl Notes {
+    pub fn new(lines: Vec<String>) -> Self {
+        Self { notice: (!lines.is_empty()).then(|| Notice::new(Tone::Info, "Notes").lines(lines)) }
+    }
+}
+
 /// A row of key figures.
 #[derive(Default, Template)]
 #[template(path = "figures.html")]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::admin::NewTopic;
+use ottla_client::admin::{ConfigResourceType, NewTopic, Resource};
 use ottla_client::{Admin, ClientConfig, Producer, Record};
 use ottla_testing::TestCluster;
 
@@ -109,4 +109,15 @@ async fn quotas_are_added_edited_and_deleted() {
         .await;
     assert_eq!(edited.rows(), ["<default> Default – – 2 KiB/s 50 % – – Edit Delete"]);
     browser.fill(&list.link("Delete").unwrap(), &[]).await.shows(200, "No quotas");
+}
+
+#[tokio::test]
+async fn overview_notes_unfinished_work_of_a_healthy_cluster() {
+    let world = World::start().await;
+    let mut browser = world.console(|_| {});
+    assert!(browser.get("/").await.html.contains(r#"<div id="notes"></div>"#));
+    let broker = Resource { kind: ConfigResourceType::Broker, name: "1".into() };
+    let throttle = [("leader.replication.throttled.rate".into(), "1000".into())];
+    ottla_admin::configs::alter(&world.admin, &broker, &throttle, &[]).await.unwrap();
+    browser.get("/").await.shows(200, "The cluster is healthy").shows(200, "ottla reassign throttle none");
 }

@@ -1,0 +1,247 @@
+//! What the status of a health check does not show: unfinished work, and the parts that could not be checked.
+//!
+//! A note never changes the status. It ends with its remedy, which is a command where one exists.
+
+mod voters;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::{join_all, join3};
+use ottla_client::admin::{ConfigResourceType, LogDir};
+use ottla_client::{Admin, CallOptions, Client, Peers, Target};
+use ottla_model::NodeId;
+use ottla_protocol::api::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use ottla_protocol::api::list_partition_reassignments::ListPartitionReassignmentsRequest;
+
+use crate::error::list;
+use crate::health::{Health, NodeState, QUORUM_LANE, Quorum};
+use crate::reassign::log_dirs::{are_cordoned, is_nearly_full};
+use crate::reassign::throttle::RATES;
+use crate::survey::{Storage, within};
+use crate::units::{self, plural};
+
+/// The source in DescribeConfigs of a value that was set on one running broker.
+const DYNAMIC_BROKER_CONFIG: i8 = 2;
+/// A broker without replicas is reported if the brokers have this many on average. Fewer can miss it by chance.
+const REPLICAS_PER_BROKER_MIN: usize = 3;
+
+/// Returns one line for each note about a checked cluster, in at most `timeout`.
+pub async fn collect(admin: &Admin, health: &Health, timeout: Duration) -> Vec<String> {
+    match &health.quorum {
+        // The metadata is out of date, and no remedy works without a controller.
+        Quorum::Missing => Vec::new(),
+        Quorum::Unknown(reason) => {
+            let scope = match health.peers {
+                Peers::Brokers => "the brokers, and the topics that this principal may describe",
+                Peers::Controllers => "whether the controllers respond",
+            };
+            let unchecked =
+                format!("the quorum was not checked, so the status covers only {scope}: {reason}");
+            displaced_leaders(health).into_iter().chain([unchecked]).collect()
+        }
+        Quorum::Active(view) if health.peers == Peers::Controllers => {
+            let mut notes = voters::notes(health, view, |_| None);
+            notes.push("brokers and partitions were not checked; connect to a broker to include them".into());
+            notes
+        }
+        Quorum::Active(view) => {
+            let details = Details::fetch(admin, health, timeout).await;
+            let mut notes = voters::notes(health, view, |id| Some(&details.configs.get(&id)?.values));
+            notes.extend(displaced_leaders(health));
+            notes.extend(details.reassignments());
+            for (id, directories) in &details.storage.brokers {
+                notes.extend(directories.iter().filter_map(|directory| log_directory(*id, directory)));
+            }
+            notes.extend(details.unused_brokers(health));
+            notes.extend(details.unchecked());
+            notes
+        }
+    }
+}
+
+/// The responses that only the notes need. A broker that is missing from a map did not respond, or denied the request.
+struct Details {
+    /// The brokers that were queried.
+    up: Vec<NodeId>,
+    configs: BTreeMap<NodeId, BrokerConfigs>,
+    storage: Storage,
+    /// The number of partitions that are being reassigned.
+    moving: Option<usize>,
+}
+
+struct BrokerConfigs {
+    values: voters::Configs,
+    /// Whether the broker has a replication throttle of its own, as a reassignment sets it.
+    is_throttled: bool,
+}
+
+impl Details {
+    async fn fetch(admin: &Admin, health: &Health, timeout: Duration) -> Self {
+        let (client, mut reachable) = (admin.client(), (*health.metadata).clone());
+        reachable.brokers.retain(|id, _| is_up(health, *id));
+        let up: Vec<_> = reachable.brokers.keys().copied().collect();
+        let configs: Vec<_> = up.iter().map(|id| fetch_configs(client, *id, timeout)).collect();
+        let (configs, storage, moving) =
+            join3(join_all(configs), Storage::fetch(admin, &reachable, Some(&[]), timeout), async {
+                count_reassignments(client, *up.first()?, timeout).await
+            })
+            .await;
+        let configs = up.iter().zip(configs).filter_map(|(id, configs)| Some((*id, configs?))).collect();
+        Self { up, configs, storage, moving }
+    }
+
+    /// Reports the reassignments in progress, or the throttle that earlier ones have left.
+    fn reassignments(&self) -> Option<String> {
+        let throttled: Vec<_> =
+            self.configs.iter().filter(|(_, it)| it.is_throttled).map(|(id, _)| *id).collect();
+        match self.moving? {
+            0 if throttled.is_empty() => None,
+            0 => Some(format!(
+                "a replication throttle is set on {} although no reassignment is in progress; remove it with \
+                 `ottla reassign throttle none`",
+                brokers(&throttled)
+            )),
+            moving => Some(format!(
+                "the reassignment of {} is in progress; follow it with `ottla reassign wait`",
+                plural(moving, "partition")
+            )),
+        }
+    }
+
+    /// Reports the brokers that are cordoned, and those that have been added but have received no replicas.
+    fn unused_brokers(&self, health: &Health) -> Vec<String> {
+        let mut replicas = BTreeMap::<NodeId, usize>::new();
+        for partition in health.metadata.topics.values().flat_map(|topic| &topic.partitions) {
+            partition.replicas.iter().for_each(|id| *replicas.entry(*id).or_default() += 1);
+        }
+        let are_many = replicas.values().sum::<usize>() >= REPLICAS_PER_BROKER_MIN * health.nodes.len();
+        let (mut notes, mut empty) = (Vec::new(), Vec::new());
+        for (id, directories) in &self.storage.brokers {
+            let count = replicas.get(id).copied().unwrap_or(0);
+            if are_cordoned(directories) {
+                notes.push(format!(
+                    "broker {id} is cordoned and has {}; finish retiring it, or run \
+                     `ottla configs set broker {id} cordoned.log.dirs=`",
+                    plural(count, "replica")
+                ));
+            } else if count == 0 && are_many {
+                empty.push(*id);
+            }
+        }
+        if !empty.is_empty() {
+            notes.push(format!(
+                "there are no replicas on {}; plan a reassignment with `ottla reassign generate '*'`",
+                brokers(&empty)
+            ));
+        }
+        notes
+    }
+
+    fn unchecked(&self) -> Option<String> {
+        let lacking = |what: &str, is_known: &dyn Fn(&NodeId) -> bool| {
+            let ids: Vec<_> = self.up.iter().copied().filter(|id| !is_known(id)).collect();
+            (!ids.is_empty()).then(|| format!("the {what} of {}", brokers(&ids)))
+        };
+        let parts = [
+            self.moving.is_none().then(|| "the reassignments".to_owned()),
+            lacking("roles and throttles", &|id| self.configs.contains_key(id)),
+            lacking("log directories", &|id| self.storage.brokers.contains_key(id)),
+        ];
+        let parts: Vec<_> = parts.into_iter().flatten().collect();
+        (!parts.is_empty())
+            .then(|| format!("not checked, because a request was denied or failed: {}", parts.join("; ")))
+    }
+}
+
+async fn fetch_configs(client: &Client, broker: NodeId, timeout: Duration) -> Option<BrokerConfigs> {
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker as i8,
+        resource_name: broker.to_string().into(),
+        configuration_keys: Some(voters::CONFIGS.into_iter().chain(RATES).map(Into::into).collect()),
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let response =
+        within(client, timeout, "DescribeConfigs", client.call(Target::Node(broker), request)).await;
+    let configs = response.ok()?.results.into_iter().find(|result| result.error_code == 0)?.configs;
+    let is_throttled =
+        configs.iter().any(|it| it.config_source == DYNAMIC_BROKER_CONFIG && RATES.contains(&&*it.name));
+    let values = configs.into_iter().filter_map(|it| Some((it.name.to_string(), it.value?.to_string())));
+    Some(BrokerConfigs { values: values.collect(), is_throttled })
+}
+
+async fn count_reassignments(client: &Client, broker: NodeId, timeout: Duration) -> Option<usize> {
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    let request = ListPartitionReassignmentsRequest { timeout_ms, topics: None };
+    // The broker forwards this request to the active controller.
+    let options = CallOptions { lane: QUORUM_LANE, timeout: Some(timeout), version_max: None };
+    let call = client.call_with(Target::Node(broker), request, options);
+    let response = within(client, timeout, "ListPartitionReassignments", call).await.ok()?;
+    (response.error_code == 0).then(|| response.topics.iter().map(|topic| topic.partitions.len()).sum())
+}
+
+/// Reports the partitions whose leader a preferred election would change.
+fn displaced_leaders(health: &Health) -> Option<String> {
+    let partitions = health.metadata.topics.values().flat_map(|topic| &topic.partitions);
+    let displaced = partitions.filter(|partition| {
+        partition.leader.zip(partition.replicas.first()).is_some_and(|(leader, preferred)| {
+            leader != *preferred && partition.isr.contains(preferred) && is_up(health, *preferred)
+        })
+    });
+    let count = displaced.count();
+    (count > 0).then(|| {
+        format!(
+            "the leader is not the preferred replica in {count} of {}; balance the leaders with \
+             `ottla elect preferred --all`",
+            plural(health.partitions(), "partition")
+        )
+    })
+}
+
+/// Reports a log directory that is offline or nearly full.
+fn log_directory(broker: NodeId, directory: &LogDir) -> Option<String> {
+    let state = if directory.error_code != 0 {
+        "is offline; repair or replace its disk, and restart the broker".to_owned()
+    } else if is_nearly_full(directory) {
+        format!(
+            "is nearly full, with {} left; find the largest replicas with `ottla log-dirs describe --replicas`",
+            units::bytes(directory.usable_bytes as f64)
+        )
+    } else {
+        return None;
+    };
+    Some(format!("log directory {} of broker {broker} {state}", directory.log_dir.escape_debug()))
+}
+
+fn is_up(health: &Health, id: NodeId) -> bool {
+    health.nodes.get(&id).is_some_and(|node| node.state == NodeState::Up)
+}
+
+fn brokers(ids: &[NodeId]) -> String {
+    format!("{} {}", if ids.len() == 1 { "broker" } else { "brokers" }, list(ids))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_directory_is_reported_only_if_it_is_offline_or_nearly_full() {
+        let note = |error_code, total_bytes, usable_bytes| {
+            let directory = LogDir {
+                log_dir: "/a\n".into(),
+                error_code,
+                total_bytes,
+                usable_bytes,
+                ..Default::default()
+            };
+            log_directory(NodeId(1), &directory)
+        };
+        assert!(note(56, -1, -1).unwrap().starts_with("log directory /a\\n of broker 1 is offline"));
+        assert!(note(0, 1 << 30, 4096).unwrap().contains("is nearly full"));
+        assert_eq!(
+            [note(0, -1, -1), note(0, 64 << 20, 32 << 20), note(0, 1 << 40, 1 << 30)],
+            [None, None, None]
+        );
+    }
+}
