@@ -16,6 +16,7 @@ use ottla_client::{Admin, Error};
 
 use super::options::{Exit, Options, Outcome};
 use super::{java, session, table};
+use crate::escape;
 
 /// The options of the tools whose groups commit offsets.
 pub const OFFSET_OPTIONS: &str = "
@@ -108,7 +109,7 @@ fn connect(options: &Options) -> Outcome<Admin> {
 }
 
 pub fn print_error(message: &str) {
-    println!("\nError: {message}");
+    println!("\nError: {}", escape::name(message));
 }
 
 /// Parses a value of `--topic`: `name` or `name:0,1`.

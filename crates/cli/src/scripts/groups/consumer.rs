@@ -13,6 +13,7 @@ use super::super::options::{Exit, Options, Outcome};
 use super::super::table;
 use super::plan_file::Plan;
 use super::{Done, check, connect, delete, list, reset};
+use crate::escape;
 
 pub const OPTIONS: &str = "
     --group <id>                The group; may be repeated
@@ -103,7 +104,7 @@ fn list_groups(admin: &Admin, options: &Options) -> Done {
     let groups = listed(admin, &states, &types)?;
     if !with_type && !with_state {
         for group in groups {
-            println!("{}", group.id);
+            println!("{}", escape::name(&group.id));
         }
         return Ok(());
     }

@@ -10,6 +10,7 @@ use ottla_client::{Admin, Error};
 use super::super::options::Options;
 use super::super::{java, table};
 use super::{Done, list, print_error, selection};
+use crate::escape;
 
 /// The groups that were not deleted, each with the text of a Java exception.
 pub type Failed = Vec<(String, String)>;
@@ -52,7 +53,7 @@ pub fn each(admin: &Admin, mut groups: Vec<String>, failed: &mut Failed) -> Vec<
 
 /// Returns group ids as `'a', 'b'`.
 pub fn quoted<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
-    groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
+    groups.into_iter().map(|group| format!("'{}'", escape::name(group))).collect::<Vec<_>>().join(", ")
 }
 
 /// Prints the outcome of `--delete` for groups of this type.
@@ -62,7 +63,7 @@ pub fn print_groups(kind: &str, deleted: &[String], failed: &Failed) {
     }
     print_error(&format!("Deletion of some {kind} groups failed:"));
     for (group, error) in failed {
-        println!("* Group '{group}' could not be deleted due to: {error}");
+        println!("* Group '{}' could not be deleted due to: {error}", escape::name(group));
     }
     if !deleted.is_empty() {
         let end = if kind == "streams" { "." } else { "" };

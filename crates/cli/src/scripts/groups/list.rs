@@ -7,6 +7,7 @@ use ottla_client::blocking::block_on;
 use super::super::options::{Exit, Options, Outcome};
 use super::super::{java, session, table};
 use super::{Done, Failure};
+use crate::escape;
 
 pub const OPTIONS: &str = "
     --list                 List groups with their types and protocols
@@ -76,7 +77,7 @@ pub fn filter(options: &Options, name: &str, what: &str, valid: &[&'static str])
 pub fn of_type(admin: &Admin, options: &Options, kind: GroupType, valid: &[&'static str]) -> Done {
     let groups = listed(admin, kind, &filter(options, "state", "state", valid)?)?;
     if !options.has("state") {
-        groups.iter().for_each(|group| println!("{}", table::line(&[&group.id], &[])));
+        groups.iter().for_each(|group| println!("{}", escape::name(&group.id)));
         return Ok(());
     }
     let widths = [table::width(15, groups.iter().map(|group| group.id.as_str()))];

@@ -12,6 +12,7 @@ use super::super::super::options::Options;
 use super::super::super::table;
 use super::super::{Done, Failure, columns, print_error};
 use super::group_ids;
+use crate::escape;
 
 pub fn describe(admin: &Admin, options: &Options) -> Done {
     let mut groups = BTreeMap::new();
@@ -34,6 +35,7 @@ pub fn describe(admin: &Admin, options: &Options) -> Done {
 
 /// Prints the notice for the group's state, and returns whether there are rows to print.
 fn has_rows(id: &str, group: &GroupDescription, rows: usize) -> Done<bool> {
+    let id = escape::name(id);
     match group.state.as_str() {
         "Dead" => print_error(&format!("Consumer group '{id}' does not exist.")),
         "Empty" => eprintln!("\nConsumer group '{id}' has no active members."),

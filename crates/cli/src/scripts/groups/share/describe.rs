@@ -10,6 +10,7 @@ use super::super::super::java;
 use super::super::super::options::Options;
 use super::super::columns::{Columns, assignment, coordinator, or_dash};
 use super::super::{Done, list};
+use crate::escape;
 
 pub fn describe(admin: &Admin, options: &Options) -> Done {
     let mut groups = BTreeMap::new();
@@ -19,7 +20,7 @@ pub fn describe(admin: &Admin, options: &Options) -> Done {
     }
     for group in groups.values() {
         if group.state == "Empty" && (options.has("members") || options.has("state")) {
-            eprintln!("\nShare group '{}' has no active members.", group.id);
+            eprintln!("\nShare group '{}' has no active members.", escape::name(&group.id));
         }
         let columns = match () {
             () if options.has("members") => members(group),
@@ -42,7 +43,7 @@ fn offsets(admin: &Admin, group: &GroupDescription) -> Done<Columns> {
         }
     }
     if rows.is_empty() {
-        println!("\nShare group '{}' has no offset information.", group.id);
+        println!("\nShare group '{}' has no offset information.", escape::name(&group.id));
     }
     let known = || rows.iter().map(|(_, known)| *known);
     let epochs =
