@@ -85,7 +85,9 @@ impl<'a> Translator<'a> {
             ("/migration", "Apache Kafka's own migration to KRaft has begun. Finish or revert it first"),
             ("/admin/reassign_partitions", topics::REASSIGNING),
         ] {
-            if self.znodes.contains_key(path) && (path != "/controller" || running.is_empty()) {
+            // `zookeeper-security-migration.sh` creates the znodes that it secures, without data.
+            let has_data = self.znodes.get(path).is_some_and(|znode| !znode.data.is_empty());
+            if has_data && (path != "/controller" || running.is_empty()) {
                 self.block(path, why);
             }
         }

@@ -195,6 +195,13 @@ fn config_without_a_place_in_kraft_is_left_out_with_a_warning() {
 }
 
 #[test]
+fn znode_without_data_is_no_sign_of_activity() {
+    let empty = ["/migration", "/controller", "/admin/reassign_partitions", "/controller_epoch"]
+        .map(|path| (path, ""));
+    assert_eq!(cluster_with(&empty).findings.obstacles, [""; 0]);
+}
+
+#[test]
 fn znode_that_prevents_the_migration_is_named_without_its_secrets() {
     let acl = r#"{"acls":[{"principal":"User:a","permissionType":"Deny","operation":"Fly","host":"*"}]}"#;
     for (path, data, cause) in [
