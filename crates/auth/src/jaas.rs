@@ -69,8 +69,13 @@ impl JaasFile {
         self.section("KafkaClient")
     }
 
+    /// Returns the names of the sections that are not empty.
+    pub fn section_names(&self) -> impl Iterator<Item = &str> {
+        self.sections.keys().map(String::as_str).filter(|name| self.section(name).is_some())
+    }
+
     /// Returns the modules of a section. As in Java, an empty section counts as missing.
-    fn section(&self, name: &str) -> Option<&[LoginModule]> {
+    pub fn section(&self, name: &str) -> Option<&[LoginModule]> {
         self.sections.get(name).map(Vec::as_slice).filter(|modules| !modules.is_empty())
     }
 }

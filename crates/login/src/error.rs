@@ -10,12 +10,28 @@ use ottla_auth::sasl::ExchangeError;
 pub struct ConfigError {
     config: String,
     problem: String,
+    /// Replaces a `problem` that may quote the JAAS entry.
+    summary: Option<&'static str>,
 }
 
 impl ConfigError {
     /// Returns an error about a config, a system property or a file.
     pub(crate) fn new(config: impl Into<String>, problem: impl Display) -> Self {
-        Self { config: config.into(), problem: problem.to_string() }
+        Self { config: config.into(), problem: problem.to_string(), summary: None }
+    }
+
+    /// Marks an error that may quote a class or an option of the JAAS entry. `summary` quotes nothing.
+    pub(crate) fn quoting_jaas(self, summary: &'static str) -> Self {
+        Self { summary: Some(summary), ..self }
+    }
+
+    /// Removes all text of the JAAS entry, for an entry that contains values from a config provider.
+    pub fn without_jaas_text(self) -> Self {
+        let Some(summary) = self.summary else { return self };
+        Self::new(
+            self.config,
+            format!("{summary}; the details are hidden, because the entry uses a config provider"),
+        )
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 
 use ottla_auth::{JaasFile, LoginModule, quote};
 use ottla_model::text;
+use ottla_settings::spelling::fold;
 
 use crate::ConfigError;
 use crate::configs::{Configs, standard_class};
@@ -57,11 +58,15 @@ impl Jaas {
         };
         for LoginModule { class, .. } in &jaas.modules {
             if ![PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE, KERBEROS_MODULE].contains(&class.as_str()) {
-                return Err(jaas.error(format!(
-                    "Ottla cannot run the login module {}; supported: {PLAIN_MODULE}, {SCRAM_MODULE}, \
+                return Err(jaas
+                    .error(format!(
+                        "Ottla cannot run the login module {}; supported: {PLAIN_MODULE}, {SCRAM_MODULE}, \
                      {OAUTH_MODULE}, {KERBEROS_MODULE}",
-                    quote(class)
-                )));
+                        quote(class)
+                    ))
+                    .quoting_jaas(
+                        "Ottla cannot run the login module; only Apache Kafka's own are supported",
+                    ));
             }
             let is_disallowed = configs.system.lists("org.apache.kafka.disallowed.login.modules", class);
             let is_allowed = configs.system.lists("org.apache.kafka.allowed.login.modules", class);
@@ -93,7 +98,7 @@ impl Jaas {
                 .map_err(|error| ConfigError::new(&origin, error))?;
         let (modules, sections) = match configs.listener {
             Some(listener) => (
-                file.server_section(listener),
+                server_section(&file, listener, &origin),
                 format!("{}.KafkaServer or KafkaServer", listener.to_lowercase()),
             ),
             None => (file.client_section(), "KafkaClient".to_owned()),
@@ -122,7 +127,20 @@ impl Jaas {
 
     pub fn error(&self, problem: impl std::fmt::Display) -> ConfigError {
         ConfigError::new(&self.origin, problem)
+            .quoting_jaas("the login module or its options cannot be used for this mechanism")
     }
+}
+
+/// Returns the section of a listener, also if the case or the punctuation of its name is wrong. Otherwise the listener
+/// would admit the users of `KafkaServer`.
+fn server_section<'a>(file: &'a JaasFile, listener: &str, origin: &str) -> Option<&'a [LoginModule]> {
+    let right = format!("{}.KafkaServer", listener.to_lowercase());
+    let misspelt = file.section_names().find(|name| fold(name) == fold(&right));
+    let Some(name) = misspelt.filter(|_| file.section(&right).is_none()) else {
+        return file.server_section(listener);
+    };
+    tracing::warn!("{origin}: reading the section {name} as {right}, although Apache Kafka would ignore it");
+    file.section(name)
 }
 
 /// Checks the classes that take part in a client's login, and returns the login callback handler.

@@ -14,7 +14,6 @@ mod oauth;
 mod refresher;
 mod server;
 mod step;
-mod system_properties;
 
 pub use client::{ClientExchange, ClientLogin};
 pub use configs::{CLIENT_CONFIGS, Lookup, SECRET_CONFIGS};
@@ -22,9 +21,9 @@ pub use error::{ConfigError, LoginError};
 pub use kerberos::restart_if_kerberos_requires;
 pub use oauth::{OAuthToken, TokenProvider};
 pub use ottla_auth::{CredentialStore, Identity, TokenOwner};
+pub use ottla_settings::SystemProperties;
 pub use server::{Phase, ServerExchange, ServerLogin};
 pub use step::{ClientStep, ServerStep};
-pub use system_properties::SystemProperties;
 
 /// Returns unpredictable bytes, for salts and nonces.
 pub fn random_bytes<const N: usize>() -> [u8; N] {

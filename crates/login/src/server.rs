@@ -57,6 +57,7 @@ impl ServerLogin {
         for name in elements(&enabled) {
             if !names.iter().any(|earlier| earlier == name) {
                 let mechanism = Mechanism::parse(ENABLED, Some(name))?;
+                system.check_mechanism(name).map_err(|error| ConfigError::new(ENABLED, error))?;
                 let configs = Configs { lookup, system, mechanism, listener: Some(listener) };
                 verifiers.push((mechanism, Verifier::new(&configs)?));
                 names.push(name.to_owned());

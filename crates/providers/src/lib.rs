@@ -9,10 +9,11 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use ottla_auth::JavaPattern;
 use ottla_model::{properties, text};
-use regex::bytes::RegexBuilder;
 
 const PROVIDERS: &str = "config.providers";
+const ALLOWLIST: &str = "param.allowlist.pattern";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
 /// The providers that a set of properties declares.
@@ -79,6 +80,32 @@ impl Providers {
         Ok(resolved)
     }
 
+    /// Like [`Self::resolve`], for a value such as a password, in which the text of a reference must not stay.
+    ///
+    /// # Errors
+    /// Also fails if an allow-list excludes a reference, or if the value or a quoted part of it is nothing but a
+    /// reference to a provider that is not declared.
+    pub fn resolve_fully(&self, value: &str) -> Result<Resolved, String> {
+        let mut references =
+            value.split(['"', '\'']).filter_map(|part| part.trim().strip_prefix("${")?.strip_suffix('}'));
+        if references.any(|it| it.split_once(':').is_none_or(|(provider, _)| !self.is_declared(provider))) {
+            return Err(format!(
+                "a reference of the form ${{...}} is not replaced, because it names no provider in {PROVIDERS}"
+            ));
+        }
+        let mut resolved = self.resolve(value)?;
+        resolved.warnings.pop().map_or(Ok(resolved), Err)
+    }
+
+    /// Returns the name of each declared provider's `allowlist.pattern` that cannot be compiled, with the reason.
+    pub fn invalid_patterns(&self) -> impl Iterator<Item = (String, String)> {
+        let declared = self.configs.get(PROVIDERS).into_iter().flat_map(|names| names.split(','));
+        declared.map(str::trim).filter_map(|provider| {
+            let error = JavaPattern::new(self.config(provider, ALLOWLIST)?).err()?;
+            Some((format!("{PROVIDERS}.{provider}.{ALLOWLIST}"), error.to_string()))
+        })
+    }
+
     fn is_declared(&self, provider: &str) -> bool {
         let names = self.configs.get(PROVIDERS).map_or("", String::as_str);
         !provider.is_empty() && names.split(',').any(|name| name.trim() == provider)
@@ -120,13 +147,9 @@ impl Providers {
 
     /// Returns an environment variable whose whole name matches `allowlist.pattern`.
     fn variable(&self, provider: &str, name: &str) -> Result<String, Failure> {
-        if let Some(pattern) = self.config(provider, "param.allowlist.pattern") {
-            // Java's character classes and case folding are ASCII by default.
-            let regex = RegexBuilder::new(&format!("^(?:{pattern})$")).unicode(false).build();
-            let why = "is invalid, or uses unsupported syntax such as look-around";
-            let regex =
-                regex.map_err(|_| Failure::NotAllowed(format!("allowlist.pattern {pattern} {why}")))?;
-            if !regex.is_match(name.as_bytes()) {
+        if let Some(pattern) = self.config(provider, ALLOWLIST) {
+            let is_allowed = JavaPattern::new(pattern).and_then(|pattern| pattern.matches(name));
+            if !is_allowed.map_err(|error| Failure::Unresolved(format!("allowlist.pattern: {error}")))? {
                 return Err(Failure::NotAllowed(format!(
                     "{name} does not match allowlist.pattern {pattern}"
                 )));
@@ -242,10 +265,10 @@ mod tests {
     #[test]
     fn variable_is_read_only_if_the_pattern_matches_its_whole_name() {
         let is_read = |pattern| is_read("env.param.allowlist.pattern", pattern, "${env:PATH}");
-        for pattern in ["PATH", "KAFKA_.*|PA.*", "^P\\w+$", "(?i)path"] {
+        for pattern in ["PATH", "KAFKA_.*|PA.*", "^P\\w+$", "(?i)path", "^(?!AWS_).*", r"\QPA\E\p{Upper}++"] {
             assert!(is_read(pattern), "{pattern}");
         }
-        for pattern in ["", "PAT", "ATH", "PA|TH", "KAFKA_.*", "(", "(?!X).*"] {
+        for pattern in ["", "PAT", "ATH", "PA|TH", "KAFKA_.*", "(?!P).*"] {
             assert!(!is_read(pattern), "{pattern}");
         }
     }

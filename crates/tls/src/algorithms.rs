@@ -80,6 +80,19 @@ impl Algorithms {
         Ok(Self { suites, protocol, ignored })
     }
 
+    /// See [`TlsSettings::retain_cipher_suites`](crate::TlsSettings::retain_cipher_suites).
+    pub fn retain(&mut self, is_allowed: &dyn Fn(&str, &str) -> bool) -> bool {
+        let is_kept = |name: &String| {
+            let is_new = find_suite(name).is_some_and(|suite| suite.version() == &TLS13);
+            is_allowed(if is_new { "TLSv1.3" } else { "TLSv1.2" }, name)
+        };
+        let any_remains = self.suites.iter().any(is_kept);
+        if any_remains {
+            self.suites.retain(is_kept);
+        }
+        any_remains
+    }
+
     pub fn suites(&self) -> Vec<SupportedCipherSuite> {
         self.suites.iter().filter_map(|name| find_suite(name)).collect()
     }

@@ -236,6 +236,12 @@ impl TlsSettings {
         }
     }
 
+    /// Keeps the cipher suites that `is_allowed` accepts by Java's names of their protocol and of themselves. Returns
+    /// false, and changes nothing, if none would remain.
+    pub fn retain_cipher_suites(&mut self, is_allowed: &dyn Fn(&str, &str) -> bool) -> bool {
+        self.algorithms.retain(is_allowed)
+    }
+
     pub fn client_auth(&self) -> ClientAuth {
         self.client_auth
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_auth::{ScramMechanism, SecurityProtocol};
 use ottla_login::{ClientLogin, SystemProperties, TokenProvider};
 use ottla_rpc::{ConfigNames, Security};
-use ottla_tls::{ClientTls, TlsSettings};
+use ottla_tls::{ClientTls, Side};
 
 use super::{ClientConfig, ConfigBuilder, ConfigError};
 
@@ -55,8 +55,8 @@ impl ClientConfig {
         let lookup = |name: &str| self.values.get(name).map(|value| value.expose().to_owned());
         let failed = |error: &dyn fmt::Display| ConfigError::Security { reason: error.to_string() };
         let tls = protocol.is_tls().then(|| {
-            let system = SystemProperties::from_env();
-            ClientTls::load(TlsSettings::parse(&lookup)?.with_system_properties(&|name| system.get(name))?)
+            let settings = SystemProperties::from_env().tls_settings(Side::Client, &lookup)?;
+            ClientTls::load(settings).map_err(|error| error.to_string())
         });
         let tls = tls.transpose().map_err(|error| failed(&error))?.map(Arc::new);
         let sasl = protocol.is_sasl().then(|| {

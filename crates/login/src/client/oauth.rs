@@ -53,7 +53,7 @@ pub fn tokens(
                 "{error}; it is needed for unsigned tokens. For tokens from {TOKEN_URL}, set {handler} to Kafka's \
                  OAuthBearerLoginCallbackHandler"
             );
-            ConfigError::new(configs.prefixed_name("sasl.jaas.config"), problem)
+            ConfigError::new(configs.prefixed_name("sasl.jaas.config"), problem).quoting_jaas("an unsecuredLogin option is missing or invalid")
         })?;
         let create = move || {
             let (value, expiry) = login.token(oauth::now());

@@ -58,8 +58,10 @@ impl Options {
             [("krb5.conf", "KRB5_CONFIG", &krb5_conf), ("keytab", keytab_variable, &self.keytab)]
         {
             if let Some(path) = path {
-                let unreadable =
-                    |error| ConfigError::new("GSSAPI", format!("cannot read the {kind} {path}: {error}"));
+                let unreadable = |error| {
+                    ConfigError::new("GSSAPI", format!("cannot read the {kind} {path}: {error}"))
+                        .quoting_jaas("cannot read krb5.conf or the keytab")
+                };
                 File::open(path).map_err(unreadable)?;
                 required.push((variable, path.clone()));
             }

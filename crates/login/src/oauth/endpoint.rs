@@ -72,8 +72,9 @@ impl Endpoint {
             .timeout_connect(connect)
             .timeout_recv_response(read)
             .timeout_global(connect.zip(read).map(|(connect, read)| connect + read));
-        let agent = https::agent(settings.build(), configs, module)
-            .map_err(|error| ConfigError::new(config, error))?;
+        let agent = https::agent(settings.build(), configs, module).map_err(|error| {
+            ConfigError::new(config, error).quoting_jaas("cannot load the TLS settings for this URL")
+        })?;
         Ok(Self::Http(Http { uri, shown, agent }))
     }
 }

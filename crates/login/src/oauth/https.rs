@@ -1,7 +1,7 @@
 //! HTTPS to an identity provider, which is trusted by the same stores and rules as a broker.
 
 use ottla_auth::LoginModule;
-use ottla_tls::{ClientTls, Failure, Side, TlsError, TlsSettings};
+use ottla_tls::{ClientTls, Failure, Side};
 use ureq::config::Config;
 use ureq::{Agent, Proxy};
 
@@ -10,23 +10,17 @@ use crate::{ConfigError, SystemProperties};
 
 /// Returns an HTTP client. It trusts the first of: the module's `ssl.truststore.*` options, librdkafka's `https.ca.*`,
 /// the system property `javax.net.ssl.trustStore`, and the system's roots.
-pub fn agent(config: Config, configs: &Configs<'_>, module: &LoginModule) -> Result<Agent, TlsError> {
+pub fn agent(config: Config, configs: &Configs<'_>, module: &LoginModule) -> Result<Agent, String> {
     let has_own_store = module.options_with_prefix("ssl.truststore.").next().is_some();
-    let has_ca = ["https.ca.location", "https.ca.pem"].iter().any(|name| configs.text(name).is_some());
-    let property = |name: &str| configs.system.get(name).filter(|_| !has_ca).map(str::to_owned);
     let lookup = |name: &str| match name {
         _ if has_own_store || module.option(name).is_some() => module.option(name).map(str::to_owned),
         "ssl.ca.location" => configs.text("https.ca.location"),
         "ssl.ca.pem" => configs.text("https.ca.pem"),
-        "ssl.truststore.location" => property("javax.net.ssl.trustStore"),
-        "ssl.truststore.password" => property("javax.net.ssl.trustStorePassword"),
-        "ssl.truststore.type" => property("javax.net.ssl.trustStoreType"),
         _ => None,
     };
     let load = || {
-        ClientTls::load(
-            TlsSettings::parse(&lookup)?.with_system_properties(&|name| configs.system.get(name))?,
-        )
+        ClientTls::load(configs.system.tls_settings(Side::Client, &lookup)?)
+            .map_err(|error| error.to_string())
     };
     let tls = config.https_only().then(load).transpose()?;
     Ok(ottla_tls::https::agent(config, tls))

@@ -8,7 +8,7 @@ use ottla_auth::sasl::oauthbearer::{
 use ottla_model::Millis;
 
 use crate::ConfigError;
-use crate::configs::{Configs, elements, standard_class};
+use crate::configs::{Configs, KAFKA_PACKAGE, elements, standard_class};
 use crate::jaas::Jaas;
 use crate::oauth::{JWKS_URL, Keys};
 
@@ -32,7 +32,19 @@ impl Verifier {
         }
         let validator = UnsecuredValidator::new(module).map_err(|error| jaas.error(error))?;
         let config = configs.prefixed_name(super::HANDLER_CONFIG);
-        let ignored = if configs.text(JWKS_URL).is_some() { ", and the JWKS is not used" } else { "" };
+        // Strimzi's handlers read the `oauth.*` options.
+        let options = ["oauth.jwks.endpoint.uri", "oauth.introspection.endpoint.uri"];
+        let unused = configs
+            .text(JWKS_URL)
+            .map(|_| JWKS_URL)
+            .or(options.into_iter().find(|it| module.option(it).is_some()));
+        if let Some(name) = unused.filter(|_| handler.is_none()) {
+            let problem = format!(
+                "has no effect, and unsigned tokens would be accepted; set {config}={KAFKA_PACKAGE}{SIGNED_HANDLER}"
+            );
+            return Err(ConfigError::new(name, problem));
+        }
+        let ignored = if unused.is_some() { ", and the JWKS is not used" } else { "" };
         tracing::warn!(
             listener = configs.listener.unwrap_or_default(),
             "OAUTHBEARER accepts unsigned tokens, so a client can log in as any user{ignored}; to verify tokens, \

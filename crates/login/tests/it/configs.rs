@@ -68,6 +68,30 @@ async fn one_file_serves_the_listener_the_node_and_a_client_in_any_encoding() {
     }
 }
 
+#[tokio::test]
+async fn listener_section_in_upper_case_replaces_kafka_server() {
+    let directory = TempDir::new().unwrap();
+    let file =
+        format!("KafkaServer {{ {PLAIN} user_general=p; }}; EXTERNAL.KafkaServer {{ {PLAIN} user_own=p; }};");
+    let listener = server("sasl.enabled.mechanisms=PLAIN", &jaas_file(&directory, file)).unwrap();
+    assert!(log_in(&plain_user("own"), &listener).await.is_ok());
+    assert!(log_in(&plain_user("general"), &listener).await.is_err());
+}
+
+#[test]
+fn protection_that_a_listener_would_not_apply_is_an_error() {
+    let unsigned = format!("sasl.enabled.mechanisms=OAUTHBEARER\noauthbearer.sasl.jaas.config={OAUTH};");
+    assert_error(
+        server(&unsigned, "-Djdk.sasl.disabledMechanisms=PLAIN,OAUTHBEARER"),
+        "disables OAUTHBEARER",
+    );
+    let with_keys = format!("{unsigned}\nsasl.oauthbearer.jwks.endpoint.url=file:/keys");
+    assert_error(
+        server(&with_keys, ""),
+        "set listener.name.external.oauthbearer.sasl.server.callback.handler.class=",
+    );
+}
+
 #[test]
 fn unusable_jaas_file_is_named_with_the_cause() {
     let directory = TempDir::new().unwrap();
