@@ -23,9 +23,7 @@ pub struct Args {
 
 pub fn run(args: Args) -> Result<()> {
     terminal_log::start(&args.log_level, args.log_format)?;
-    // The variables that ZooKeeper's start script passes to the JVM.
-    let jvm_flags = ["SERVER_JVMFLAGS", "JVMFLAGS"].map(|name| std::env::var(name).unwrap_or_default());
-    let (config, warnings) = EnsembleConfig::load(&args.file, &jvm_flags.join(" "))?;
+    let (config, warnings) = EnsembleConfig::from_env(&args.file)?;
     for warning in warnings {
         warn!("{warning}");
     }

@@ -24,10 +24,8 @@ use ottla_zk_protocol::{Decode, DecodeError, Encode};
 use ottla_znodes::{ImportError, Loader, Tree};
 use tracing::{info, warn};
 
-use crate::config::EnsembleConfig;
+use crate::config::{DIRECTORY, EnsembleConfig, ZOOKEEPER_DIRECTORY};
 
-const DIRECTORY: &str = "ottla";
-const ZOOKEEPER_DIRECTORY: &str = "version-2";
 /// Holds the highest zxid in the names of ZooKeeper's files at the first start, or -1.
 const IMPORT_MARKER: &str = "imported";
 const LISTENER: &str = "QUORUM";

@@ -40,12 +40,15 @@ pub struct MemberConfig {
 
 impl MemberConfig {
     fn parse(text: &str) -> Option<Self> {
-        let (server, client) = match text.split_once(';') {
-            Some((server, client)) if client.contains(':') => (server, Some(HostPort::parse(client)?)),
-            Some((server, port)) => (server, Some(HostPort::parse(&format!("0.0.0.0:{port}"))?)),
-            None => (text, None),
-        };
-        let server = server.to_ascii_lowercase();
+        // Java drops the empty parts at the end of a text that it splits.
+        let text = text.trim_end_matches([';', ':']);
+        let (server, client) =
+            match text.split_once(';').map(|(server, client)| (server.trim(), client.trim())) {
+                Some((server, client)) if client.contains(':') => (server, Some(HostPort::parse(client)?)),
+                Some((server, port)) => (server, Some(HostPort::parse(&format!("0.0.0.0:{port}"))?)),
+                None => (text, None),
+            };
+        let server = server.trim_end_matches(':').to_ascii_lowercase();
         let observer = server.strip_suffix(":observer");
         let ports = observer.or(server.strip_suffix(":participant")).unwrap_or(&server);
         let (quorum, election_port) = ports.rsplit_once(':')?;
@@ -69,7 +72,9 @@ pub fn parse(configs: &Configs<'_>) -> Result<BTreeMap<NodeId, MemberConfig>, Co
     let mut members = BTreeMap::new();
     for name in configs.values.keys() {
         let Some(id) = name.strip_prefix("server.") else { continue };
-        let id = parse_id(id).ok_or_else(|| ConfigError::new(name, "the server id must be a number"))?;
+        let id = parse_id(id).ok_or_else(|| {
+            ConfigError::new(name, format!("the server id must be a number from 0 to {}", i32::MAX))
+        })?;
         let expected = "expected HOST:PORT:PORT[:participant|:observer][;[ADDRESS:]PORT]";
         let member = configs.get(name).and_then(MemberConfig::parse);
         members.insert(id, member.ok_or_else(|| ConfigError::new(name, expected))?);
@@ -83,15 +88,16 @@ pub fn parse(configs: &Configs<'_>) -> Result<BTreeMap<NodeId, MemberConfig>, Co
     Ok(members)
 }
 
-/// Reads `myid`, which must name one of `members`.
+/// Reads the first line of `myid`, which must name one of `members`.
 pub fn read_id(
     configs: &Configs<'_>,
     path: &Path,
     members: &BTreeMap<NodeId, MemberConfig>,
 ) -> Result<NodeId, ConfigError> {
     let text = configs.read_file(path)?;
+    let text = text.trim_start().split(['\r', '\n']).next().unwrap_or_default();
     let problem = || format!("{:?} is not the N of any server.N line", text.trim());
-    parse_id(&text)
+    parse_id(text)
         .filter(|id| members.contains_key(id))
         .ok_or_else(|| ConfigError::new(path.display(), problem()))
 }

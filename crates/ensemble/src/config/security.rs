@@ -1,43 +1,14 @@
-//! The configs that protect a server: TLS, and those that are not supported and therefore stop the start.
+//! The TLS configs of the secure client port and of the quorum.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_auth::Secret;
-use ottla_tls::TlsSettings;
+use ottla_settings::value::is_off;
+use ottla_settings::{SystemProperties, Unapplied};
+use ottla_tls::{Side, TlsSettings};
 
 use super::text::{ConfigError, Configs};
-
-pub const JAAS_FILE: &str = "java.security.auth.login.config";
-
-const SASL: &str = "SASL and Kerberos are not supported";
-
-/// Prefixes of names that may only be `false` or `no`, with the reason.
-const UNSUPPORTED: &[(&str, &str)] = &[
-    (JAAS_FILE, SASL),
-    ("kerberos.", SASL),
-    ("quorum.auth.enableSasl", SASL),
-    ("quorum.auth.learnerRequireSasl", SASL),
-    ("quorum.auth.serverRequireSasl", SASL),
-    ("requireClientAuthScheme", SASL),
-    ("sessionRequireClientSASLAuth", SASL),
-    ("superUser", SASL),
-    (
-        "authProvider.",
-        "authentication providers are not supported; the schemes are world, auth, digest and ip",
-    ),
-    ("enforce.auth.enabled", "requiring authentication is not supported"),
-    ("DigestAuthenticationProvider.digestAlg", "digests always use SHA-1"),
-    ("skipACL", "ACLs are always checked"),
-    ("enforceQuota", "quotas are not enforced"),
-    ("audit.enable", "there is no audit log"),
-    ("client.portUnification", "a port serves either TLS or plaintext"),
-    ("portUnification", "a port serves either TLS or plaintext"),
-    ("metricsProvider.ssl.", "metrics are served without TLS"),
-    ("group.", "hierarchical quorums are not supported"),
-    ("weight.", "hierarchical quorums are not supported"),
-    ("oraclePath", "oracle quorums are not supported"),
-];
 
 /// ZooKeeper's TLS configs after `ssl.` or `ssl.quorum.`, with Kafka's names for them.
 const TLS_NAMES: &[(&str, &str)] = &[
@@ -53,38 +24,32 @@ const TLS_NAMES: &[(&str, &str)] = &[
     ("ciphersuites", "ssl.cipher.suites"),
 ];
 
-/// The other TLS configs that are honoured, or that protect nothing.
-const OTHER_TLS_NAMES: &[&str] = &[
-    "keyStore.passwordPath",
-    "trustStore.passwordPath",
-    "clientAuth",
-    "hostnameVerification",
-    "handshakeDetectionTimeoutMillis",
-];
+/// The other TLS configs that are honoured.
+const OTHER_TLS_NAMES: &[&str] =
+    &["keyStore.passwordPath", "trustStore.passwordPath", "clientAuth", "hostnameVerification"];
 
-/// Fails if a config asks for a protection that this server does not have.
-pub fn reject_unsupported(configs: &Configs<'_>) -> Result<(), ConfigError> {
-    for name in configs.values.keys() {
-        let tls_name = name.strip_prefix("ssl.quorum.").or(name.strip_prefix("ssl."));
-        let is_known = |tls_name| {
-            TLS_NAMES.iter().any(|(known, _)| *known == tls_name)
-                || OTHER_TLS_NAMES.contains(&tls_name)
-                || name == "ssl.quorum.clientHostnameVerification"
-        };
-        let reason = match UNSUPPORTED.iter().find(|(prefix, _)| name.starts_with(prefix)) {
-            Some((_, reason)) => reason,
-            None if tls_name.is_some_and(|name| !is_known(name)) => "this TLS config is not supported",
-            None => continue,
-        };
-        if configs.flag(name, false).unwrap_or(true) {
-            return Err(ConfigError::new(name, format!("{reason}; remove the config to start without it")));
-        }
-    }
-    Ok(())
+/// Returns the full names of the TLS configs that are honoured.
+pub fn tls_names() -> impl Iterator<Item = String> {
+    let names = TLS_NAMES.iter().map(|(name, _)| name).chain(OTHER_TLS_NAMES);
+    let prefixed = names.flat_map(|name| [format!("ssl.{name}"), format!("ssl.quorum.{name}")]);
+    prefixed.chain(["ssl.quorum.clientHostnameVerification".to_owned()])
 }
 
 /// Returns the TLS settings of the configs that start with `prefix`.
-pub fn tls(configs: &Configs<'_>, prefix: &str) -> Result<TlsSettings, ConfigError> {
+pub fn tls(
+    configs: &Configs<'_>,
+    prefix: &str,
+    system: &SystemProperties,
+) -> Result<TlsSettings, ConfigError> {
+    let revocation = system.settings().find(|(name, _)| *name == "com.sun.net.ssl.checkRevocation");
+    if let Some((name, setting)) = revocation.filter(|(_, setting)| !setting.text().is_some_and(is_off)) {
+        return Err(Unapplied::unsupported(
+            &setting.source,
+            name,
+            "a ZooKeeper server does not check revocation",
+        )
+        .into());
+    }
     let get = |name: &str| configs.get(&format!("{prefix}{name}"));
     let mut values = BTreeMap::new();
     for (name, kafka_name) in TLS_NAMES {
@@ -112,7 +77,8 @@ pub fn tls(configs: &Configs<'_>, prefix: &str) -> Result<TlsSettings, ConfigErr
             "must be set, because TLS is enabled",
         ));
     }
-    TlsSettings::parse(&|name| values.get(name).map(|value| value.expose().to_owned()))
+    system
+        .tls_settings(Side::Server, &|name| values.get(name).map(|value| value.expose().to_owned()))
         .map_err(|error| ConfigError::new(format!("{prefix}*"), error))
 }
 
