@@ -23,6 +23,7 @@ use ottla_server::environment::{Environment, SystemProperties};
 use ottla_server::node::RunningNode;
 use ottla_server::security::Security;
 use ottla_server::storage;
+use ottla_settings::Program;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -81,7 +82,10 @@ pub fn run(args: Args) -> Result<()> {
         None => default_node::overrides(port, &options.overrides),
         Some(_) => options.overrides,
     };
-    start(file, &overrides, |_| Ok(pending()))
+    let (config, mut warnings) = config::load(file, &overrides)?;
+    config::Variables::from_env().check_unread(&config)?;
+    warnings.extend(config::check_system_properties(&config, &system_properties())?);
+    start_loaded((config, warnings), file, &overrides, |_| Ok(pending()))
 }
 
 /// Runs a node and calls `ready` once it has started. The node stops on a signal, or when the future from `ready`
@@ -91,7 +95,16 @@ pub fn start<Stop: Future<Output = &'static str>>(
     overrides: &[String],
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
-    let (mut config, warnings) = config::load(file, overrides)?;
+    start_loaded(config::load(file, overrides)?, file, overrides, ready)
+}
+
+/// Like [`start`], with the configs and the warnings that `file` and `overrides` yield.
+fn start_loaded<Stop: Future<Output = &'static str>>(
+    (mut config, warnings): (ServerConfig, Vec<String>),
+    file: Option<&Path>,
+    overrides: &[String],
+    ready: impl FnOnce(&RunningNode) -> Result<Stop>,
+) -> Result<()> {
     for warning in warnings {
         warn!("{warning}");
     }
@@ -108,10 +121,14 @@ pub fn start<Stop: Future<Output = &'static str>>(
     run_formatted(config, ready).map_err(|error| advice::add(error, file, overrides))
 }
 
+fn system_properties() -> SystemProperties {
+    SystemProperties::of_process(Program::Node)
+}
+
 /// Loads the key stores and JAAS entries. The node does that too, but only after its directories have been formatted.
 fn check_security(config: &ServerConfig) -> Result<()> {
     let network = Environment::default().network;
-    Ok(Security::new(&Arc::new(config.clone()), SystemProperties::from_env(), &network).load()?)
+    Ok(Security::new(&Arc::new(config.clone()), system_properties(), &network).load()?)
 }
 
 /// Like [`start`], for a node whose configs are loaded and whose directories are formatted.
@@ -120,8 +137,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     ready: impl FnOnce(&RunningNode) -> Result<Stop>,
 ) -> Result<()> {
     raise_descriptors_max();
-    let environment =
-        Environment { system_properties: SystemProperties::from_env(), ..Environment::default() };
+    let environment = Environment { system_properties: system_properties(), ..Environment::default() };
     let _label = crate::node_label::publish(&config);
     let runtime = start_runtime("ottla", size_for_machine(&mut config))?;
     let quorum_runtime = start_runtime("ottla-quorum", 1)?;

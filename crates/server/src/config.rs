@@ -2,11 +2,12 @@
 //!
 //! Owns parsing, the rules that span several configs, and their diagnostics. An invalid value or a broken rule is an
 //! error that names the file, line, config, value and allowed values; all errors are reported together. An unknown
-//! config is a warning. An unsupported config is handled as its `Support` in the config table says; one that protects
-//! the cluster is an error, so that a secured cluster never runs unprotected. Must not know how other modules use the
-//! configs.
+//! config is a warning. An unsupported config is handled as its `Support` in the config table says. One of the
+//! `protections` that would not take effect is an error, so that a secured cluster never runs unprotected. Must not
+//! know how other modules use the configs.
 
 mod authorizer;
+mod directories;
 pub mod dynamic;
 mod encoding;
 mod error;
@@ -17,16 +18,22 @@ mod listeners;
 mod loading;
 pub mod log_levels;
 mod node;
+mod other_images;
 mod properties;
+#[cfg(test)]
+mod protection_tests;
+mod protections;
 mod providers;
 #[cfg(test)]
 mod reference;
 mod resources;
 mod rules;
 pub mod security;
+mod spelling;
 mod support;
 #[cfg(test)]
 mod support_tests;
+mod unread;
 mod variables;
 
 pub use authorizer::AuthorizerConfig;
@@ -42,6 +49,7 @@ pub use node::{
 };
 pub use properties::{Properties, Property};
 pub use resources::{MemoryBudgets, ResourceConfig};
+pub use unread::check_system_properties;
 pub use variables::{DEFAULT_CLUSTER_ID, Variables};
 
 #[cfg(test)]

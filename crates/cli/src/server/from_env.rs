@@ -5,14 +5,16 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use ottla_commit_log::{RealDisk, read_meta_properties};
-use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables};
+use ottla_server::config::{DEFAULT_CLUSTER_ID, ServerConfig, Variables, check_system_properties};
 use ottla_server::storage::{self, FormatOptions};
+use ottla_settings::value::unquoted;
 use tracing::{info, warn};
 
 pub fn run(file: Option<&Path>, overrides: &[String]) -> Result<()> {
     let variables = Variables::from_env();
     let (config, warnings) = variables.load(file, overrides)?;
-    for warning in warnings {
+    for warning in warnings.into_iter().chain(check_system_properties(&config, &super::system_properties())?)
+    {
         warn!("{warning}");
     }
     match storage::has_formatted_directory(&RealDisk, &config)? {
@@ -37,8 +39,8 @@ pub fn warn_of_unapplied(config: &ServerConfig) {
 fn format(config: &ServerConfig, cluster_id: &str) -> Result<()> {
     // In an environment file, a comment after the id becomes part of it. The id cannot be changed later.
     ensure!(
-        !cluster_id.contains(char::is_whitespace),
-        "CLUSTER_ID contains whitespace; set it to an id from `ottla random-uuid` and nothing else"
+        !cluster_id.contains(|c: char| c.is_whitespace() || matches!(c, '"' | '\'')),
+        "CLUSTER_ID contains whitespace or a quote; set it to an id from `ottla random-uuid` and nothing else"
     );
     // If each controller made itself the only voter, a cluster of three would become three clusters.
     ensure!(
@@ -59,7 +61,8 @@ fn check_cluster_id(config: &ServerConfig, expected: Option<&str>) -> Result<()>
     if let (Some(expected), Some(found)) = (expected, read_meta_properties(&RealDisk, directory)?) {
         let found = found.cluster_id;
         ensure!(
-            found == expected,
+            // The apache/kafka image formats with the quotes around the variable's value.
+            unquoted(&found).unwrap_or(&found) == expected,
             "{} belongs to cluster {found}, but CLUSTER_ID is {expected}",
             directory.display()
         );

@@ -91,3 +91,21 @@ fn variables_get_a_warning_and_are_not_applied_without_the_option() {
     let warning = "WARN ignoring KAFKA_NODE_ID: only `ottla server --from-env`";
     assert!(node.log.contains(warning) && node.log.contains("node 1 of cluster"), "{}", node.log);
 }
+
+#[test]
+fn protection_in_a_variable_stops_the_start_without_the_option() {
+    let home = Home::new();
+    let error = startup_error(home.command(&[]).env("KAFKA_AUTHORIZER_CLASS_NAME", "x.Authorizer"));
+    assert!(
+        error.contains("KAFKA_AUTHORIZER_CLASS_NAME: authorizer.class.name: ") && !home.data().exists(),
+        "{error}"
+    );
+}
+
+#[test]
+fn quotes_and_comments_of_an_environment_file_are_not_formatted() {
+    let home = Home::new();
+    let node =
+        start(command(&home).env("CLUSTER_ID", "'first'").env("KAFKA_LOG_DIRS", "\"ottla-data\" # volume"));
+    assert!(node.log.contains("node 7 of cluster first") && home.data().exists(), "{}", node.log);
+}

@@ -12,6 +12,7 @@ use super::listeners::{Endpoint, SecurityProtocol};
 use super::node::ServerConfig;
 use super::properties::Properties;
 use super::security::{is_store_config, listener_prefix, per_listener};
+use super::spelling;
 
 /// May at most double or halve in one step.
 const THREAD_COUNTS: &[&str] = &[
@@ -28,9 +29,6 @@ const THREAD_COUNTS: &[&str] = &[
 
 /// Configs that are dynamic in Kafka, but that Ottla reads from the file only.
 pub(super) const READ_AT_START: &[&str] = &["config.providers", "num.io.threads", "num.network.threads"];
-
-/// Those of [`READ_AT_START`] whose change is rejected.
-pub(super) const NOT_WHILE_RUNNING: &[&str] = &["num.network.threads"];
 
 /// The dynamic configs that determine a broker's listeners.
 pub const LISTENER_CONFIGS: [&str; 2] = ["listeners", "listener.security.protocol.map"];
@@ -62,13 +60,6 @@ pub fn check_broker_change(
     match target {
         BrokerTarget::ThisBroker => next.dynamic_broker = after.clone(),
         BrokerTarget::AllBrokers => next.dynamic_default = after.clone(),
-    }
-    for name in NOT_WHILE_RUNNING {
-        if after.contains_key(*name) && next.broker(name) != now.broker(name) {
-            return Err(format!(
-                "{name} cannot be changed dynamically; change it in the properties file and restart the broker"
-            ));
-        }
     }
     // A problem that exists already, such as a value that Apache Kafka stored, must not block other changes.
     let known = problems(config, now);
@@ -107,7 +98,13 @@ fn problems(config: &ServerConfig, layers: &Layers) -> Vec<String> {
             effective.insert(name.clone(), value.clone());
         }
     }
-    ServerConfig::from_properties(&properties_of(&effective)).err().map_or(Vec::new(), |error| error.problems)
+    let properties = properties_of(&effective);
+    match ServerConfig::from_properties(&properties) {
+        Ok((config, _)) => {
+            spelling::unapplied(&config, &properties).iter().map(ToString::to_string).collect()
+        }
+        Err(error) => error.problems,
+    }
 }
 
 fn properties_of(configs: &ConfigMap) -> Properties {
@@ -285,6 +282,8 @@ mod tests {
         let (one, all) = (BrokerTarget::ThisBroker, BrokerTarget::AllBrokers);
         for (target, name, value) in [
             (one, "num.io.threads", "12"),
+            (one, "num.network.threads", "4"),
+            (all, "listener.name.plaintext.num.network.threads", "4"),
             (one, "foo.bar", "1"),
             (all, "foo.bar", "1"),
             (all, "log.retention.ms", "-7"),
@@ -299,6 +298,13 @@ mod tests {
             assert_eq!(change(target, name, value), Ok(()), "{name}={value}");
         }
         for (target, name, value, text) in [
+            (
+                one,
+                "listener.name.PLAINTEXT.max.connections",
+                "5",
+                "listener.name.PLAINTEXT.max.connections: this name has no effect; write \
+                 listener.name.plaintext.max.connections, or remove the setting",
+            ),
             (one, "node.id", "3", "Cannot update these configs dynamically: [node.id]"),
             (
                 one,

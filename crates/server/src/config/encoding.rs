@@ -8,10 +8,8 @@ use std::path::Path;
 use ottla_model::text::reread_as_utf8;
 
 use super::properties::{Properties, Property};
+use super::protections::DIRECTORIES;
 use super::support::has_effect;
-
-/// The configs that name log directories.
-const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
 
 /// Keeps using the directories that exist only under their UTF-8 names. Warns about those, and about all other values
 /// that differ from what an editor shows.

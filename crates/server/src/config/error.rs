@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use ottla_settings::Unapplied;
+
 /// All problems found in a node's configs, one line each.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ServerConfigError {
@@ -11,6 +13,12 @@ pub struct ServerConfigError {
 impl ServerConfigError {
     pub(crate) fn one(problem: String) -> Self {
         Self { problems: vec![problem] }
+    }
+
+    /// Fails if there is a protection that would not take effect.
+    pub(super) fn check(unapplied: impl IntoIterator<Item = Unapplied>) -> Result<(), Self> {
+        let problems: Vec<String> = unapplied.into_iter().map(|problem| problem.to_string()).collect();
+        if problems.is_empty() { Ok(()) } else { Err(Self { problems }) }
     }
 }
 

@@ -5,9 +5,11 @@
 
 use ottla_metadata::configs::ConfigDef;
 use ottla_providers::is_provider_config;
+use ottla_settings::spelling::{fold, typos};
 
 use super::authorizer::POLICY_CONFIGS;
 use super::properties::{Properties, Property, names_secret};
+use super::protections::{DIRECTORIES, RESTRICTIONS};
 use super::support::definition;
 
 /// Removes the unknown properties that may contain a secret in their name, with a warning that gives only the line.
@@ -19,6 +21,7 @@ pub(super) fn remove(properties: &mut Properties, warnings: &mut Vec<String>) {
         // Base64 padding reads as the separator and a value.
         let has_value = !value.trim_matches(['=', ' ']).is_empty();
         let is_fragment = def.is_none()
+            && !is_misspelt_protection(name)
             && !is_provider_config(name)
             && !POLICY_CONFIGS.contains(&name.as_str())
             && match follows_secret {
@@ -35,6 +38,13 @@ pub(super) fn remove(properties: &mut Properties, warnings: &mut Vec<String>) {
         follows_secret = is_fragment || def.map_or_else(|| names_secret(name), ConfigDef::is_sensitive);
     }
     fragments.iter().for_each(|name| properties.remove(name));
+}
+
+fn is_misspelt_protection(name: &str) -> bool {
+    RESTRICTIONS
+        .iter()
+        .chain(&DIRECTORIES)
+        .any(|right| fold(name).ends_with(&fold(right)) || typos(name, right).is_some())
 }
 
 #[cfg(test)]

@@ -6,12 +6,9 @@ use ottla_model::text::decode_as_java;
 
 use super::error::ServerConfigError;
 use super::node::ServerConfig;
-use super::properties::{self, Properties};
+use super::properties::{self, BUILT_IN, Properties};
 use super::providers::{self, Reference, Unresolved};
-use super::{encoding, fragments, rules, security, support};
-
-/// The place of [`DEFAULT_PROPERTIES`] in messages.
-pub(super) const BUILT_IN: &str = "built-in default";
+use super::{directories, encoding, fragments, rules, security, spelling, support};
 
 /// The properties used when no file is given: one node with both roles, listening on loopback only.
 pub const DEFAULT_PROPERTIES: &str = "\
@@ -42,15 +39,14 @@ pub fn load(
     };
     let mut warnings = Vec::new();
     fragments::remove(&mut properties, &mut warnings);
-    complete(properties, warnings, overrides)
+    apply_overrides(&mut properties, overrides)?;
+    complete(properties, warnings)
 }
 
-/// Applies the overrides, resolves the references to config providers, and validates the result.
-pub(super) fn complete(
-    mut properties: Properties,
-    mut warnings: Vec<String>,
+pub(super) fn apply_overrides(
+    properties: &mut Properties,
     overrides: &[String],
-) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
+) -> Result<(), ServerConfigError> {
     for argument in overrides {
         let Some((name, value)) = argument.split_once('=') else {
             let shown = if properties::names_secret(argument) { "[hidden]" } else { argument };
@@ -58,6 +54,20 @@ pub(super) fn complete(
         };
         properties.set("--override", name.trim(), value.trim());
     }
+    Ok(())
+}
+
+/// Corrects names and paths, resolves the references to config providers, and validates the result.
+pub(super) fn complete(
+    mut properties: Properties,
+    mut warnings: Vec<String>,
+) -> Result<(ServerConfig, Vec<String>), ServerConfigError> {
+    // The right names depend on the listeners, which may come from a provider. Whether a reference must resolve depends
+    // on the right name.
+    let mut preview = properties.clone();
+    providers::resolve(&mut preview, &mut Vec::new());
+    let preview = ServerConfig::typed(&preview, &mut Vec::new());
+    ServerConfigError::check(spelling::correct(&preview, &mut properties, &mut warnings))?;
     let Unresolved { problems, if_secured } = providers::resolve(&mut properties, &mut warnings);
     if !problems.is_empty() {
         return Err(ServerConfigError { problems });
@@ -67,6 +77,7 @@ pub(super) fn complete(
     }
     warnings.extend(if_secured.iter().map(Reference::warning));
     encoding::keep_utf8_directories(&mut properties, &mut warnings);
+    ServerConfigError::check(directories::correct(&mut properties, &mut warnings))?;
     match ServerConfig::from_properties(&properties) {
         Ok((config, ignored)) => Ok((config, [warnings, ignored].concat())),
         // A reference that was not replaced, or a misread character, may be the cause of the errors.
@@ -81,6 +92,7 @@ pub(super) fn complete(
 pub fn read_unchecked(file: &Path) -> Result<Properties, ServerConfigError> {
     let mut properties = parse_file(file)?;
     encoding::keep_utf8_directories(&mut properties, &mut Vec::new());
+    directories::correct(&mut properties, &mut Vec::new());
     Ok(properties)
 }
 

@@ -7,6 +7,9 @@ use ottla_model::properties::parse;
 
 use super::error::ServerConfigError;
 
+/// The place of the built-in properties in messages.
+pub(super) const BUILT_IN: &str = "built-in default";
+
 /// One property as written.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Property {
@@ -26,6 +29,17 @@ impl Property {
         {
             true => "[hidden]",
             false => self.reference.as_deref().unwrap_or(&self.value),
+        }
+    }
+
+    /// Returns how the config `name` is written in the source of this property.
+    pub(super) fn spell(&self, name: &str) -> String {
+        match self.place.starts_with("KAFKA_") && !self.place.contains(", line ") {
+            true => format!(
+                "KAFKA_{}",
+                name.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase()
+            ),
+            false => name.to_owned(),
         }
     }
 
@@ -108,6 +122,11 @@ impl Properties {
 
     pub fn value(&self, name: &str) -> Option<&str> {
         self.get(name).map(|property| property.value.as_str())
+    }
+
+    /// Returns a property unless it is a built-in one.
+    pub(super) fn given(&self, name: &str) -> Option<&Property> {
+        self.get(name).filter(|property| !property.place.starts_with(BUILT_IN))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Property> {

@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_metadata::configs::{self, ConfigDef, Support, UpdateMode};
 
 use super::DEFAULT_PROPERTIES;
-use super::dynamic::{NOT_WHILE_RUNNING, READ_AT_START};
+use super::dynamic::READ_AT_START;
 
 /// The text above this line of the page is written by hand.
 const MARKER: &str = "<!-- Generated from here on. Run `UPDATE_EXPECT=1 cargo test -p ottla-server --lib config::reference`. -->\n";
@@ -40,9 +40,8 @@ fn reference() -> String {
     writeln!(
         page,
         "\n### Dynamic in Apache Kafka only\n\nOttla reads these configs from the file only, and ignores a dynamic \
-         value with a warning:\n{}\n\nIt rejects a request that changes {}.",
-        list(READ_AT_START),
-        list(NOT_WHILE_RUNNING)
+         value with a warning:\n{}",
+        list(READ_AT_START)
     )
     .unwrap();
 

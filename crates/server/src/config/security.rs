@@ -60,7 +60,7 @@ impl ListenerConfigs {
         let resolve = |(name, (value, is_dynamic)): (&str, (&std::sync::Arc<str>, bool))| {
             // Other dynamic values are not resolved, because error messages would reveal the provider's value.
             let value = match is_dynamic && per_listener(name).is_some_and(ConfigDef::is_sensitive) {
-                true => providers.resolve(value).map_err(|why| format!("{name}: {why}"))?.value,
+                true => providers.resolve_fully(value).map_err(|why| format!("{name}: {why}"))?.value,
                 false => value.to_string(),
             };
             Ok((name.to_owned(), Secret::from(value.trim_matches(|c| c <= ' '))))
@@ -71,11 +71,6 @@ impl ListenerConfigs {
     /// Returns the value of a config if it is set.
     pub fn get(&self, name: &str) -> Option<String> {
         self.0.get(name).map(|value| value.expose().to_owned())
-    }
-
-    /// Sets a config, which must be named without its listener prefix.
-    pub fn set(&mut self, name: &str, value: &str) {
-        self.0.insert(name.to_owned(), value.into());
     }
 
     /// Returns the typed value of a config. Only a name without a mechanism prefix has a default.
@@ -130,7 +125,7 @@ pub(super) fn needs_secured_listener(name: &str) -> bool {
 }
 
 /// Returns the listeners that the node opens or connects to, with their protocols.
-fn used_listeners(config: &ServerConfig) -> impl Iterator<Item = (&str, SecurityProtocol)> {
+pub(super) fn used_listeners(config: &ServerConfig) -> impl Iterator<Item = (&str, SecurityProtocol)> {
     let opened = config.listeners.iter().map(|endpoint| (endpoint.listener.as_str(), endpoint.protocol));
     let reached = config.controller_listener_names.first().filter(|_| !config.roles.controller);
     opened.chain(reached.and_then(|name| Some((name.as_str(), config.security_protocol(name)?))))

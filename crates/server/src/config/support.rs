@@ -37,9 +37,10 @@ pub(super) fn wrong_values(properties: &Properties) -> Vec<String> {
             problems.push(format!("{property}: {why} ({})", allowed(def)));
         }
     }
-    if let (Some(Property { name, place, .. }), None) =
-        (properties.get("zookeeper.connect"), properties.get("process.roles"))
-    {
+    if let (Some(Property { name, place, .. }), None) = (
+        properties.get("zookeeper.connect"),
+        properties.value("process.roles").filter(|roles| !roles.trim().is_empty()),
+    ) {
         problems.push(format!(
             "{place}: {name}: ZooKeeper mode was removed in Kafka 4.0, and this file is for that mode. Write a KRaft \
              config for this node, stop the cluster, and run `ottla migrate-zookeeper` with that config; see \

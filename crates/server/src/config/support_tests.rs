@@ -63,8 +63,7 @@ fn only_connection_limits_and_security_configs_are_honoured_per_listener() {
         "listener.name.a.oauthbearer.sasl.oauthbearer.expected.issuer=i",
     ];
     assert_eq!(warnings(&limits), Vec::<String>::new());
-    for name in ["listener.name.PLAINTEXT.max.connections", "listener.name.plaintext.max.connections.per.ip"]
-    {
+    for name in ["listener.name.OTHER.max.connections", "listener.name.plaintext.max.connections.per.ip"] {
         let expected = format!("--override: {name} is not supported and is ignored");
         assert_eq!(warnings(&[&format!("{name}=1")]), [expected]);
     }

@@ -1,7 +1,7 @@
 //! Reads a node's configs from `KAFKA_*` variables, by the rules of the apache/kafka container image.
 //!
 //! That image appends the variables to a properties file without escaping them. A value therefore has the escapes and
-//! the encoding of such a file.
+//! the encoding of such a file. Quotes around a whole value are dropped, because environment files keep them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,13 +10,16 @@ use std::path::{Path, PathBuf};
 use ottla_auth::Secret;
 use ottla_model::properties::parse;
 use ottla_model::text::decode_as_java;
+use ottla_settings::Unapplied;
+use ottla_settings::value::{is_off, unquoted};
 
 use super::error::ServerConfigError;
-use super::fragments;
-use super::loading::{self, BUILT_IN, DEFAULT_PROPERTIES};
+use super::loading::{self, DEFAULT_PROPERTIES};
 use super::node::ServerConfig;
-use super::properties::Properties;
+use super::properties::{BUILT_IN, Properties};
+use super::protections::DIRECTORIES;
 use super::support::definition;
+use super::{fragments, other_images, unread};
 
 /// The cluster id of the apache/kafka image when `CLUSTER_ID` is not set.
 pub const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
@@ -82,9 +85,23 @@ impl Variables {
         Self { values: values.collect(), root: root.to_owned() }
     }
 
-    /// Returns `CLUSTER_ID`, unless it is unset or empty.
+    /// Returns `CLUSTER_ID` without quotes, unless it is unset or empty.
     pub fn cluster_id(&self) -> Option<&str> {
         self.get("CLUSTER_ID")
+    }
+
+    /// Fails if a node that does not read the variables lacks a protection that one of them sets.
+    pub fn check_unread(&self, config: &ServerConfig) -> Result<(), ServerConfigError> {
+        let reason = "only `ottla server --from-env` reads this variable; add that option, set the config, or unset the variable";
+        // Such a variable may be the input of a config provider or a template.
+        let is_used = |value: &str| config.static_broker.values().any(|set| set.trim() == value.trim());
+        let is_referenced =
+            |variable: &str| config.references.values().any(|written| written.contains(variable));
+        let missed =
+            self.configs().filter(|(variable, ..)| !is_referenced(variable)).filter(|(_, name, value)| {
+                unread::is_missed(config, name.trim_start_matches("cfg."), value) && !is_used(value)
+            });
+        ServerConfigError::check(missed.map(|(variable, name, _)| Unapplied::new(variable, &name, reason)))
     }
 
     /// Returns the variables that name a known config to which `config` does not give the same value.
@@ -110,28 +127,51 @@ impl Variables {
         let mut properties = file.map(loading::parse_file).transpose()?.unwrap_or_default();
         let mut warnings = Vec::new();
         fragments::remove(&mut properties, &mut warnings);
-        let is_kafka_config = |name: &str| definition(name).is_some() && !name.starts_with("http.");
+        let is_kafka_config = |name: &str| {
+            definition(name).is_some() && !name.starts_with("http.") || name == "zookeeper.connect"
+        };
+        let mut problems = Vec::new();
         if properties.iter().next().is_none() && !self.configs().any(|(_, name, _)| is_kafka_config(&name)) {
             properties = Properties::parse(BUILT_IN, DEFAULT_PROPERTIES)?;
             SINGLE_NODE.iter().for_each(|(name, value)| properties.set(BUILT_IN, name, value));
+            problems = other_images::unapplied_by_default_node(&self.values);
         }
         for (variable, name, value) in self.configs() {
-            properties.set(variable, &name, &unescape(variable, value)?);
+            let meant = match unquoted(value) {
+                Some(_) if name.ends_with(".password") || name.contains(".secret") => {
+                    warnings.push(format!("{variable}: the quotes around the value are part of the secret"));
+                    value
+                }
+                // A directory keeps its quotes if it is formatted with them.
+                Some(inner) if !DIRECTORIES.contains(&name.as_str()) => inner,
+                _ => value,
+            };
+            properties.set(variable, &name, &unescape(variable, meant)?);
         }
+        problems.extend(other_images::apply_bitnami(&mut properties, &mut warnings));
         self.derive_listeners(&mut properties)?;
         self.read_secret_files(&mut properties, &mut warnings)?;
+        loading::apply_overrides(&mut properties, overrides)?;
+        problems.extend(other_images::use_volume(&self.root, &mut properties, &mut warnings).err());
         let has_roles = properties.get("process.roles").is_some();
-        loading::complete(properties, warnings, overrides).map_err(|mut error| {
+        // The error about ZooKeeper mode comes first, because no spelling would help.
+        if has_roles || properties.get("zookeeper.connect").is_none() {
+            ServerConfigError::check(problems)?;
+        }
+        let (config, warnings) = loading::complete(properties, warnings).map_err(|mut error| {
             let note = "note: set KAFKA_PROCESS_ROLES and the other required variables; the single-node defaults \
                         apply only if no variable or file sets a config";
             error.problems.extend((!has_roles).then(|| note.to_owned()));
             error
-        })
+        })?;
+        ServerConfigError::check(other_images::unapplied_users(&self.values, &config))?;
+        Ok((config, warnings))
     }
 
     /// Returns a variable that is not blank. An environment file from Windows leaves a carriage return in each value.
     fn get(&self, variable: &str) -> Option<&str> {
-        self.values.get(variable).map(|value| value.expose().trim()).filter(|value| !value.is_empty())
+        let value = self.values.get(variable)?.expose();
+        Some(unquoted(value).unwrap_or(value).trim()).filter(|value| !value.is_empty())
     }
 
     /// Returns the variable, the config name and the value of each variable that is a config.
@@ -156,7 +196,7 @@ impl Variables {
             None if is_controller && self.values.contains_key(ADVERTISED_LISTENERS) => {
                 properties.remove("advertised.listeners");
             }
-            Some(advertised) if self.get(LISTENERS).is_none() => {
+            Some(advertised) if self.get(LISTENERS).or(self.get("KAFKA_CFG_LISTENERS")).is_none() => {
                 let bound = |listener: &str| {
                     let (name, address) = listener.split_once("://")?;
                     Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
@@ -182,14 +222,16 @@ impl Variables {
         let has = |variable, text| self.get(variable).is_some_and(|value| value.contains(text));
         let asks_clients =
             has("KAFKA_SSL_CLIENT_AUTH", "required") || has("KAFKA_SSL_CLIENT_AUTH", "requested");
+        let lacks_trust_store = lacks_trust_store(properties);
         for (variable, name) in SECRET_FILES {
+            let is_needed = lacks_trust_store && name.starts_with("ssl.truststore.");
             let Some(file) = self.get(variable) else { continue };
             let path = format!("{}/{file}", self.root.join(SECRETS).display());
-            if !has(ADVERTISED_LISTENERS, "SSL://") {
+            if !has(ADVERTISED_LISTENERS, "SSL://") && !is_needed {
                 warnings.push(format!(
                     "{variable} is ignored without SSL:// in {ADVERTISED_LISTENERS}; set {name}"
                 ));
-            } else if name.starts_with("ssl.truststore.") && !asks_clients {
+            } else if name.starts_with("ssl.truststore.") && !asks_clients && !is_needed {
                 warnings.push(format!("{variable} is ignored without KAFKA_SSL_CLIENT_AUTH; set {name}"));
             } else if name.ends_with(".location") {
                 properties.set(variable, name, &path);
@@ -205,6 +247,18 @@ impl Variables {
         }
         Ok(())
     }
+}
+
+/// Returns whether a listener asks for certificates, and would admit those of every CA of the operating system.
+fn lacks_trust_store(properties: &Properties) -> bool {
+    let has_store = |prefix: &str| {
+        ["location", "certificates"]
+            .iter()
+            .any(|kind| properties.get(&format!("{prefix}ssl.truststore.{kind}")).is_some())
+    };
+    let enabled = properties.iter().filter(|it| !is_off(&it.value));
+    !has_store("")
+        && enabled.filter_map(|it| it.name.strip_suffix("ssl.client.auth")).any(|prefix| !has_store(prefix))
 }
 
 /// Reads a value as a properties file would, except that a line break without a backslash stays in the value.
@@ -370,6 +424,69 @@ mod tests {
             error.starts_with("KAFKA_SSL_KEY_CREDENTIALS: cannot read") && !error.contains("hunter2"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn trust_store_file_is_used_if_only_a_listener_asks_for_certificates() {
+        let root = Root::with(&[("etc/kafka/secrets/store", "one"), ("etc/kafka/secrets/key", "two")]);
+        let (config, _) = root.load(&[BROKER, TLS, &["KAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH=required"]]);
+        assert!(value(&config, "ssl.truststore.location").unwrap().ends_with("trust.jks"));
+    }
+
+    #[test]
+    fn quotes_around_a_value_are_dropped_except_from_a_password() {
+        let quoted = [
+            "KAFKA_NODE_ID='5'",
+            "KAFKA_ADVERTISED_LISTENERS=\"PLAINTEXT://a:1\"\r",
+            "KAFKA_SSL_KEY_PASSWORD='p'",
+        ];
+        let (config, warnings) = Root::with(&[]).load(&[BROKER, &quoted]);
+        assert_eq!(
+            (config.node_id.0, config.listeners[0].port, value(&config, "ssl.key.password")),
+            (5, 1, Some("'p'"))
+        );
+        assert_eq!(warnings, ["KAFKA_SSL_KEY_PASSWORD: the quotes around the value are part of the secret"]);
+    }
+
+    #[test]
+    fn variables_of_other_images_are_applied_or_stop_the_start() {
+        let root = Root::with(&[]);
+        let secured = [
+            "KAFKA_LISTENERS=PLAINTEXT://:1,A_B://:2",
+            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,A_B:SSL",
+        ];
+        let secured = &[BROKER, &secured].concat()[..];
+        for (base, variable, expected) in [
+            (&[][..], "KAFKA_CFG_NODE_ID=0", "write KAFKA_NODE_ID"),
+            (&["KAFKA_BROKER_ID=1"], "KAFKA_CFG_PROCESS_ROLES=broker", "write KAFKA_PROCESS_ROLES"),
+            (&[], "KAFKA_ZOOKEEPER_CONNECT=z:2181", "ZooKeeper mode"),
+            (&[], "KAFKA_SSL_KEYSTORE_FILENAME=key.jks", "the default node has no TLS"),
+            (&[], "KAFKA_CLIENT_USERS=app", "no listener uses SASL"),
+            (BROKER, "KAFKA_CFG_LOG_DIRS=/data", "write KAFKA_LOG_DIRS"),
+            (secured, "KAFKA_CFG_LISTENERS=A_B://:2", "write KAFKA_LISTENERS"),
+            (secured, "KAFKA_TLS_A_B_CLIENT_AUTH=required", "write KAFKA_LISTENER_NAME_A__B_SSL_CLIENT_AUTH"),
+        ] {
+            let error = root.error(&[base, &[variable]]);
+            assert!(
+                error.contains(variable.split('=').next().unwrap()) && error.contains(expected),
+                "{error}"
+            );
+        }
+        let (config, _) = root.load(&[secured, &["KAFKA_CFG_LISTENER_NAME_A_B_SSL_CLIENT_AUTH=required"]]);
+        assert_eq!(value(&config, "listener.name.a_b.ssl.client.auth"), Some("required"));
+        root.load(&[&["KAFKA_TLS_SERVICE_HOST=10.0.0.1", "KAFKA_TLS_PORT_9093_TCP=tcp", "KAFKA_JMX_PORT=1"]]);
+    }
+
+    #[test]
+    fn formatted_volume_is_used_if_no_directory_is_set_or_in_use() {
+        let volume = ("var/lib/kafka/data/meta.properties", "");
+        let root = Root::with(&[volume]);
+        assert!(root.load(&[BROKER]).0.log_dirs[0].ends_with("var/lib/kafka/data"));
+        assert!(root.load(&[BROKER, &["KAFKA_LOG_DIR=/own"]]).0.log_dirs[0].ends_with("own"));
+        assert!(root.error(&[]).contains("var/lib/kafka/data has the data of a node"));
+        let (config, warnings) =
+            Root::with(&[volume, ("tmp/kafka-logs/meta.properties", "")]).load(&[BROKER]);
+        assert!(config.log_dirs[0].ends_with("kafka-logs") && warnings[0].contains("var/lib/kafka/data"));
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl ListenerSecurity {
         let sasl = protocol
             .is_sasl()
             .then(|| ServerLogin::new(&scope.listener, &|name| configs.get(name), &scope.sources.system));
-        let sasl = sasl.transpose().map_err(text)?;
+        let sasl = sasl.transpose().map_err(|error| scope.login_error(error))?;
         let number = |name: &str| configs.value(name)?.as_i64();
         let session_ms_max = |mechanism: &String| {
             let own = number(&format!("{}.{REAUTH_MS}", mechanism.to_ascii_lowercase()));

@@ -82,7 +82,7 @@ impl Outbound {
             return Ok(());
         }
         let mechanism = layers.broker(mechanism).map(|value| value.to_string()).unwrap_or_default();
-        let (scope, system) = (sources.scope(layers, &self.listener, protocol), &sources.system);
+        let (scope, system) = (sources.scope(layers, &self.listener, protocol).outbound(), &sources.system);
         let configs = scope.configs()?;
         let is_same =
             |it: &Loaded| it.protocol == protocol && it.mechanism == mechanism && it.configs == configs;
@@ -94,7 +94,7 @@ impl Outbound {
             .then(|| ClientTls::load_for_node(scope.tls_settings(&configs)?, usage).map_err(text));
         let tls = tls.transpose()?.map(Arc::new);
         let login = || ClientLogin::for_node(&self.listener, &mechanism, &|name| configs.get(name), system);
-        let sasl = protocol.is_sasl().then(login).transpose();
+        let sasl = protocol.is_sasl().then(login).transpose().map_err(|error| scope.login_error(error));
         let sasl = sasl.map_err(|error| format!("{}={mechanism}: {error}", names.mechanism))?;
         self.network.set_security(ottla_rpc::Security { tls: tls.clone(), sasl, names });
         *self.loaded.lock() = Some(Loaded { protocol, mechanism, configs, tls });
@@ -105,7 +105,8 @@ impl Outbound {
     pub fn update_stores(&self, layers: &Layers, sources: &Arc<Sources>) -> Result<(), String> {
         let loaded = self.loaded.lock().clone();
         let Some(Loaded { protocol, configs, tls: Some(tls), .. }) = loaded else { return Ok(()) };
-        tls.update(sources.scope(layers, &self.listener, protocol).tls_settings(&configs)?).map_err(text)
+        tls.update(sources.scope(layers, &self.listener, protocol).outbound().tls_settings(&configs)?)
+            .map_err(text)
     }
 }
 

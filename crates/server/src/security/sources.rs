@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use ottla_login::SystemProperties;
+use ottla_login::{ConfigError, SystemProperties};
 use ottla_metadata::configs::{ConfigMap, Layers, split_listener_prefix};
 use ottla_providers::Providers;
-use ottla_tls::TlsSettings;
+use ottla_tls::{Side, TlsSettings};
 use parking_lot::Mutex;
 
 use crate::config::security::{ListenerConfigs, is_store_config, listener_prefix};
@@ -18,6 +18,8 @@ const KEY_FILES: &[&str] = &["ssl.key.location", "ssl.certificate.location"];
 
 pub(super) struct Sources {
     pub system: SystemProperties,
+    /// The static configs that refer to providers, as written.
+    written: ConfigMap,
     /// The static configs of stores that refer to providers, as written.
     references: Vec<(Arc<str>, Arc<str>)>,
     /// The static configs, with the last value that each of these references had.
@@ -30,6 +32,7 @@ pub(super) struct Scope {
     pub sources: Arc<Sources>,
     pub listener: String,
     pub protocol: SecurityProtocol,
+    side: Side,
     layers: Layers,
 }
 
@@ -38,11 +41,22 @@ impl Sources {
         let references =
             config.references.iter().filter(|(name, _)| is_store_config(split_listener_prefix(name).1));
         let references = references.map(|(name, written)| (name.clone(), written.clone())).collect();
-        Arc::new(Self { system, references, resolved: Mutex::new(config.static_broker.clone()) })
+        Arc::new(Self {
+            system,
+            written: config.references.clone(),
+            references,
+            resolved: Mutex::new(config.static_broker.clone()),
+        })
     }
 
     pub fn scope(self: &Arc<Self>, layers: &Layers, listener: &str, protocol: SecurityProtocol) -> Scope {
-        Scope { sources: Arc::clone(self), listener: listener.to_owned(), protocol, layers: layers.clone() }
+        Scope {
+            sources: Arc::clone(self),
+            listener: listener.to_owned(),
+            protocol,
+            side: Side::Server,
+            layers: layers.clone(),
+        }
     }
 
     /// Resolves the references again, and returns the static configs. A reference keeps its value while its file is
@@ -62,22 +76,29 @@ impl Sources {
 }
 
 impl Scope {
-    /// Returns the listener's configs. Without a trust store they name the JVM's, if a system property sets one,
-    /// because the operating system would trust more authorities than Apache Kafka does.
+    /// Returns this scope for the node's connections to the listener of other nodes.
+    pub fn outbound(self) -> Self {
+        Self { side: Side::Client, ..self }
+    }
+
+    /// Returns the listener's configs.
     pub fn configs(&self) -> Result<ListenerConfigs, String> {
-        let system = &self.sources.system;
-        let mut configs = ListenerConfigs::new(&self.layers, &self.listener, self.protocol)?;
-        let is_unset = |name: &&str| configs.get(name).is_none_or(|value| value.is_empty());
-        if ["ssl.truststore.location", "ssl.truststore.certificates"].iter().all(is_unset)
-            && let Some(location) = system.get("javax.net.ssl.trustStore")
-        {
-            configs.set("ssl.truststore.location", location);
-            configs.set("ssl.truststore.type", system.get("javax.net.ssl.trustStoreType").unwrap_or("JKS"));
-            if let Some(password) = system.get("javax.net.ssl.trustStorePassword") {
-                configs.set("ssl.truststore.password", password);
-            }
-        }
-        Ok(configs)
+        ListenerConfigs::new(&self.layers, &self.listener, self.protocol)
+    }
+
+    /// Returns the text of an error in the SASL configs. It quotes no JAAS entry if one of them refers to a provider.
+    pub fn login_error(&self, error: ConfigError) -> String {
+        let prefix = listener_prefix(&self.listener);
+        let mut written = self
+            .sources
+            .written
+            .iter()
+            .chain(&self.layers.dynamic_default)
+            .chain(&self.layers.dynamic_broker);
+        let refers = written.any(|(name, value)| {
+            name.starts_with(&prefix) && name.ends_with(".jaas.config") && value.contains("${")
+        });
+        if refers { error.without_jaas_text() } else { error }.to_string()
     }
 
     /// Returns the TLS settings of a listener that is opened with `opened`, with the stores of this scope. Blocks.
@@ -102,9 +123,9 @@ impl Scope {
             set.map(|name| self.has_prefixed(name)).max()
         };
         let overridden = if rank(KEY_FILES) > rank(KEY_STORE) { KEY_STORE } else { KEY_FILES };
-        TlsSettings::parse(&|name| configs.get(name).filter(|_| !overridden.contains(&name)))
-            .and_then(|settings| settings.with_system_properties(&|name| self.sources.system.get(name)))
-            .map_err(|error| error.to_string())
+        self.sources
+            .system
+            .tls_settings(self.side, &|name| configs.get(name).filter(|_| !overridden.contains(&name)))
     }
 
     fn has_prefixed(&self, name: &str) -> bool {

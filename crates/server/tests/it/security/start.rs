@@ -1,6 +1,7 @@
 //! What a node reads and checks before it starts.
 
 use ottla_commit_log::RealDisk;
+use ottla_metadata::configs::BrokerTarget;
 use ottla_server::config::{self, ServerConfig};
 use ottla_server::node::{RunningNode, StartError};
 
@@ -157,4 +158,49 @@ fn secrets_stay_out_of_messages_and_their_providers_must_resolve_on_a_secured_no
     let warnings = load("SSL", "ssl.key.password=zÃ¼rich-secret").unwrap().1;
     assert!(warnings[0].contains("ISO 8859-1") && !warnings[0].contains("rich"), "{warnings:?}");
     assert!(!load("SSL", "ssl.key.password:typed-secret").unwrap_err().contains("typed-secret"));
+}
+
+#[tokio::test]
+async fn request_for_ocsp_stops_a_node_with_tls() {
+    let problems = problems("-Docsp.enable=true", "SSL", "").await;
+    assert!(problems[0].starts_with("listener SECURE: KAFKA_OPTS: ocsp.enable: "), "{problems:?}");
+}
+
+#[tokio::test]
+async fn error_quotes_nothing_from_a_jaas_entry_that_uses_a_provider() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("word"), "provided-secret").unwrap();
+    let reference = format!("\"${{dir:{}:word}}\"", dir.path().display());
+    let allowed = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=https://127.0.0.1:1";
+    let shared = "config.providers=dir\nsasl.enabled.mechanisms=OAUTHBEARER\n\
+        config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider\n\
+        sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:1\n\
+        sasl.oauthbearer.expected.audience=a\nsasl.oauthbearer.expected.issuer=i\n\
+        listener.name.secure.oauthbearer.sasl.server.callback.handler.class=\
+        org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler\n";
+    let name = "listener.name.secure.oauthbearer.sasl.jaas.config";
+    for entry in
+        [format!("{reference} required;"), format!("{OAUTH_MODULE} ssl.truststore.location={reference};")]
+    {
+        let in_file = problems(allowed, "SASL_PLAINTEXT", &format!("{shared}{name}={entry}\n")).await;
+        assert!(in_file[0].contains("the details are hidden"), "{in_file:?}");
+
+        let before = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+        let (config, _) = load("SASL_PLAINTEXT", &format!("{shared}listeners={before}")).unwrap();
+        let added = [("listeners", format!("{before},SECURE://127.0.0.1:0")), (name, entry)];
+        let added = added
+            .into_iter()
+            .map(|(name, value)| (Arc::<str>::from(name), Arc::<str>::from(value)))
+            .collect();
+        let layers = config.layers();
+        let security = ottla_server::security::Security::new(
+            &Arc::new(config),
+            SystemProperties::parse(allowed),
+            &Environment::default().network,
+        );
+        assert_eq!(
+            security.check_change(&layers, BrokerTarget::ThisBroker, &added, &[]),
+            Err(in_file[0].clone())
+        );
+    }
 }

@@ -1,0 +1,142 @@
+//! Checks that a protection is applied or stops the start, and that other mistakes do not stop it.
+
+use std::fs;
+
+use ottla_metadata::configs;
+use ottla_settings::SystemProperties;
+
+use super::protections::{ALIASES, RESTRICTIONS};
+use super::{DEFAULT_PROPERTIES, ServerConfig, check_system_properties};
+
+const SECURED: &str = "listeners=PLAINTEXT://:1,CONTROLLER://:2,EXTERNAL://:3,SASL_IN://:4\n\
+    listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTERNAL:SSL,SASL_IN:SASL_SSL\n\
+    config.providers=env\nconfig.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+    ssl.key.password=p\n";
+
+/// Loads a file with TLS and SASL listeners, and then `lines`.
+fn load(lines: &str) -> Result<ServerConfig, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("{DEFAULT_PROPERTIES}{SECURED}{lines}")).unwrap();
+    super::load(Some(file.path()), &[]).map(|(config, _)| config).map_err(|error| error.to_string())
+}
+
+fn value(lines: &str, name: &str) -> Option<String> {
+    load(lines).unwrap().static_broker.get(name).map(ToString::to_string)
+}
+
+#[test]
+fn every_listed_protection_is_a_config() {
+    for name in RESTRICTIONS.iter().chain(ALIASES.iter().map(|(_, right)| right)) {
+        assert!(configs::broker(name).is_some(), "{name}");
+    }
+}
+
+#[test]
+fn name_with_other_case_or_punctuation_is_applied() {
+    for (written, right) in [
+        ("listener.name.EXTERNAL.ssl.client.auth", "listener.name.external.ssl.client.auth"),
+        ("listener.name.sasl-in.ssl.keystore.type", "listener.name.sasl_in.ssl.keystore.type"),
+        ("listener.name.sasl_in.PLAIN.sasl.jaas.config", "listener.name.sasl_in.plain.sasl.jaas.config"),
+        (
+            "listener.name.sasl.in.scram.sha.256.sasl.jaas.config",
+            "listener.name.sasl_in.scram-sha-256.sasl.jaas.config",
+        ),
+        ("SSL_CLIENT_AUTH", "ssl.client.auth"),
+    ] {
+        assert_eq!(value(&format!("{written}=required"), right).as_deref(), Some("required"), "{written}");
+    }
+}
+
+#[test]
+fn misspelt_protection_stops_the_start_with_its_line_and_right_name() {
+    for (line, right) in [
+        ("authoriser.class.name=x", "authorizer.class.name"),
+        ("ssl.client.authentication=REQUIRED", "ssl.client.auth"),
+        ("ssl.ca.location=ca.pem", "ssl.truststore.location"),
+        ("listener.name.extrenal.ssl.client.auth=required", "listener.name.external.ssl.client.auth"),
+        ("listeners.name.external.ssl.client.auth=required", "listener.name.external.ssl.client.auth"),
+        ("listener.name.ssl.ssl.client.auth=required", "listener.name.external.ssl.client.auth"),
+        ("SSL.client.auth=required\nssl.client.auth=none", "ssl.client.auth"),
+        ("config.providers.env.allowlist.pattern=A", "config.providers.env.param.allowlist.pattern"),
+        ("Log.Dirs=/data", "log.dirs"),
+        ("metadata.log.dirs=/data", "metadata.log.dir"),
+    ] {
+        let (name, error) = (line.split('=').next().unwrap(), load(line).unwrap_err());
+        assert!(
+            error.contains(&format!(", line 18: {name}: this name has no effect; write {right},")),
+            "{error}"
+        );
+    }
+    assert!(load("ssl.ocsp.enable=true").unwrap_err().contains("OCSP is not supported"));
+}
+
+#[test]
+fn misspelling_that_loses_no_protection_is_ignored() {
+    for lines in [
+        "num.partition=3\nlogs.dir=/var/log\nsasl.mechanism=PLAIN\nssl.client.auht=none",
+        "listener.name.internal.ssl.client.auth=required\nlistener.name.external2.ssl.client.auth=required",
+        "ssl.client.auth=required\nssl.client.auht=required",
+        "ssl.client.auth=required\nlistener.name.EXTERNAL.ssl.client.auth=none",
+    ] {
+        assert_eq!(value(lines, "listener.name.external.ssl.client.auth"), None, "{lines}");
+    }
+    assert!(super::load(None, &["ssl.client.auht=required".to_owned()]).is_ok());
+}
+
+#[test]
+fn reference_never_becomes_a_secret() {
+    const KEY: &str = "delegation.token.secret.key";
+    let with =
+        |pattern: &str, line: &str| format!("config.providers.env.param.allowlist.pattern={pattern}\n{line}");
+    assert_eq!(value(&with("^(?!AWS_).*", &format!("{KEY}=${{env:PATH}}")), KEY), std::env::var("PATH").ok());
+    assert_eq!(value(&format!("{KEY}=a${{b}}c"), KEY).as_deref(), Some("a${b}c"));
+    for (pattern, line, expected) in [
+        ("(", "", "line 18: config.providers.env.param.allowlist.pattern: invalid"),
+        ("A", "delegation.token.secret.key=${env:PATH}", "does not match allowlist.pattern"),
+        (
+            "A",
+            "listener.name.SASL_IN.plain.sasl.jaas.config=M required user_a=\"${file:/a:b}\";",
+            "names no provider",
+        ),
+        ("A", "log.dirs=/data/${env:PATH}", "log.dirs: nothing has replaced"),
+    ] {
+        let error = load(&with(pattern, line)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn directory_loses_quotes_and_comment_unless_it_is_formatted_with_them() {
+    for written in ["\"a,b\"", "'a', 'b'", "a,b # one, two"] {
+        assert_eq!(value(&format!("log.dirs={written}"), "log.dirs").as_deref(), Some("a,b"));
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let odd = dir.path().join("data # old");
+    fs::create_dir(&odd).unwrap();
+    let line = format!("metadata.log.dir={}", odd.display());
+    assert_eq!(load(&line).unwrap().metadata_log_dir, dir.path().join("data"));
+    fs::write(odd.join("meta.properties"), "").unwrap();
+    assert_eq!(load(&line).unwrap().metadata_log_dir, odd);
+}
+
+#[test]
+fn log_dir_overrides_the_built_in_directory() {
+    assert!(super::load(None, &["log.dir=own".to_owned()]).unwrap().0.log_dirs[0].ends_with("own"));
+}
+
+#[test]
+fn protection_among_the_jvm_options_stops_the_start() {
+    let check =
+        |lines, options| check_system_properties(&load(lines).unwrap(), &SystemProperties::parse(options));
+    for option in ["-Dssl.client.auth=required", "-Dorg.apache.kafka.automatic.config.providers=none"] {
+        let error = check("", option).unwrap_err().to_string();
+        assert!(
+            error.starts_with(&format!("KAFKA_OPTS: {}: ", option[2..].split('=').next().unwrap())),
+            "{error}"
+        );
+    }
+    assert_eq!(
+        check("ssl.client.auth=required", "-Dssl.client.auth=required -Dlog.dir=/var/log"),
+        Ok(vec![])
+    );
+}

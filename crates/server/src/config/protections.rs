@@ -1,0 +1,90 @@
+//! The configs of a node that restrict access or choose where data is stored.
+
+use ottla_metadata::configs::split_listener_prefix;
+use ottla_settings::value::is_off;
+
+use super::properties::Properties;
+
+/// The configs that name log directories.
+pub(super) const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
+
+/// The configs without which a node would start, and allow more.
+pub(super) const RESTRICTIONS: &[&str] = &[
+    "alter.config.policy.class.name",
+    "authorizer.class.name",
+    "connections.max.reauth.ms",
+    "create.topic.policy.class.name",
+    "delegation.token.expiry.time.ms",
+    "delegation.token.max.lifetime.ms",
+    "http.console.mode",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
+    "max.connection.creation.rate",
+    "max.connections",
+    "max.connections.per.ip",
+    "max.connections.per.ip.overrides",
+    "principal.builder.class",
+    "sasl.enabled.mechanisms",
+    "sasl.jaas.config",
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "sasl.oauthbearer.jwt.validator.class",
+    "sasl.server.callback.handler.class",
+    "security.inter.broker.protocol",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.crl.location",
+    "ssl.enabled.protocols",
+    "ssl.engine.factory.class",
+    "ssl.principal.mapping.rules",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+];
+
+/// The parameters that restrict a config provider.
+pub(super) const ALLOW_LISTS: [&str; 2] = ["allowlist.pattern", "allowed.paths"];
+
+/// The names that other distributions, images and clients have for a protection, each before Kafka's.
+pub(super) const ALIASES: [(&str, &str); 13] = [
+    ("authorizer", "authorizer.class.name"),
+    ("authorizer.class", "authorizer.class.name"),
+    ("client.auth", "ssl.client.auth"),
+    ("data.dir", "log.dirs"),
+    ("data.dirs", "log.dirs"),
+    ("logs.dir", "log.dirs"),
+    ("metadata.dir", "metadata.log.dir"),
+    ("principal.builder.class.name", "principal.builder.class"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.client.authentication", "ssl.client.auth"),
+    ("ssl.crl.enable", "ssl.crl.location"),
+    ("tls.client.auth", "ssl.client.auth"),
+    ("tls.truststore.file", "ssl.truststore.location"),
+];
+
+/// Returns whether a config, with any listener and mechanism prefix, is a protection.
+pub(super) fn is_protection(name: &str) -> bool {
+    let ends_with = |base: &&str| name.strip_suffix(base).is_some_and(|prefix| prefix.ends_with('.'));
+    match split_listener_prefix(name) {
+        (Some(_), _) => RESTRICTIONS.iter().any(ends_with),
+        (None, _) => {
+            RESTRICTIONS.contains(&name) || DIRECTORIES.contains(&name) || ALLOW_LISTS.iter().any(ends_with)
+        }
+    }
+}
+
+/// Returns whether setting `name` to `value` would turn off a check that a node with `properties` makes. Such a value
+/// takes effect only under its exact name.
+pub(super) fn loosens(name: &str, value: &str, properties: &Properties) -> bool {
+    let base = split_listener_prefix(name).1;
+    let strictness = |value: &str| ["requested", "required"].iter().position(|it| *it == value.trim());
+    match base {
+        "ssl.client.auth" => {
+            strictness(value) < properties.value(name).or(properties.value(base)).and_then(strictness)
+        }
+        "ssl.endpoint.identification.algorithm" | "authorizer.class.name" => is_off(value),
+        _ => base.split('.').any(|word| word == "allow") && !is_off(value),
+    }
+}
