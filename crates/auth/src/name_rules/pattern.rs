@@ -50,7 +50,13 @@ impl Pattern {
         let (mut copied, mut from) = (0, 0);
         while let Some(groups) = self.anywhere.captures_from_pos(text, from).map_err(|e| self.failed(&e))? {
             let Some(found) = groups.get(0) else { break };
-            result.push_str(&text[copied..found.start()]);
+            // `\K` in a look-behind can move the start into the previous match.
+            result.push_str(text.get(copied..found.start()).ok_or_else(|| {
+                RuleError(format!(
+                    "the regular expression {} has overlapping matches",
+                    self.anywhere.as_str()
+                ))
+            })?);
             expand(replacement, &groups, &mut result).ok_or_else(|| {
                 RuleError(format!("invalid group reference in the replacement {replacement}"))
             })?;
