@@ -2,18 +2,26 @@
 //!
 //! They are in the workspace so that `cargo test` can replay the seeds in `fuzz/seeds` without libFuzzer.
 
+mod certificate_path;
 mod checkpoint;
+mod config_value;
+mod coordinator;
 mod index_recovery;
 mod jaas;
 mod key_store;
 mod log_dir;
+mod metadata;
 mod properties;
 mod record_batch;
 mod request;
+mod response;
+mod round_trip;
 mod sasl_client;
 mod sasl_server;
 mod segment_recovery;
 mod zookeeper;
+mod zookeeper_import;
+mod zookeeper_migration;
 
 /// The memory that a byte of input may cost, in addition to the base of its target.
 const MEMORY_PER_BYTE: u64 = 256;
@@ -27,15 +35,24 @@ pub struct Target {
     memory_base: u64,
 }
 
+pub const CERTIFICATE_PATH: Target =
+    Target { name: "certificate_path", check: certificate_path::check, memory_base: 64 << 10 };
 pub const CHECKPOINT: Target = Target { name: "checkpoint", check: checkpoint::check, memory_base: 64 << 10 };
+/// A short regular expression can compile to several automata of up to 10 MB each.
+pub const CONFIG_VALUE: Target =
+    Target { name: "config_value", check: config_value::check, memory_base: 128 << 20 };
+pub const COORDINATOR: Target =
+    Target { name: "coordinator", check: coordinator::check, memory_base: 1 << 20 };
 pub const INDEX_RECOVERY: Target =
     Target { name: "index_recovery", check: index_recovery::check, memory_base: 4 << 20 };
 pub const JAAS: Target = Target { name: "jaas", check: jaas::check, memory_base: 64 << 10 };
 pub const KEY_STORE: Target = Target { name: "key_store", check: key_store::check, memory_base: 64 << 10 };
+pub const METADATA: Target = Target { name: "metadata", check: metadata::check, memory_base: 1 << 20 };
 pub const PROPERTIES: Target = Target { name: "properties", check: properties::check, memory_base: 64 << 10 };
 pub const RECORD_BATCH: Target =
     Target { name: "record_batch", check: record_batch::check, memory_base: 32 << 20 };
 pub const REQUEST: Target = Target { name: "request", check: request::check, memory_base: 1 << 20 };
+pub const RESPONSE: Target = Target { name: "response", check: response::check, memory_base: 1 << 20 };
 pub const SASL_CLIENT: Target =
     Target { name: "sasl_client", check: sasl_client::check, memory_base: 64 << 10 };
 pub const SASL_SERVER: Target =
@@ -43,20 +60,31 @@ pub const SASL_SERVER: Target =
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
 pub const ZOOKEEPER: Target = Target { name: "zookeeper", check: zookeeper::check, memory_base: 1 << 20 };
+pub const ZOOKEEPER_IMPORT: Target =
+    Target { name: "zookeeper_import", check: zookeeper_import::check, memory_base: 1 << 20 };
+pub const ZOOKEEPER_MIGRATION: Target =
+    Target { name: "zookeeper_migration", check: zookeeper_migration::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 18] = [
+    CERTIFICATE_PATH,
     CHECKPOINT,
+    CONFIG_VALUE,
+    COORDINATOR,
     INDEX_RECOVERY,
     JAAS,
     KEY_STORE,
+    METADATA,
     PROPERTIES,
     RECORD_BATCH,
     REQUEST,
+    RESPONSE,
     SASL_CLIENT,
     SASL_SERVER,
     SEGMENT_RECOVERY,
     ZOOKEEPER,
+    ZOOKEEPER_IMPORT,
+    ZOOKEEPER_MIGRATION,
 ];
 
 impl Target {

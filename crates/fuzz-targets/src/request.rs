@@ -4,7 +4,9 @@
 //! must decode and encode to themselves. They may differ from the input, which can have unknown tagged fields.
 
 use bytes::Bytes;
-use ottla_protocol::{AnyMessage, Decoder, Encoder, RequestHeader};
+use ottla_protocol::{Decoder, RequestHeader};
+
+use crate::round_trip::assert_round_trip;
 
 pub fn check(frame: &[u8]) {
     let mut decoder = Decoder::new(Bytes::copy_from_slice(frame));
@@ -14,16 +16,5 @@ pub fn check(frame: &[u8]) {
         return;
     }
     let Ok(request) = schema.decode(&mut decoder, version) else { return };
-
-    let encoded = encode(&request, version);
-    let mut decoder = Decoder::new(encoded.clone());
-    let decoded = schema.decode(&mut decoder, version).expect("an encoded request decodes");
-    decoder.finish().expect("an encoded request has no trailing bytes");
-    assert_eq!(encode(&decoded, version), encoded, "{request:?} changes in a round trip");
-}
-
-fn encode(request: &AnyMessage, version: i16) -> Bytes {
-    let mut encoder = Encoder::new();
-    request.encode(&mut encoder, version).expect("a decoded request encodes");
-    encoder.finish_bytes().expect("a decoded request holds no file ranges")
+    assert_round_trip(schema, &request, version);
 }

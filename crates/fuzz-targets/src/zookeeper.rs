@@ -39,9 +39,14 @@ pub fn check(mut input: &[u8]) {
 
     database.close(CONNECTION);
     assert_eq!(database.watch_count(), 0);
+    assert_survives_snapshot(database.tree());
+}
+
+/// Asserts that `tree` equals the one that is loaded from its snapshot.
+pub fn assert_survives_snapshot(tree: &Tree) {
     let mut loader = Loader::new();
-    database.tree().snapshot().for_each(|chunk| loader.push(&chunk).expect("a chunk loads"));
-    assert_eq!(&loader.finish().expect("a snapshot loads"), database.tree());
+    tree.snapshot().for_each(|chunk| loader.push(&chunk).expect("a chunk loads"));
+    assert_eq!(&loader.finish().expect("a snapshot loads"), tree);
 }
 
 /// Runs every decoder on `body`, and returns the type in its request header.

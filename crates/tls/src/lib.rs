@@ -40,6 +40,7 @@ pub use failure::{Failure, Side, explain, explain_io};
 pub use generate::{CertificateAuthority, GenerateError, Identity};
 pub use host::is_valid_for_host;
 pub use reload::Reload;
+pub use revocation::{PathReport, inspect_path};
 pub use rustls;
 pub use server::ServerTls;
 pub use settings::{ClientAuth, KAFKA_CONFIGS, LIBRDKAFKA_CONFIGS, RECONFIGURABLE_CONFIGS, TlsSettings};

@@ -5,6 +5,7 @@
 
 mod downloads;
 mod file;
+mod inspect;
 mod list;
 mod subject;
 
@@ -17,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::downloads::{DOWNLOADS, Need};
 use self::file::ListFile;
+pub use self::inspect::{PathReport, inspect_path};
 use self::subject::Subject;
 use crate::certificate::Certificate;
 use crate::error::TlsError;
