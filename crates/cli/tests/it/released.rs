@@ -5,40 +5,82 @@ use std::path::Path;
 use std::process::Command;
 
 use flate2::read::GzDecoder;
+use ottla_zk_client::{Client, Config};
 use rustix::process::Signal;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::node::{Home, Node};
+use crate::node::{Home, Node, replace};
 use crate::{ottla, stderr, stdout};
 
 #[test]
 fn data_of_c0a9feb_is_served_and_accepts_writes_across_restarts() {
-    let home = Home::new();
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/released/c0a9feb.tar.gz");
-    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(home.path()).unwrap();
-    let mut expected: Value =
-        serde_json::from_slice(&fs::read(home.path().join("state.json")).unwrap()).unwrap();
+    let (home, expected) = unpack("c0a9feb");
+    check_node(&home, expected, "durable", state);
+}
 
-    let mut node = start(&home);
+#[test]
+fn data_of_4fcc79d_is_served_and_accepts_writes_across_restarts() {
+    let (home, mut expected) = unpack("4fcc79d");
+    expected.as_object_mut().unwrap().remove("znodes");
+    check_node(&home, expected, "jobs", state_with_security_and_transactions);
+}
+
+#[test]
+fn znodes_of_4fcc79d_are_served_and_accept_writes_across_restarts() {
+    let (home, mut expected) = unpack("4fcc79d");
+    let expected = &mut expected["znodes"];
+    // A socket that is bound without listening keeps the port from other tests, but not from the server.
+    let held = tokio::net::TcpSocket::new_v4().unwrap();
+    held.set_reuseaddr(true).and_then(|()| held.bind(([127, 0, 0, 1], 0).into())).unwrap();
+    let address = held.local_addr().unwrap();
+    replace(&home.path().join("zoo.cfg"), "23595", &address.port().to_string());
+    for (round, signal) in [Signal::KILL, Signal::TERM, Signal::TERM].into_iter().enumerate() {
+        let mut server = Node::spawn(&mut home.shell("exec ottla zookeeper zoo.cfg"));
+        server.wait_for(&address.to_string());
+        let mut session = Client::connect(&Config::new(&address.to_string()).unwrap()).unwrap();
+        let mut znodes = json!({});
+        for path in session.descendants("/app").unwrap().into_iter().filter(|path| path != "/app") {
+            znodes[&path] = String::from_utf8(session.get(&path).unwrap().data).unwrap().into();
+        }
+        assert_eq!(znodes, *expected, "{}", server.log);
+        expected[session.create(&format!("/app/new-{round}"), b"new", 0).unwrap()] = "new".into();
+        drop(session);
+        assert_eq!(server.stop(signal).success(), signal == Signal::TERM, "{}", server.log);
+    }
+}
+
+/// Unpacks the archive of a commit, and returns it with its `state.json`.
+fn unpack(commit: &str) -> (Home, Value) {
+    let home = Home::new();
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../testdata/released/{commit}.tar.gz"));
+    tar::Archive::new(GzDecoder::new(File::open(archive).unwrap())).unpack(home.path()).unwrap();
+    let state = serde_json::from_slice(&fs::read(home.path().join("state.json")).unwrap()).unwrap();
+    (home, state)
+}
+
+/// Compares a node's state with `expected`, writes to `topic`, and compares again after a crash and a clean restart.
+fn check_node(home: &Home, mut expected: Value, topic: &str, state: fn(&Node) -> Value) {
+    let mut node = start(home);
     assert_eq!(state(&node), expected, "{}", node.log);
 
     let value = home.path().join("value");
     fs::write(&value, "new").unwrap();
-    run(&node, &["produce", "durable", value.to_str().unwrap()]);
-    let records = records(&node, "durable");
+    run(&node, &["produce", topic, value.to_str().unwrap()]);
+    let records = records(&node, topic);
     let (new, old) = records.split_last().unwrap();
-    let durable = &mut expected["topics"]["durable"];
-    assert_eq!((&new["offset"], &new["value"]), (&durable["offsets"][0][2], &json!("new")));
-    assert_eq!(digest(old), durable["sha256"]);
-    durable["offsets"][0][2] = json!(new["offset"].as_i64().unwrap() + 1);
-    durable["records"] = json!(old.len() + 1);
-    durable["sha256"] = json!(digest(&records));
+    let written = &mut expected["topics"][topic];
+    assert_eq!((&new["offset"], &new["value"]), (&written["offsets"][0][2], &json!("new")));
+    assert_eq!(digest(old), written["sha256"]);
+    written["offsets"][0][2] = json!(new["offset"].as_i64().unwrap() + 1);
+    written["records"] = json!(old.len() + 1);
+    written["sha256"] = json!(digest(&records));
 
     for (signal, is_clean) in [(Signal::KILL, false), (Signal::TERM, true)] {
         assert_eq!(node.stop(signal).success(), is_clean, "{}", node.log);
         assert!(!node.log.contains("ERROR"), "{}", node.log);
-        node = start(&home);
+        node = start(home);
         assert_eq!(state(&node), expected, "after {signal:?}: {}", node.log);
     }
 }
@@ -93,6 +135,18 @@ fn state(node: &Node) -> Value {
         "groups": groups,
         "topics": topics,
     })
+}
+
+fn state_with_security_and_transactions(node: &Node) -> Value {
+    let mut state = state(node);
+    for subject in ["acls", "users", "quotas"] {
+        state[subject] = run(node, &[subject, "list"]).remove(0);
+    }
+    let transactions = run(node, &["transactions", "list"]).remove(0);
+    state["transactions"] = columns(items(&transactions), &["transactional_id", "producer_id", "state"]);
+    state["read committed"] =
+        run(node, &["consume", "orders", "--until-end", "--read-committed"]).len().into();
+    state
 }
 
 fn records(node: &Node, topic: &str) -> Vec<Value> {

@@ -11,7 +11,7 @@ use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
 /// The last release, whose public API must keep working.
-const RELEASE: &str = "c0a9feb";
+const RELEASE: &str = "4fcc79d";
 /// The features that enable the test targets which `cargo test --workspace` leaves out.
 const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
 
