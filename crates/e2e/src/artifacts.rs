@@ -14,14 +14,13 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::tier::{self, Need};
 
-/// Builds the clients that compile librdkafka, and Ottla with GSSAPI, ahead of the tests that use them.
+/// Builds the clients that compile librdkafka ahead of the tests that use them.
 /// If a build fails, those tests repeat it and report the error.
 pub fn prepare() {
     // Lowers the priority of this thread and its children only, so that running tests come first.
     let _ = rustix::process::setpriority_process(None, 10);
     let _ = rust_client();
     let _ = node_rdkafka_client();
-    let _ = gssapi_binary();
 }
 
 /// Where this crate's sources are.

@@ -13,13 +13,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 
-use parts::{PARTS, Part, Tiers};
+use parts::{PARTS, Part, Section, Tiers};
 
 #[derive(clap::Args, Default)]
 pub struct Args {
     /// Run the full tier, which adds live Apache Kafka, clusters with injected faults, planted bugs and more
     #[arg(long)]
     full: bool,
+    /// Run only this section of the full tier
+    #[arg(value_enum, requires = "full")]
+    section: Option<Section>,
     /// Run only these parts, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "PART")]
     only: Vec<String>,
@@ -51,20 +54,28 @@ pub fn run(args: &Args) -> Result<()> {
         match outcomes.iter().find(|outcome| outcome.name == part.name) {
             Some(Outcome { name, time, result }) => {
                 let verdict = if result.is_ok() { "ok" } else { "FAILED" };
-                println!("{name:<14}{verdict:<8}{:>7.1} s", time.as_secs_f64());
+                println!("{name:<20}{verdict:<8}{:>7.1} s", time.as_secs_f64());
             }
-            None => println!("{:<14}not run", part.name),
+            None => println!("{:<20}not run", part.name),
         }
     }
     let failure = |outcome: &Outcome| Some(format!("{}: {:#}", outcome.name, outcome.result.as_ref().err()?));
     let failures: Vec<String> = outcomes.iter().filter_map(failure).collect();
-    ensure!(failures.is_empty(), "these parts failed:\n{}", failures.join("\n"));
+    ensure!(
+        failures.is_empty(),
+        "these parts failed, and `--only PART` reruns one:\n{}",
+        failures.join("\n")
+    );
     Ok(())
 }
 
 fn tier(args: &Args) -> impl Iterator<Item = &'static Part> + use<> {
-    let other = if args.full { Tiers::Standard } else { Tiers::Full };
-    PARTS.iter().filter(move |part| part.tiers != other)
+    let (full, selected) = (args.full, args.section);
+    PARTS.iter().filter(move |part| match part.tiers {
+        Tiers::Both(section) | Tiers::Full(section) if full => selected.is_none_or(|it| it == section),
+        Tiers::Both(_) | Tiers::Standard => !full,
+        Tiers::Full(_) => false,
+    })
 }
 
 fn select(args: &Args) -> Result<Vec<&'static Part>> {
@@ -128,7 +139,7 @@ mod tests {
     use super::*;
 
     const PASSING: Part =
-        Part { name: "passing", tiers: Tiers::Both, needs: &[], is_background: false, run: || Ok(()) };
+        Part { name: "passing", tiers: Tiers::Standard, needs: &[], is_background: false, run: || Ok(()) };
     const FAILING: Part = Part { name: "failing", run: || bail!("as intended"), ..PASSING };
 
     fn selected(args: &Args) -> Vec<&'static str> {
@@ -139,13 +150,27 @@ mod tests {
     fn full_tier_has_every_part_of_the_standard_tier() {
         let (standard, full) =
             (selected(&Args::default()), selected(&Args { full: true, ..Args::default() }));
-        assert!(standard.iter().all(|name| full.contains(name)) && full.len() > standard.len(), "{full:?}");
+        assert!(
+            standard.iter().all(|name| full.iter().any(|it| it.starts_with(name)))
+                && full.len() > standard.len(),
+            "{full:?}"
+        );
+    }
+
+    #[test]
+    fn each_part_of_the_full_tier_is_in_one_section() {
+        let of = |section| selected(&Args { full: true, section, ..Args::default() });
+        let mut sections = [Section::Kafka, Section::Faults, Section::Packages].map(Some).map(of).concat();
+        let mut all = of(None);
+        sections.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(sections, all);
     }
 
     #[test]
     fn only_and_skip_select_parts_and_reject_names_of_another_tier() {
         let only = vec!["tidy".to_owned(), "fuzz".to_owned()];
-        let args = Args { full: true, only, skip: vec!["tidy".to_owned()], list: false };
+        let args = Args { full: true, only, skip: vec!["tidy".to_owned()], ..Args::default() };
         assert_eq!(selected(&args), ["fuzz"]);
         assert!(select(&Args { full: false, ..args }).is_err());
     }

@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs the targets in `fuzz/fuzz_targets` with cargo-fuzz, on stable Rust.
 //!
-//! CI does not fuzz. `cargo test --workspace` replays the seeds in `fuzz/seeds`, and the full tier runs [`check`].
+//! `cargo test --workspace` replays the seeds in `fuzz/seeds`, and the full tier runs [`run_briefly`].
 
 use std::fs;
 
@@ -24,6 +24,7 @@ pub struct Args {
 
 pub fn run(args: &Args) -> Result<()> {
     let targets = if args.targets.is_empty() { all_targets()? } else { args.targets.clone() };
+    let mut failed = Vec::new();
     for target in targets {
         // libFuzzer adds new inputs to the first directory, and only reads the second.
         let corpus = format!("fuzz/corpus/{target}");
@@ -33,14 +34,17 @@ pub fn run(args: &Args) -> Result<()> {
             args.seconds, ALLOCATION_MB_MAX
         ));
         // Sanitizers are an unstable compiler option.
-        command::run(fuzz.env("RUSTC_BOOTSTRAP", "1"))?;
+        if command::run(fuzz.env("RUSTC_BOOTSTRAP", "1")).is_err() {
+            failed.push(target);
+        }
     }
+    ensure!(failed.is_empty(), "these targets failed: {}", failed.join(", "));
     Ok(())
 }
 
-/// Checks that the libFuzzer entry points, which are outside the workspace, still compile.
-pub fn check() -> Result<()> {
-    command::run(&mut cargo("check --quiet --manifest-path fuzz/Cargo.toml"))
+/// Runs every target for half a minute.
+pub fn run_briefly() -> Result<()> {
+    run(&Args { targets: Vec::new(), seconds: 30 })
 }
 
 fn all_targets() -> Result<Vec<String>> {

@@ -28,6 +28,7 @@ mod packages;
 mod readme;
 mod rollback;
 mod scripts;
+mod sections;
 mod security;
 mod share_groups;
 mod soak;
@@ -135,7 +136,7 @@ fn main() -> ExitCode {
     arguments.test_threads = Some(1);
     let is_unfiltered = arguments.filter.is_none() && arguments.skip.is_empty() && !arguments.list;
     let (mut trials, mut background, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, test) in tests() {
+    for (name, test) in tests().filter(|(name, _)| sections::is_selected(name)) {
         let needs: Vec<String> = needs::of(&name).iter().map(ToString::to_string).collect();
         let trial = Trial::test(name.clone(), {
             let name = name.clone();
@@ -186,7 +187,7 @@ fn start_in_background(tests: Vec<(String, Test)>) -> Vec<Trial> {
         runs.push(move || drop(finished.send(timed(&name, test))));
     }
     thread::spawn(move || {
-        if tier::is_full() {
+        if tier::is_full() && sections::is_selected("clients::librdkafka_rust") {
             // On a thread of its own, because it lowers the priority of its thread.
             let _ = thread::spawn(artifacts::prepare).join();
         }
@@ -201,7 +202,8 @@ fn timed(name: &str, test: Test) -> Result<(), String> {
     eprintln!("e2e: {name} took {:.1} s", started.elapsed().as_secs_f64());
     if let Err(error) = &outcome {
         // Printed at once, so that the log of a long run shows the failure where it happened.
-        eprintln!("e2e: {name} failed: {error}");
+        let tier = if tier::is_full() { " --full" } else { "" };
+        eprintln!("e2e: {name} failed: {error}\ne2e: rerun it with `cargo xtask e2e{tier} {name}`");
     }
     outcome
 }

@@ -2,11 +2,15 @@
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
+use self::Section::{Faults, Kafka, Packages};
+use self::Tiers::{Both, Full, Standard};
 use super::cargo_users;
 use super::prerequisite::Prerequisite::{self, Probe, Program};
-use super::prerequisite::{CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, PACKAGES, PROMETHEUS, ROOT};
+use super::prerequisite::{
+    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, LIMITS, PACKAGES, PROMETHEUS, ROOT,
+};
 use crate::command::{self, cargo, run};
 use crate::{e2e, fuzz, schemas, sim, tidy};
 
@@ -15,13 +19,24 @@ const RELEASE: &str = "4fcc79d";
 /// The features that enable the test targets which `cargo test --workspace` leaves out.
 const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
 
-/// The tiers that run a part.
+/// A third of the full tier, which can run on its own.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
+pub enum Section {
+    /// Clients, tools and clusters beside Apache Kafka
+    Kafka,
+    /// Injected faults, fuzzing and many threads
+    Faults,
+    /// Packages, installation, other builds and the lints
+    Packages,
+}
+
+/// The tiers that run a part, with its section in the full tier.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Tiers {
-    Both,
-    /// The full tier has a part that includes this one.
+    Both(Section),
+    /// The full tier has other parts, whose names start with this one's, that include it.
     Standard,
-    Full,
+    Full(Section),
 }
 
 /// One check.
@@ -45,43 +60,58 @@ const fn part(
 
 /// All parts, with the quick ones first.
 pub const PARTS: &[Part] = &[
-    part("format", Tiers::Both, &[&[Probe("rustfmt", "cargo fmt --version")]], format),
-    part("shellcheck", Tiers::Both, &[&[Program("shellcheck")]], shellcheck),
-    part("ruff", Tiers::Both, &[&[Program("ruff")]], ruff),
-    part("go-vet", Tiers::Both, &[&[Program("go"), Program("gofmt")]], go_vet),
-    part("web-assets", Tiers::Both, &[&[Program("biome"), Program("tsc")]], web_assets),
-    part("tidy", Tiers::Both, &[&[Program("git")]], tidy::run),
-    part("deny", Tiers::Both, &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
-    part("tests", Tiers::Both, &[&[Program("prlimit"), Program("setpriv")]], tests),
-    part("clippy", Tiers::Both, &[&[Probe("clippy", "cargo clippy --version")]], clippy),
-    part("rustdoc", Tiers::Both, &[], rustdoc),
-    Part { is_background: true, ..part("simulator", Tiers::Both, &[], sim::run_fresh_seeds) },
-    part("black-box", Tiers::Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
+    part("format", Both(Packages), &[&[Probe("rustfmt", "cargo fmt --version")]], format),
+    part("shellcheck", Both(Packages), &[&[Program("shellcheck")]], shellcheck),
+    part("ruff", Both(Packages), &[&[Program("ruff")]], ruff),
+    part("go-vet", Both(Packages), &[&[Program("go"), Program("gofmt")]], go_vet),
+    part("web-assets", Both(Packages), &[&[Program("biome"), Program("tsc")]], web_assets),
+    part("tidy", Both(Packages), &[&[Program("git")]], tidy::run),
+    part("deny", Both(Packages), &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
+    part("tests", Standard, &[LIMITS], || run(&mut tests())),
+    part("tests", Full(Faults), &[LIMITS], || run(tests().env("TOKIO_WORKER_THREADS", "8"))),
+    part("clippy", Both(Packages), &[&[Probe("clippy", "cargo clippy --version")]], clippy),
+    part("rustdoc", Both(Packages), &[], rustdoc),
+    Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
+    part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
+    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS], || black_box("faults")),
+    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS], || black_box("kafka")),
     part(
-        "black-box",
-        Tiers::Full,
+        "black-box-packages",
+        Full(Packages),
         &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
-        || e2e::run(&e2e::Args { full: true, arguments: vec![] }),
+        || black_box("packages"),
     ),
-    part("eight-threads", Tiers::Full, &[CLIENTS, CLUSTERS], eight_threads),
-    part("schemas", Tiers::Full, &[&[Program("mvn"), Program("unzip")]], || {
+    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], eight_threads),
+    part("schemas", Full(Kafka), &[&[Program("mvn"), Program("unzip")]], || {
         schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
     }),
-    part("planted-bugs", Tiers::Full, &[], || {
+    part("planted-bugs", Full(Faults), &[], || {
         run(&mut cargo("test --workspace --features ottla-sim/planted-bugs --test planted_bugs"))
     }),
     // The benchmark compiles only on Linux, so `cargo test --workspace` leaves it out.
-    part("bench-tests", Tiers::Full, &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
-    part("portable", Tiers::Full, &[], || {
-        run(&mut cargo("test --workspace --features ottla-transport/portable"))
+    part("bench-tests", Full(Packages), &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
+    part("portable", Full(Packages), &[], || {
+        run(&mut cargo(
+            "test --package ottla-transport --package ottla-server --features ottla-transport/portable",
+        ))
     }),
-    part("gssapi", Tiers::Full, &[GSSAPI], || {
+    part("gssapi", Full(Packages), &[GSSAPI], || {
         run(&mut cargo("clippy --quiet --workspace --all-targets --features ottla-cli/gssapi -- -D warnings"))
     }),
-    part("fuzz", Tiers::Full, &[&[Program("g++")]], fuzz::check),
-    part("install", Tiers::Full, &[&[Program("git")]], cargo_users::install),
-    part("package", Tiers::Full, &[&[Program("git")]], cargo_users::package),
-    part("semver", Tiers::Full, &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]], semver),
+    part(
+        "fuzz",
+        Full(Faults),
+        &[&[Program("g++"), Probe("cargo-fuzz", "cargo fuzz --version")]],
+        fuzz::run_briefly,
+    ),
+    part("install", Full(Packages), &[&[Program("git")]], cargo_users::install),
+    part("package", Full(Packages), &[&[Program("git")]], cargo_users::package),
+    part(
+        "semver",
+        Full(Packages),
+        &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]],
+        semver,
+    ),
 ];
 
 fn format() -> Result<()> {
@@ -89,23 +119,32 @@ fn format() -> Result<()> {
     run(&mut cargo("fmt --manifest-path fuzz/Cargo.toml --check"))
 }
 
-/// Runs the README's test command as an ordinary user would: with 1,024 descriptors and without capabilities.
-fn tests() -> Result<()> {
+/// Returns the README's test command as an ordinary user runs it: with 1,024 descriptors and without capabilities.
+fn tests() -> Command {
     let mut limited = Command::new("prlimit");
     limited.arg("--nofile=1024");
     if ROOT.is_met() {
         limited.args(["setpriv", "--bounding-set=-all", "--inh-caps=-all"]);
     }
-    run(limited.args(["cargo", "test", "--workspace"]).current_dir(command::root()))
+    limited.args(["cargo", "test", "--workspace"]).current_dir(command::root());
+    limited
 }
 
-/// Runs the in-process nodes and the crash, fault and client suites with as many threads as a server has.
+/// Runs the black-box tests of one section of the full tier.
+fn black_box(section: &str) -> Result<()> {
+    run(e2e::prepare(&e2e::Args { full: true, arguments: vec![] })?.env("E2E_SECTION", section))
+}
+
+/// Runs the crash, fault and client suites with as many threads as a server has.
 fn eight_threads() -> Result<()> {
-    run(cargo("test --workspace --test it").env("TOKIO_WORKER_THREADS", "8"))?;
+    let mut failed = Vec::new();
     for suite in ["crashes::", "faults::", "failures::", "clients::", "clients_suite::"] {
         let arguments = [suite, "--skip", "_apache"].map(String::from).into();
-        run(e2e::prepare(&e2e::Args { full: true, arguments })?.env("E2E_THREADS", "8"))?;
+        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.env("E2E_THREADS", "8")).is_err() {
+            failed.push(suite);
+        }
     }
+    ensure!(failed.is_empty(), "these suites failed with E2E_THREADS=8: {}", failed.join(", "));
     Ok(())
 }
 

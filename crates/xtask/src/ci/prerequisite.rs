@@ -16,6 +16,9 @@ use Prerequisite::{Probe, Program};
 /// The privileges of the superuser.
 pub const ROOT: Prerequisite = Probe("root", "test \"$(id -u)\" = 0");
 
+/// For running a command with an ordinary user's limits.
+pub const LIMITS: &[Prerequisite] = &[Program("prlimit"), Program("setpriv")];
+
 /// For the black-box tests with foreign clients.
 pub const CLIENTS: &[Prerequisite] = &[
     Program("java"),
