@@ -139,8 +139,10 @@ impl Suite<'_> {
                     let is_withheld = |case: &str| allowed::breaks_kafka(key, case);
                     Ok(outcome::to_text(&run(kafka, &plan, &output, is_withheld)?))
                 })?;
-                report.compare(key, self.allowed, &plan, &outcome::from_text(&theirs)?, &ours)?;
-                Ok((self.check)(&plan, &ours))
+                let successes =
+                    report.compare(key, self.allowed, &plan, &outcome::from_text(&theirs)?, &ours)?;
+                let recorded = report::compare_successes(&format!("{}-{key:?}", self.name), &successes);
+                Ok(recorded.and((self.check)(&plan, &ours)))
             });
             // A failed case may have left Kafka in a state that would fail the next API too.
             if let Err(error) = compared.inspect_err(|_| kafka = None).and_then(|checked| checked) {

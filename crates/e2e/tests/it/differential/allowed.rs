@@ -23,7 +23,7 @@ pub struct Allowed {
     /// A regular expression for the end of the names of the cases.
     pub cases: &'static str,
     pub reason: Reason,
-    /// Ottla's outcome: `success`, `closed`, `silence` or its error codes.
+    /// Ottla's outcome: `success`, `closed`, `silence` or its error codes. `testdata/allowed` has each success in full.
     pub ottla: &'static str,
     pub why: &'static str,
 }

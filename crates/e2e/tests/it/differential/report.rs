@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use ottla_e2e::recording::RECORD_COMMAND;
+use ottla_e2e::artifacts;
+use ottla_e2e::recording::{RECORD_COMMAND, difference};
 use ottla_protocol::ApiKey;
 use serde_json::Value;
 
@@ -25,7 +26,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Compares all cases of one API.
+    /// Compares all cases of one API. Returns the outcomes of the allowed cases in which Ottla succeeds.
     pub fn compare(
         &mut self,
         key: ApiKey,
@@ -33,11 +34,12 @@ impl Report {
         plan: &[Series<'_>],
         theirs: &Outcomes,
         ours: &Outcomes,
-    ) -> Result<()> {
+    ) -> Result<Outcomes> {
         ensure!(
             theirs.keys().eq(ours.keys()),
             "the cases have changed: record again with `{RECORD_COMMAND}`"
         );
+        let mut successes = Outcomes::new();
         let of_api = allowed.iter().filter(|entry| entry.apis.contains(&key));
         let mut entries: Vec<_> = of_api.map(|entry| (entry, entry.pattern(), 0)).collect();
         for (series, (case, request)) in
@@ -52,6 +54,9 @@ impl Report {
                 let ottla = summary(ours);
                 if differs && has_reason(entry.reason, theirs) && ottla == entry.ottla {
                     self.allowed.push(format!("{name}: {:?}. {}", entry.reason, entry.why));
+                    if ottla == "success" {
+                        successes.insert(id, ours.clone());
+                    }
                     continue;
                 }
                 let kafka = summary(theirs);
@@ -72,7 +77,7 @@ impl Report {
         }
         let unused = entries.iter().filter(|(_, _, uses)| *uses == 0);
         self.failures.extend(unused.map(|(entry, ..)| format!("{key:?}: `{}` matches no case", entry.cases)));
-        Ok(())
+        Ok(successes)
     }
 
     /// Writes the report to `path`. Fails if it has differences that are not allowed, or failures.
@@ -92,6 +97,23 @@ impl Report {
         eprintln!("e2e: {totals}");
         Ok(())
     }
+}
+
+/// Compares Ottla's successful outcomes of allowed cases with those in `testdata/allowed/NAME.txt`, because Apache
+/// Kafka's cannot vouch for them. `UPDATE_EXPECT=1` rewrites the file.
+pub fn compare_successes(name: &str, successes: &Outcomes) -> Result<()> {
+    let path = artifacts::crate_dir().join(format!("testdata/allowed/{name}.txt"));
+    let (expected, actual) = (fs::read_to_string(&path).unwrap_or_default(), outcome::to_text(successes));
+    if expected != actual && std::env::var_os("UPDATE_EXPECT").is_some_and(|value| value == "1") {
+        return fs::write(&path, actual).with_context(|| format!("write {}", path.display()));
+    }
+    ensure!(
+        expected == actual,
+        "Ottla's outcomes differ from {} (- expected, + actual); UPDATE_EXPECT=1 accepts them:\n{}",
+        path.display(),
+        difference(&expected, &actual)
+    );
+    Ok(())
 }
 
 /// Returns `closed`, `silence`, `success`, or the error codes of the response.
