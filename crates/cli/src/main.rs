@@ -72,7 +72,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Apache Kafka's script names work too, with their own options: run `ottla kafka-topics --help`, or link the binary as
 /// kafka-topics or kafka-topics.sh.
 #[derive(Parser)]
-#[command(name = "ottla", version, max_term_width = 100, args_conflicts_with_subcommands = true)]
+#[command(name = "ottla", version = env!("OTTLA_VERSION"), max_term_width = 100, args_conflicts_with_subcommands = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,

@@ -54,7 +54,8 @@ fn stderr(output: &Output) -> &str {
 #[test]
 fn version_and_help_name_the_commands() {
     let version = ottla(["--version"]);
-    assert_eq!(stdout(&version), format!("ottla {}\n", env!("CARGO_PKG_VERSION")));
+    assert_eq!(stdout(&version), format!("ottla {}\n", env!("OTTLA_VERSION")));
+    assert_eq!(stdout(&version).split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")));
     let help = ottla(["--help"]);
     assert!(help.status.success());
     for command in ["server", "dev", "format", "info", "random-uuid", "dump"] {

@@ -19,11 +19,13 @@ pub fn install() -> Result<()> {
     ensure!(readme.contains(&format!("cargo {INSTALL}\n")), "README.md does not have `cargo {INSTALL}`");
     let mut by_url = cargo("install --locked --debug ottla-cli --git");
     by_url.arg(format!("file://{}", command::root().display()));
+    let commit = stdout(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(command::root()))?;
+    let expected = format!("ottla {} ({commit:.7}", env!("CARGO_PKG_VERSION"));
     for mut install in [cargo(INSTALL), by_url] {
         let root = tempfile::tempdir().context("create a temporary directory")?;
-        command::run(install.arg("--root").arg(root.path()))?;
+        command::run(install.env_remove("OTTLA_COMMIT").arg("--root").arg(root.path()))?;
         let version = stdout(Command::new(root.path().join("bin/ottla")).arg("--version"))?;
-        ensure!(version == concat!("ottla ", env!("CARGO_PKG_VERSION"), "\n"), "the version is {version:?}");
+        ensure!(version.starts_with(&expected), "the version is {version:?}");
     }
     Ok(())
 }

@@ -30,7 +30,8 @@ impl Contents {
             other => bail!("packages can be built on x86_64 and aarch64, but not on {other}"),
         };
         let printed = stdout(binary.command().arg("--version"))?;
-        let version = printed.trim().strip_prefix("ottla ").context("the binary is not ottla")?.to_owned();
+        let version = printed.strip_prefix("ottla ").and_then(|rest| rest.split_whitespace().next());
+        let version = version.context("the binary is not ottla")?.to_owned();
         let documents = vec![
             ("LICENSE", read(&command::root().join("LICENSE"))?),
             ("THIRD-PARTY-LICENSES", licences::of_dependencies()?.into_bytes()),
