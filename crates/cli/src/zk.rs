@@ -126,7 +126,7 @@ impl Session {
         let connect = || {
             let mut config = Config::new(servers)?;
             let system = ottla_login::SystemProperties::from_env();
-            config.read_tls(lookup, &|name| system.get(name))?;
+            config.read_tls(lookup, &system)?;
             config.digest = self.digest.as_deref().map(Secret::from);
             Client::connect(&config)
         };

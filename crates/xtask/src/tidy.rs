@@ -56,7 +56,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "znodes",
         ],
     ),
-    ("zk-client", &["model", "auth", "tls", "zk-protocol"]),
+    ("zk-client", &["model", "auth", "tls", "settings", "zk-protocol"]),
     ("zk-migration", &["model", "protocol", "metadata", "auth", "commit-log", "quorum", "zk-client"]),
     ("admin", &["model", "protocol", "record", "metadata", "client", "auth"]),
     ("console", &["model", "client", "admin", "auth", "login"]),

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use ottla_auth::Secret;
 use ottla_model::Address;
-use ottla_tls::{ClientTls, TlsSettings};
+use ottla_settings::SystemProperties;
+use ottla_tls::{ClientTls, Side};
 use ottla_zk_protocol::validate_path;
 
 use crate::Error;
@@ -50,11 +51,11 @@ impl Config {
     /// Reads the TLS configs of a ZooKeeper-mode broker. If `zookeeper.ssl.client.enable` is true, connections use TLS
     /// with the `zookeeper.ssl.*` configs. Each of them defaults to its `ssl.*` config, as in Apache Kafka.
     ///
-    /// `property` returns a system property of the JVM. These or `zookeeper.ssl.crl.enable` turn revocation checks on.
-    pub fn read_tls<'a>(
+    /// The JVM's restrictions in `system` apply too. They or `zookeeper.ssl.crl.enable` turn revocation checks on.
+    pub fn read_tls(
         &mut self,
         lookup: &dyn Fn(&str) -> Option<String>,
-        property: &dyn Fn(&str) -> Option<&'a str>,
+        system: &SystemProperties,
     ) -> Result<(), Error> {
         let flag = |name| match lookup(name).map(|value| value.trim().to_ascii_lowercase()).as_deref() {
             None | Some("false") => Ok(false),
@@ -69,10 +70,13 @@ impl Config {
         }
         let uses_lists = flag(CRL)?;
         let inherited = |name: &str| lookup(&format!("zookeeper.{name}")).or_else(|| lookup(name));
-        let settings = TlsSettings::parse(&inherited)?.with_system_properties(&|name| match name {
-            "com.sun.net.ssl.checkRevocation" | "com.sun.security.enableCRLDP" if uses_lists => Some("true"),
-            _ => property(name),
-        })?;
+        let mut settings = system.tls_settings(Side::Client, &inherited).map_err(Error::Invalid)?;
+        if uses_lists {
+            settings = settings.with_system_properties(&|name| match name {
+                "com.sun.net.ssl.checkRevocation" | "com.sun.security.enableCRLDP" => Some("true"),
+                _ => system.get(name),
+            })?;
+        }
         self.tls = Some(ClientTls::load(settings)?);
         Ok(())
     }
@@ -83,7 +87,7 @@ mod tests {
     use std::collections::VecDeque;
 
     use ottla_tls::rustls::ServerConnection;
-    use ottla_tls::{CertificateAuthority, ListenerUse, ServerTls};
+    use ottla_tls::{CertificateAuthority, ListenerUse, ServerTls, TlsSettings};
 
     use super::*;
 
@@ -102,7 +106,12 @@ mod tests {
     #[test]
     fn misspelled_tls_switch_does_not_fall_back_to_plaintext() {
         let mut config = Config::new("a:1").unwrap();
-        assert!(config.read_tls(&|_| Some("yes".to_owned()), &|_| None).is_err());
+        assert!(config.read_tls(&|_| Some("yes".to_owned()), &SystemProperties::default()).is_err());
+    }
+
+    #[test]
+    fn request_for_ocsp_in_a_jvm_option_is_an_error() {
+        assert!(handshake("", "ocsp.enable").unwrap_err().to_string().contains("OCSP"));
     }
 
     /// Runs a handshake in memory with a server whose certificate has no distribution point.
@@ -115,7 +124,7 @@ mod tests {
             _ => ["zookeeper.ssl.client.enable", switch].contains(&name).then(|| "true".to_owned()),
         };
         let mut config = Config::new("a:1")?;
-        config.read_tls(&lookup, &|name| (name == property).then_some("true"))?;
+        config.read_tls(&lookup, &SystemProperties::parse(&format!("-D{property}=true")))?;
         let listener = ServerTls::load(TlsSettings::parse(&lookup)?, ListenerUse::Clients)?;
         let (mut client, mut server) =
             (config.tls.unwrap().connect("a")?, ServerConnection::new(listener.config())?);
