@@ -270,6 +270,11 @@ impl Session {
         if self.node.implementation() == Implementation::Ottla {
             return Ok(());
         }
+        self.await_later_change()
+    }
+
+    /// Makes a change and waits for it, so that every part of the node has applied the earlier ones.
+    pub fn await_later_change(&mut self) -> Result<()> {
         // Deleting a config of the brokers writes a record even if it is not set.
         let configs = json!([{"Name": "log.cleaner.backoff.ms", "ConfigOperation": 1}]);
         self.call(
