@@ -1,6 +1,6 @@
 //! Delivers the request with which a member leaves its group, in any group protocol.
 //!
-//! No membership repeats that request. If it is lost, the group's next rebalance waits for the member's session timeout.
+//! No membership repeats that request. If it is lost, the next rebalance waits for the member's session timeout.
 
 use std::time::Duration;
 
