@@ -1,5 +1,6 @@
 //! `cargo xtask e2e`: builds the `ottla` binary and runs the black-box tests (`crates/e2e`).
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -30,12 +31,17 @@ pub fn prepare(args: &Args) -> Result<Command> {
     if std::env::var_os("OTTLA_BIN").is_none() {
         let binary = if args.full {
             command::run(&mut cargo("build --release --package ottla-cli"))?;
-            "release/ottla"
+            command::built("release/ottla")
         } else {
-            command::run(&mut cargo(&format!("build {TARGET} --bin ottla")))?;
-            "debug/ottla"
+            build_debug(&[])?
         };
-        test.env("OTTLA_BIN", command::built(binary));
+        test.env("OTTLA_BIN", binary);
     }
     Ok(test)
+}
+
+/// Builds `ottla` from the same dependencies as the tests, with further options for cargo, and returns its path.
+pub fn build_debug(options: &[&str]) -> Result<PathBuf> {
+    command::run(cargo(&format!("build {TARGET} --bin ottla")).args(options))?;
+    Ok(command::built("debug/ottla"))
 }

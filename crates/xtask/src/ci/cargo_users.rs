@@ -19,6 +19,8 @@ pub fn install() -> Result<()> {
     ensure!(readme.contains(&format!("cargo {INSTALL}\n")), "README.md does not have `cargo {INSTALL}`");
     let mut by_url = cargo("install --locked --debug ottla-cli --git");
     by_url.arg(format!("file://{}", command::root().display()));
+    // This build shares nothing with the others, and its binary only prints the version.
+    by_url.args(["--config", r#"profile.dev.package."*".opt-level=0"#]).env("CARGO_PROFILE_DEV_DEBUG", "0");
     let commit = stdout(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(command::root()))?;
     let expected = format!("ottla {} ({commit:.7}", env!("CARGO_PKG_VERSION"));
     for mut install in [cargo(INSTALL), by_url] {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use self::Section::{Faults, Kafka, Packages};
 use self::Tiers::{Both, Full, Standard};
@@ -73,13 +73,13 @@ pub const PARTS: &[Part] = &[
     part("rustdoc", Both(Packages), &[], rustdoc),
     Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
     part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
-    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS], || black_box("faults")),
-    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS], || black_box("kafka")),
+    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS], || run(&mut black_box("faults")?)),
+    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS], || run(&mut black_box("kafka")?)),
     part(
         "black-box-packages",
         Full(Packages),
         &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
-        || black_box("packages"),
+        black_box_packages,
     ),
     part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], eight_threads),
     part("schemas", Full(Kafka), &[&[Program("mvn"), Program("unzip")]], || {
@@ -130,9 +130,19 @@ fn tests() -> Command {
     limited
 }
 
-/// Runs the black-box tests of one section of the full tier.
-fn black_box(section: &str) -> Result<()> {
-    run(e2e::prepare(&e2e::Args { full: true, arguments: vec![] })?.env("E2E_SECTION", section))
+/// Returns the command that runs the black-box tests of one section of the full tier.
+fn black_box(section: &str) -> Result<Command> {
+    let mut tests = e2e::prepare(&e2e::Args { full: true, arguments: vec![] })?;
+    tests.env("E2E_SECTION", section);
+    Ok(tests)
+}
+
+/// Builds the binary with Kerberos here, where it shares most crates with the tests, and runs the section's tests.
+fn black_box_packages() -> Result<()> {
+    let gssapi = command::built("debug/ottla-gssapi");
+    let built = e2e::build_debug(&["--features", "ottla-cli/gssapi"])?;
+    std::fs::copy(built, &gssapi).context("keep the binary with Kerberos")?;
+    run(black_box("packages")?.env("OTTLA_GSSAPI_BIN", gssapi))
 }
 
 /// Runs the crash, fault and client suites with as many threads as a server has.
