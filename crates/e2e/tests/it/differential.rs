@@ -303,8 +303,12 @@ fn run_case(session: &mut Session, series: &Series<'_>, case: &str, request: &Va
         }
     });
     fixtures::keep_own_token(session, &mut response);
+    // Kafka fails such a fetch while it still writes the acknowledgements, so a later request sees any part of them.
+    let is_unsettled = sample.key == ApiKey::ShareFetch
+        && response["ErrorCode"] == -1
+        && session.node.implementation() == Implementation::Apache;
     let mut outcome = json!({ "Response": response });
-    for (number, effect) in (1..).zip(&sample.effects) {
+    for (number, effect) in (1..).zip(&sample.effects).filter(|_| !is_unsettled) {
         if matches!(effect.key, ApiKey::DescribeAcls | ApiKey::DescribeDelegationToken) {
             session.await_listeners()?;
         } else if sample.key.is_served_on(Listener::Controller) {
