@@ -307,8 +307,17 @@ impl Cluster {
 
     /// Has a topic created and waits until every broker sees all its replicas in sync.
     pub fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16) -> Result<()> {
+        const TOPIC_ALREADY_EXISTS: i16 = 36;
         let broker = self.brokers()[0];
-        self.node(broker).connect(Duration::from_secs(20))?.request_topic(name, partitions, replicas, &[])?;
+        let epoch = |cluster: &Self| {
+            cluster.query(cluster.node(broker).address(), Connection::quorum).map(|it| it.epoch)
+        };
+        let before = epoch(self).ok();
+        let mut connection = self.node(broker).connect(Duration::from_secs(20))?;
+        let error = connection.send_create_topic(name, partitions, replicas, &[])?;
+        // If the active controller changes, the broker forwards the request again, and the topic may exist by then.
+        let is_repeated = error == TOPIC_ALREADY_EXISTS && Some(epoch(self)?) != before;
+        ensure!(error == 0 || is_repeated, "create topic {name}: error {error}");
         let deadline = Instant::now() + TIMEOUT;
         for id in self.brokers() {
             let seen = |metadata: Metadata| {

@@ -309,6 +309,19 @@ impl Connection {
         replicas: i16,
         configs: &[(&str, &str)],
     ) -> Result<()> {
+        let error = self.send_create_topic(name, partitions, replicas, configs)?;
+        ensure!(error == 0, "create topic {name}: error {error}");
+        Ok(())
+    }
+
+    /// Sends CreateTopics (version 2), and returns the topic's error code.
+    pub fn send_create_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        replicas: i16,
+        configs: &[(&str, &str)],
+    ) -> Result<i16> {
         let mut body =
             Body::new().i32(1).string(name).i32(partitions).i16(replicas).i32(0).i32(configs.len() as i32);
         for (key, value) in configs {
@@ -316,10 +329,8 @@ impl Connection {
         }
         let body = self.query(&request(19, 2, 3, Header::Plain, body.i32(10_000).i8(0)))?;
         let mut cursor = Cursor(&body);
-        let (_throttle, _count, topic, error) =
-            (cursor.i32()?, cursor.i32()?, cursor.string()?, cursor.i16()?);
-        ensure!(error == 0, "create topic {topic}: error {error}");
-        Ok(())
+        let (_throttle, _count, _topic) = (cursor.i32()?, cursor.i32()?, cursor.string()?);
+        cursor.i16()
     }
 
     /// Has a partition moved to these replicas by AlterPartitionReassignments (version 0).
