@@ -9,6 +9,7 @@ mod content;
 mod decoder;
 mod excerpt;
 mod file;
+mod json;
 mod query;
 mod reader;
 mod scan;

@@ -18,7 +18,7 @@ mod config;
 mod member;
 mod net;
 mod outbox;
-mod peer_protocol;
+pub mod peer_protocol;
 mod peers;
 mod server;
 mod session_timers;

@@ -16,7 +16,7 @@ use ottla_quorum::{Driver, QuorumError};
 use ottla_raft::{Failure, Token};
 use ottla_runtime::{clock, random};
 use ottla_transport::{Connection, FrameError};
-use ottla_zk_protocol::{Decode, DecodeError, Encode, Request, RequestHeader};
+use ottla_zk_protocol::{DecodeError, Encode};
 use ottla_znodes::{Command, Database, Snapshot};
 use tracing::{info, warn};
 
@@ -39,8 +39,6 @@ const RETAINED_LOG_BYTES_MAX: u64 = 2 << 30;
 const REAPED_MAX: usize = 10_000;
 /// The most sessions in one report to the leader.
 const REPORTED_MAX: usize = 100_000;
-/// The largest record that a member may forward: half a batch, and room for its connection's identities.
-const RECORD_BYTES_MAX: usize = 6 << 20;
 
 /// An error after which the server stops.
 #[derive(Debug, thiserror::Error)]
@@ -204,7 +202,7 @@ impl Member {
                 }
                 Ok(PeerMessage::Sessions(ids)) => ids.into_iter().for_each(|id| self.timers.touch(now, id)),
                 // A record that cannot be applied would stop every member, at every start.
-                Ok(PeerMessage::Forward { record, .. }) if !is_valid(record) => {
+                Ok(PeerMessage::Forward { record, .. }) if peer_protocol::read_command(record).is_none() => {
                     self.reject_peer(endpoint, from, &"invalid record")
                 }
                 Ok(PeerMessage::Forward { epoch, record }) => {
@@ -483,14 +481,4 @@ impl Member {
         self.timers = SessionTimers::default();
         self.clients.close_all("the server has lost its leader");
     }
-}
-
-fn is_valid(record: &[u8]) -> bool {
-    let decode = || match Command::decode(&mut Entry::split(record)?.1)? {
-        Command::Request { mut body, .. } => {
-            Request::decode(RequestHeader::decode(&mut body)?.op, &mut body).map(drop)
-        }
-        _ => Ok(()),
-    };
-    record.len() <= RECORD_BYTES_MAX && decode().is_ok()
 }

@@ -11,10 +11,15 @@ use ottla_raft::{
     Ballot, BeginQuorumEpoch, Content, EndQuorumEpoch, Fetch, FetchSnapshot, Fetched, FetchedSnapshot,
     Leadership, LogPosition, ReplicaKey, Request, Response, ResponseBody, Vote,
 };
-use ottla_zk_protocol::{Decode, DecodeError, Encode, Items, write_frame};
+use ottla_zk_protocol::{Decode, DecodeError, Encode, Items, RequestHeader, write_frame};
+use ottla_znodes::Command;
+
+use crate::storage::Entry;
 
 /// The largest frame: a response with one batch of the largest size.
 pub const FRAME_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024;
+/// The largest record that a member may forward: half a batch, and room for its connection's identities.
+const RECORD_BYTES_MAX: usize = 6 << 20;
 /// The name and version of this protocol, with which a hello begins.
 const PROTOCOL: &str = "ottla-ensemble/1";
 
@@ -132,6 +137,16 @@ pub fn read_message(from: NodeId, mut frame: &[u8]) -> Result<PeerMessage<'_>, D
         }
         _ => return Err(DecodeError::Type(kind.into())),
     }))
+}
+
+/// Returns the command in a forwarded record, or `None` if the record is too large or a member could not apply it.
+pub fn read_command(record: &[u8]) -> Option<&[u8]> {
+    let (_, command) = Entry::split(record).ok().filter(|_| record.len() <= RECORD_BYTES_MAX)?;
+    if let Command::Request { mut body, .. } = Command::decode(&mut { command }).ok()? {
+        let header = RequestHeader::decode(&mut body).ok()?;
+        ottla_zk_protocol::Request::decode(header.op, &mut body).ok()?;
+    }
+    Some(command)
 }
 
 /// Appends the response to a request that [`read_message`] returned.

@@ -13,15 +13,18 @@ mod log_dir;
 mod metadata;
 mod properties;
 mod record_batch;
+mod record_json;
 mod request;
 mod response;
 mod round_trip;
 mod sasl_client;
 mod sasl_server;
 mod segment_recovery;
+mod subscription_regex;
 mod zookeeper;
 mod zookeeper_import;
 mod zookeeper_migration;
+mod zookeeper_peer;
 
 /// The memory that a byte of input may cost, in addition to the base of its target.
 const MEMORY_PER_BYTE: u64 = 256;
@@ -51,6 +54,8 @@ pub const METADATA: Target = Target { name: "metadata", check: metadata::check, 
 pub const PROPERTIES: Target = Target { name: "properties", check: properties::check, memory_base: 64 << 10 };
 pub const RECORD_BATCH: Target =
     Target { name: "record_batch", check: record_batch::check, memory_base: 32 << 20 };
+pub const RECORD_JSON: Target =
+    Target { name: "record_json", check: record_json::check, memory_base: 64 << 10 };
 pub const REQUEST: Target = Target { name: "request", check: request::check, memory_base: 1 << 20 };
 pub const RESPONSE: Target = Target { name: "response", check: response::check, memory_base: 1 << 20 };
 pub const SASL_CLIENT: Target =
@@ -59,14 +64,19 @@ pub const SASL_SERVER: Target =
     Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
+/// The limit of 1 MiB applies to each of an expression's automata.
+pub const SUBSCRIPTION_REGEX: Target =
+    Target { name: "subscription_regex", check: subscription_regex::check, memory_base: 16 << 20 };
 pub const ZOOKEEPER: Target = Target { name: "zookeeper", check: zookeeper::check, memory_base: 1 << 20 };
 pub const ZOOKEEPER_IMPORT: Target =
     Target { name: "zookeeper_import", check: zookeeper_import::check, memory_base: 1 << 20 };
 pub const ZOOKEEPER_MIGRATION: Target =
     Target { name: "zookeeper_migration", check: zookeeper_migration::check, memory_base: 1 << 20 };
+pub const ZOOKEEPER_PEER: Target =
+    Target { name: "zookeeper_peer", check: zookeeper_peer::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 21] = [
     CERTIFICATE_PATH,
     CHECKPOINT,
     CONFIG_VALUE,
@@ -77,14 +87,17 @@ pub const TARGETS: [Target; 18] = [
     METADATA,
     PROPERTIES,
     RECORD_BATCH,
+    RECORD_JSON,
     REQUEST,
     RESPONSE,
     SASL_CLIENT,
     SASL_SERVER,
     SEGMENT_RECOVERY,
+    SUBSCRIPTION_REGEX,
     ZOOKEEPER,
     ZOOKEEPER_IMPORT,
     ZOOKEEPER_MIGRATION,
+    ZOOKEEPER_PEER,
 ];
 
 impl Target {

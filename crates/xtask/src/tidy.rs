@@ -142,6 +142,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "metadata",
             "quorum",
             "coordinator",
+            "ensemble",
             "zk-client",
             "zk-migration",
         ],

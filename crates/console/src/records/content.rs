@@ -7,14 +7,13 @@ use ottla_admin::units;
 use serde::de::IgnoredAny;
 
 use super::excerpt::{Entry, Excerpt};
+use super::json::{self, Token};
 use crate::ui::blocks::Notice;
 use crate::ui::cell::Tone;
 use crate::ui::url::Url;
 
 /// The most characters in the line that stands for a closed record.
 const PREVIEW_CHARS_MAX: usize = 200;
-/// Deeper JSON is not indented further, so that nesting cannot inflate a page.
-const INDENT_LEVELS_MAX: usize = 12;
 /// JSON is shown as text if indentation and styles would inflate it by more than this factor, and beyond 32 KiB.
 const INFLATION_MAX: usize = 8;
 /// The bytes of markup that a token needs on average.
@@ -44,9 +43,6 @@ impl Format {
         }
     }
 }
-
-/// A style, which may be empty, and its text.
-type Token = (&'static str, String);
 
 /// A key, a value or a header's value.
 struct Content {
@@ -82,7 +78,7 @@ impl Content {
             text.is_some_and(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()));
         let one_line = |text: &str| text.chars().take(PREVIEW_CHARS_MAX).collect();
         let (kind, preview, tokens) = if let Some(json) = text.filter(is_json)
-            && let tokens = json_tokens(json)
+            && let tokens = json::tokens(json)
             && !is_inflated(&tokens, length)
         {
             ("JSON", one_line(json), tokens)
@@ -127,47 +123,6 @@ fn hex_tokens(bytes: &[u8]) -> Vec<Token> {
         [("dim", format!("{:06x}  ", 16 * number)), ("", format!("{:49}", hex(line))), ("dim", ascii + "\n")]
     });
     lines.collect()
-}
-
-/// Indents valid JSON. Parsing it into a value instead would round large numbers and drop repeated names.
-fn json_tokens(json: &str) -> Vec<Token> {
-    let (mut tokens, mut plain, mut depth, mut rest) = (Vec::new(), String::new(), 0usize, json.trim());
-    while let Some(first) = rest.chars().next() {
-        let length = match first {
-            '"' => {
-                let mut is_escaped = true;
-                let end = rest.bytes().position(|byte| {
-                    let is_end = !is_escaped && byte == b'"';
-                    is_escaped = !is_escaped && byte == b'\\';
-                    is_end
-                });
-                end.map_or(rest.len(), |end| end + 1)
-            }
-            '{' | '[' | '}' | ']' | ',' | ':' => 1,
-            _ => rest.find([',', '}', ']', ' ', '\t', '\r', '\n']).unwrap_or(rest.len()),
-        };
-        let (token, after) = (&rest[..length], rest[length..].trim_start());
-        let style = match first {
-            '"' if after.starts_with(':') => "name",
-            '"' => "string",
-            '{' | '[' | '}' | ']' | ',' | ':' => "",
-            _ => "literal",
-        };
-        match (style, first) {
-            ("", ':') => plain.push_str(": "),
-            ("", _) => plain.push(first),
-            _ => tokens.extend([("", std::mem::take(&mut plain)), (style, token.to_owned())]),
-        }
-        let (opens, closes) = (matches!(first, '{' | '['), after.starts_with(['}', ']']));
-        depth = (depth + usize::from(opens)).saturating_sub(usize::from(closes));
-        if first == ',' || opens != closes {
-            plain.push('\n');
-            plain.push_str(&"  ".repeat(depth.min(INDENT_LEVELS_MAX)));
-        }
-        rest = after;
-    }
-    tokens.push(("", plain));
-    tokens
 }
 
 /// Returns the HTML of a list. This blocks the thread.

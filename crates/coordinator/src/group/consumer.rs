@@ -27,5 +27,6 @@ pub use config::{Assignor, ConsumerConfig, MigrationPolicy};
 pub(crate) use group::{ConsumerGroup, ConsumerWrite};
 pub use heartbeat::HeartbeatOutcome;
 pub(crate) use heartbeat::{heartbeat, is_routine};
+pub use re2::compile as compile_regex;
 pub use regexes::ResolvedRegexes;
 pub(crate) use regexes::store_regexes;

@@ -15,7 +15,7 @@ const REPEAT_MAX: u32 = 1_000;
 type Invalid = &'static str;
 
 /// Compiles `pattern` so that it must match a whole name.
-pub(super) fn compile(pattern: &str) -> Result<Regex, Invalid> {
+pub fn compile(pattern: &str) -> Result<Regex, Invalid> {
     let mut translation = Translation { rest: pattern, output: String::new() };
     translation.expression()?;
     let mut builder = RegexBuilder::new(&format!(r"\A(?:{})\z", translation.output));
