@@ -27,7 +27,7 @@ const THREAD_COUNTS: &[&str] = &[
     "remote.log.reader.threads",
 ];
 
-/// Configs that are dynamic in Kafka, but that Ottla reads from the file only.
+/// Configs that are dynamic in Kafka, but whose dynamic values Ottla ignores.
 pub(super) const READ_AT_START: &[&str] = &["config.providers", "num.io.threads", "num.network.threads"];
 
 /// The dynamic configs that determine a broker's listeners.

@@ -39,8 +39,8 @@ fn reference() -> String {
     let list = |names: &[&str]| wrapped(&names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>());
     writeln!(
         page,
-        "\n### Dynamic in Apache Kafka only\n\nOttla reads these configs from the file only, and ignores a dynamic \
-         value with a warning:\n{}",
+        "\n### Dynamic in Apache Kafka only\n\nOttla ignores a dynamic value of these configs with a \
+         warning. A value in the file has the status listed above.\n\n{}",
         list(READ_AT_START)
     )
     .unwrap();
