@@ -1,4 +1,7 @@
 //! The console in Chromium. The crate's own tests cover the edge cases that need no real browser and binary.
+//!
+//! The flows run headless: on a node, with `ottla console` against Apache Kafka, and with a login over HTTPS.
+//! Screenshots are saved in `target/e2e/console`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};

@@ -1,4 +1,21 @@
 //! Consumer groups (KIP-848) and streams groups (KIP-1071) with real clients.
+//!
+//! Members run as separate processes, which report their rebalance callbacks, records and commits through one pipe to
+//! the `ledger`. At the end, `__consumer_offsets` must have every acknowledged commit, and none that goes back.
+//! ConsumerGroupDescribe must show each member with the protocol that the test chose.
+//!
+//! - `four_clients`: kafka-clients, librdkafka, franz-go and Ottla's client share a group on one node, and three of
+//!   them leave.
+//! - `four_clients_under_kills`: the same group on three nodes. A member on each client is killed, and the coordinator
+//!   six times: in the stable group, right after each replacement has joined, and together with a member.
+//! - `migration_*`: a classic group with an eager or a cooperative assignor is upgraded and downgraded, and no member
+//!   is fenced.
+//! - `java_regex`, `java_static_member`: a regex subscription gets a topic that is created later, and a static member
+//!   restarts without a rebalance.
+//! - `kafka_streams`: exact output of a stateful application after one of its two instances is killed in a transaction.
+//!   The broker creates the internal topics, and interactive queries name the active and the standby instance.
+//! - `ottla_client_on_apache`: the scenarios for consumer groups and share groups from the crate tests of
+//!   `ottla-client`, against Apache Kafka.
 
 // The client's own tests run the same scenarios against Ottla.
 #[path = "../../../client/tests/it/modern_groups/scenario.rs"]

@@ -10,6 +10,32 @@
 //! The full tier runs Apache Kafka and records its outcomes, and the standard tier compares Ottla with that recording.
 //! `E2E_APIS=Fetch,Metadata` restricts a run to these APIs. `target/e2e/differential` receives the report, and the
 //! complete responses of each broker.
+//!
+//! The test compares the response and, for most requests that change something, the state afterwards. Each request of a
+//! transactional producer is sent in nine states of its transaction, with an old, the current and a future epoch, in
+//! both protocols. Every group API is sent to a live and an empty group of each type, and the share APIs to an open
+//! share session.
+//!
+//! # Not compared
+//!
+//! - The quorum's own APIs (52-55, 59, 80-82, and `Fetch` on a controller), `Envelope` and `ControllerRegistration`.
+//!   The mixed-cluster tests cover their valid use.
+//! - The assignments of the `uniform`, `simple` and `sticky` assignors to several members, which may choose other
+//!   members than Apache Kafka's.
+//! - Session, rebalance and lock timeouts of the newer group types, and dead letters. They depend on timing, and the
+//!   crate tests cover them.
+//! - A successful `SaslHandshake` or `SaslAuthenticate`, because there is no SASL listener. Their errors are compared.
+//! - Requests that arrive while a transaction's markers are in flight, transaction timeouts, expired transactional ids
+//!   and exhausted epochs. They depend on timing or take 32,767 transactions, and the crate tests cover them.
+//! - The requests of transaction protocol 2 at `transaction.version` 0. Clients do not send them, and Kafka's
+//!   transaction never ends after one.
+//! - `NOT_COORDINATOR` and `COORDINATOR_LOAD_IN_PROGRESS`, because the test's one node has loaded every coordinator.
+//! - A successful `BrokerRegistration` v0, or `DescribeCluster` v0 on a controller, which are impossible in a 4.4
+//!   cluster. Their errors are compared.
+//! - `Produce` v0-2, which both brokers advertise and neither serves.
+//! - `acks.durability`, the descriptions of configs and the list of loggers, which are Ottla's own.
+//! - Automatic topic creation, moves between log directories, and quotas of IP addresses. They finish in the
+//!   background, or query DNS.
 
 mod allowed;
 mod api_versions;

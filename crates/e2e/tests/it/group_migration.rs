@@ -1,5 +1,12 @@
 //! Live groups of every type that pass between Apache Kafka and Ottla: with a node's directory, or with the leadership
 //! of partitions in a mixed cluster.
+//!
+//! In the mixed cluster, the group coordinator, the share coordinator and a share-partition's leader move through all
+//! eight placements on the two implementations.
+//!
+//! After each takeover or move, all member ids, epochs and assignments must be unchanged, and a second share group must
+//! have its exact lag and delivery counts. Each implementation then rebalances the groups that it has loaded. Apache
+//! Kafka's group and share coordinators must log no error and skip no record.
 
 mod delivery_probe;
 mod live_groups;

@@ -1,5 +1,7 @@
 //! Classic groups, request by request. The same sequence is sent to Ottla and Apache Kafka over raw connections, in
 //! every version of every group API. With ids masked, the responses must be equal, and so must the records on disk.
+//!
+//! Group timeouts are not compared.
 
 use std::collections::HashMap;
 use std::io::{Read, Write as _};

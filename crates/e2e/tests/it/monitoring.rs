@@ -1,4 +1,7 @@
 //! Prometheus scrapes three nodes, and runs the shipped dashboard and alert rules.
+//!
+//! Its counters and lags must match a known load, and every query of the dashboard must return data. Killing one node
+//! and then a second must fire exactly the expected alerts, whose `for` the test shortens to one second.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,7 @@
 //! Ottla's client and commands against the Apache Kafka releases that users migrate from.
+//!
+//! The releases are 2.1.1, 2.8.2 and 3.9.1. The crate tests of `ottla-client` run the same scenario against an Ottla
+//! node that advertises each older API version in turn.
 
 // The client's own tests run the same scenario against a node that imitates old API versions.
 #[path = "../../../client/tests/it/old_brokers/scenario.rs"]

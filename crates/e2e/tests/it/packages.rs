@@ -1,6 +1,19 @@
 //! The packages of `cargo xtask dist`, the compose file and the Helm chart run nodes that pass a record.
 //!
 //! Every program runs in a [`Container`], on other ports than the default ones.
+//!
+//! - `checksums`, `tarball`: SHA256SUMS, the manual and completions. A record passes through Apache Kafka's script
+//!   names.
+//! - `deb`: dpkg installs, upgrades and purges, `systemd-analyze` accepts the unit, and its command passes a record as
+//!   its user.
+//! - `image`: the image's command, as process 1 and user 1000, keeps a record over a restart.
+//! - `testcontainers`: the command, variables and start script of Java's `KafkaContainer`, and the log line that it
+//!   waits for.
+//! - `static_binary`: the image has no library, and names resolve through `/etc/hosts` and a DNS server despite a
+//!   foreign `nsswitch.conf`.
+//! - `compose`: the services of `docker-compose config` form a cluster and pass their health check.
+//! - `chart_*`: `helm lint` passes, and the objects match the schemas of Kubernetes 1.28. The pods form a cluster on a
+//!   read-only root and pass their probes, with and without TLS and SASL.
 
 mod chart;
 mod compose;

@@ -1,5 +1,23 @@
 //! Security as users meet it: logins of foreign clients, mistakes in the setup, certificate rotation, Kerberos, and
 //! the migration of a secured cluster.
+//!
+//! Nodes start from a secured `server.properties`, key stores created by keytool, and a JAAS file in `KAFKA_OPTS`.
+//! Apache Kafka and Ottla get the same files.
+//!
+//! - `logins`: Java, librdkafka and Ottla's client over TLS 1.3. Wrong passwords, bad certificates and expired, forged
+//!   or foreign JWTs give an authentication error. No secret is in the debug log or in DescribeConfigs.
+//! - `logins_*`: the same for each of the five clients over TLS 1.2, TLS 1.3 and plaintext, and for Ottla's client on
+//!   Apache Kafka.
+//! - `broken_node_files`, `gssapi_needs_its_feature`: `format` succeeds, and the start fails with one line that names
+//!   the cause.
+//! - `misconfigured_clients`: the command's error and the node's log name the cause of each rejected connection.
+//! - `reauthentication`: Java streams records through two re-authentications with each mechanism. A connection that
+//!   does not re-authenticate is closed.
+//! - `rotation`: a certificate is replaced through Apache's `kafka-configs` and by replacing its file. An invalid
+//!   update is rejected.
+//! - `kerberos`, `kerberos_apache`: Java and the `ottla` commands log in with tickets from MIT's KDC on loopback.
+//! - `migration`: three nodes with `SASL_SSL` on every listener. After each step, every broker honours the SCRAM users,
+//!   ACLs, delegation tokens and quotas that either implementation created.
 
 mod clients;
 mod credentials;

@@ -1,4 +1,13 @@
 //! Share groups with the share consumers of kafka-clients and of Ottla's client.
+//!
+//! - `java`: accept, release, reject, renew, lock timeout, delivery limit, both acquire modes, `read_committed`, and
+//!   dead letters with their headers, on one node.
+//! - `restarts_and_leader_changes`: two members of each client on three nodes, while the leaders and both coordinators
+//!   move, stop and are killed. No record is delivered after its acceptance or rejection was confirmed, every record
+//!   that is given up has a dead letter, and the lag ends at 0.
+//!
+//! A client can hold a record in its buffer while the lock ends and another member completes the record. A delivery
+//! therefore counts as late only if the confirmation preceded the member's last poll that emptied its buffer.
 
 pub mod consumer;
 mod faults;

@@ -1,6 +1,27 @@
 //! The soak: three nodes with mutual TLS run every workload at once, while one of two nodes is killed each minute.
 //!
-//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does. `docs/testing.md` lists the checks.
+//! `E2E_SOAK_MINUTES` sets the duration, as `cargo xtask soak` does.
+//!
+//! One node is never killed. The other two take turns to get `kill -9`, and restart at once or after 10 seconds. The
+//! load is paced, except just before a kill. All workloads use Ottla's client. There are three groups of each type, one
+//! for each coordinator, and the second member of each is replaced every 25 seconds.
+//!
+//! Records are numbered in each partition, so the checks for loss and duplication need no history:
+//!
+//! - Idempotent producer: every acknowledged record is read, and the replicas are equal at the end. Each record's
+//!   number is its offset.
+//! - Classic, consumer and streams groups: no record is skipped, and the final commits reach the log end. No record is
+//!   read after its commit was confirmed. A rebalance may repeat uncommitted records.
+//! - Share groups: every record is accepted. None is delivered after its acceptance was confirmed, unless a client had
+//!   already buffered it. One whose acknowledgement failed may return.
+//! - Transactions, which copy records and commit offsets, and of which a quarter abort: a `read_committed` consumer
+//!   sees a copy of every record, once and in order, and no aborted record.
+//! - Compaction, and a retention of 20 seconds: scans find the latest record of every key, and every younger record.
+//!   Each record's number is its offset.
+//!
+//! Each workload must advance in every partition at least every 150 seconds. In a run of at least 30 minutes, the
+//! surviving node's peak resident memory and descriptors in the last ten minutes must be at most 1.5 times those of
+//! minutes 10 to 20. A shorter run says that it does not check them.
 
 mod checker_tests;
 mod checkers;

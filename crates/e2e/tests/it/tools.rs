@@ -1,6 +1,8 @@
 //! Apache's command-line tools must print the same on Ottla as on Apache Kafka, including errors and exit codes.
 //!
 //! The scenarios are in `testdata/tools`. The transcripts of the last run are in `target/e2e/transcripts`.
+//!
+//! Scenarios on several nodes have no recording, and run only in the full tier.
 
 use anyhow::Result;
 use ottla_e2e::cluster::{Cluster, Shape, Voters};

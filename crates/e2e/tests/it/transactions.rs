@@ -1,4 +1,29 @@
 //! Transactions with real clients and applications: under kills, across a takeover, and in a mixed cluster.
+//!
+//! The clients are kafka-clients 4.4.0 (version 2 of the transaction protocol), librdkafka (the original protocol) and
+//! Ottla's client. They run as separate processes, one call at a time. Every test ends with no transaction open,
+//! according to ListTransactions, DescribeProducers and the last stable offset of every partition.
+//!
+//! - `java`, `librdkafka`: commit, abort, fencing, pending offsets and a consume-transform-produce loop on one node.
+//!   The full tier runs them at `transaction.version` 0, 1 and 2. `ottla_client_on_apache` does the same with Ottla's
+//!   client and Apache Kafka.
+//! - `chain_under_kills`: a chain of one stage per client, with a quarter of the transactions aborted. Each stage has
+//!   its transaction coordinator, its group coordinator, a partition leader and its worker killed during a transaction.
+//!   Its output must be its input, once and in order.
+//! - `takeover_*`: a directory passes to the other implementation and back with transactions open, which then commit,
+//!   abort, are fenced or time out. None times out while Apache Kafka starts after a kill, because it can then skip the
+//!   markers.
+//! - `mixed_cluster`: the same endings with partition leaders on both implementations, while the coordinators stay on
+//!   one or move to the other.
+//! - `kafka_streams`, `kafka_connect`: exact output of a stateful `exactly_once_v2` application (4.4.0) and of an
+//!   exactly-once source connector (4.3.1), after two kills of the application and one of the node.
+//!
+//! The aborts and the moments of the kills depend on timing, so no seed repeats a run. A failure names the stage and
+//! the fault.
+//!
+//! The librdkafka stage closes idle connections, to avoid a hang in that client that `docs/troubleshooting.md`
+//! describes. It also flushes before it aborts. Otherwise librdkafka reuses the sequence numbers of a batch that a
+//! killed leader may have replicated.
 
 mod chain;
 mod endings;

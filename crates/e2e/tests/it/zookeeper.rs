@@ -1,4 +1,13 @@
 //! `ottla zookeeper` with real clients: Curator, kazoo, and Apache Kafka in ZooKeeper mode.
+//!
+//! - `documented_commands`: the commands for running an ensemble in `docs/operations/zookeeper.md`.
+//! - `import_from_apache`: three ZooKeeper servers take snapshots under load, change their leader, and are killed at
+//!   different times. Ottla serves the same znodes from their directories and changes no file, and kazoo keeps its
+//!   sessions.
+//! - `recipes_from_apache`: Curator's lock, leader latch and cache, and kazoo's lock and watch, through a takeover and
+//!   five leader kills.
+//! - `kafka_3_9`: Apache Kafka 3.9.1 creates topics and keeps its records through the death of its controller and of
+//!   two leaders.
 
 mod import;
 

@@ -1,5 +1,13 @@
 //! `ottla zookeeper` against Apache ZooKeeper 3.9.5: the same random operations must give the same results and watch
 //! events, and Ottla must serve the same znodes from ZooKeeper's files.
+//!
+//! Three clients send seeded random requests, close sessions, and reconnect with their watches. The values of zxids,
+//! times and session ids, and the order of lists, are not compared.
+//!
+//! - `recorded_operations`: 2,000 steps on one server, against a recording. `cargo test -p ottla-znodes` runs them in
+//!   memory.
+//! - `live_operations_on_three_servers`: 10,000 steps, with each client on another server of an ensemble.
+//! - `live_import`: Ottla serves the files of a killed ZooKeeper, and its sessions resume.
 
 // The state machine's own tests run the same operations in memory.
 #[path = "../../../znodes/tests/it/workload/mod.rs"]

@@ -1,6 +1,10 @@
 //! `ottla migrate-zookeeper` on clusters of Apache Kafka in ZooKeeper mode, and `ottla zk`.
 //!
 //! The commands of docs/operations/zookeeper.md run as they stand, except for the addresses.
+//!
+//! The full tier migrates three brokers of Apache Kafka 2.8.2 and of 3.9.1 from ZooKeeper 3.9.5, with ACLs, SCRAM
+//! users, a token and an open transaction, and then hands the directories to Apache Kafka 4.4.0. The standard tier runs
+//! `ottla zk`, and the migration of one broker, against Ottla's own ZooKeeper server.
 
 mod commands;
 mod single;

@@ -3,6 +3,21 @@
 //! With `E2E_FULL=1` the brokers are Apache Kafka's, and their results are recorded. Otherwise they are Ottla's, and
 //! every test must pass unless the recording shows that it does not pass there. The arguments select tests by the start
 //! of their names.
+//!
+//! A test must pass with as many subtests as on Apache Kafka. One that skips itself or does nothing does not count as
+//! passed. A test that fails during a recording runs once more alone before it is recorded as failed.
+//!
+//! Each test number runs in its own process, in quick mode (`-Q`), for at most 15 minutes. The share consumer tests run
+//! completely, as does a test of which quick mode leaves nothing. The subtests of `0081_admin` and
+//! `0142_reauthentication` run separately, because they need different clusters. The tests of TLS, SASL and ACLs run on
+//! a cluster with an authorizer and secured listeners. `KAFKA_PATH` has Ottla's `kafka-topics.sh` and `kafka-acls.sh`,
+//! or Apache's when recording.
+//!
+//! On a busy machine, run `0097_ssl_verify` under `chrt -f 1`. librdkafka reports a rejected certificate as a transport
+//! error, which fails the test, if the broker preempts it and responds before its first `SSL_connect` returns.
+//!
+//! In `testdata/librdkafka`, `excluded.txt` lists the tests that are not run, each with its reason.
+//! `apache-kafka-classic.txt` and `apache-kafka-consumer.txt` have Apache Kafka's results with each group protocol.
 
 mod brokers;
 mod catalog;

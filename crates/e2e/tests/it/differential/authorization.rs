@@ -4,6 +4,14 @@
 //! It runs on a broker and a separate controller, so that forwarded requests travel in an Envelope. Each principal is a
 //! PLAIN user whose ACLs are created once. The [rights](super::samples::rights) of each API determine its principals.
 //! The APIs for ACLs, users and tokens also get their mutations here, from the super user through the broker.
+//!
+//! Each sample goes to each listener, in the lowest and the highest version and in those where Kafka's checks change.
+//! One that names a topic also runs with a missing topic. The mutations use the highest version. Responses and effects
+//! must equal those in `testdata/recorded/authorization`. The test also fails if the listed rights do not suffice, or
+//! if one of them makes no difference.
+//!
+//! The quorum's APIs are sent with a wrong cluster id, so the test shows only whether they are authorized. All clients
+//! and nodes have the same address, and `allow.everyone.if.no.acl.found` is false.
 
 use std::collections::BTreeMap;
 

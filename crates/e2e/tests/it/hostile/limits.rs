@@ -1,5 +1,8 @@
 //! The worst requests that the limits allow, and those beyond them, sent to a node with little memory and few file
 //! descriptors. `docs/limits.md` states the limits and the bounds on their cost.
+//!
+//! Every advertised API gets such requests. The tests check peak memory, CPU time and the delay of another client, so
+//! they need an otherwise idle machine.
 
 use std::collections::BTreeSet;
 use std::io::Read;

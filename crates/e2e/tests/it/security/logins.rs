@@ -2,6 +2,16 @@
 //!
 //! Each principal has one topic, and no other principal has an ACL for it. So an attempt succeeds only if the broker
 //! has derived the right principal.
+//!
+//! Each client library makes all its attempts in one process. An attempt logs in, produces a record and reads it back.
+//! All libraries use mutual TLS, PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. They differ in the other mechanisms:
+//!
+//! | client | OAUTHBEARER | delegation token | GSSAPI |
+//! |---|---|---|---|
+//! | kafka-clients, Ottla | client credentials | yes | in the `kerberos` tests |
+//! | librdkafka (confluent-kafka) | client credentials | not in the library | not tested |
+//! | franz-go | a given token | yes | not tested |
+//! | kafka-python | a given token | not in the library | not tested |
 
 use std::fs;
 use std::net::SocketAddr;
