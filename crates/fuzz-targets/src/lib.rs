@@ -1,6 +1,9 @@
 //! The checks that the fuzz targets in `fuzz/` run on each input. A check panics if it finds a bug.
 //!
 //! They are in the workspace so that `cargo test` can replay the seeds in `fuzz/seeds` without libFuzzer.
+//!
+//! Each target's module describes its input and its checks. Every target also fails on more memory than its input
+//! justifies.
 
 mod certificate_path;
 mod checkpoint;

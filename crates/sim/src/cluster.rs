@@ -13,6 +13,14 @@
 //! run), `session` (routing and retries) and [`journal`] (what their clients report).
 //!
 //! The seed determines everything: the same seed gives the same trace.
+//!
+//! The clusters have producers, consumers, groups with dynamic and static members, elections, reassignments, topic
+//! deletion, feature upgrades and voter changes. The faults include crashes, pauses, cut links, slow and failing syncs,
+//! full and lost disks, lost log directories, bytes that arrive after their sender has crashed, and power loss. Every
+//! run ends with one full disk.
+//!
+//! Nodes that support different feature levels are not simulated. The checks do not notice mere slowness, such as an
+//! acknowledgement that waits for a lost replica, or a leader that commits a record before its own sync.
 
 pub mod client;
 pub mod faults;

@@ -3,6 +3,9 @@
 //! Members crash, lose power, pause, stop cleanly and are cut off. In every other seed they start from ZooKeeper
 //! directories of different lengths. `client` pipelines reads, writes and syncs, `history` checks what the clients
 //! see, and `tamper` plants bugs.
+//!
+//! An ensemble has one to five servers, some as observers. The checks cover the linearizability of writes, the order of
+//! each session's requests and of a recursive watch's events, and the expiry of sessions.
 
 mod client;
 mod history;

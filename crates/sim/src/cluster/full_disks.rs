@@ -1,6 +1,8 @@
 //! Full disks in an otherwise healthy cluster, and checks of what they may cost.
 //!
 //! Random faults also fill disks, but overlap with other faults, so they can only check that nothing is lost.
+//!
+//! A partition must stay writable while two replicas have space, and readable when none has.
 
 use ottla_commit_log::disk::SimFault;
 use ottla_model::NodeId;

@@ -5,6 +5,17 @@
 //! groups (`consumer`, in the protocols `modern` and `classic`), `share_consumer`, `producer` and `operator`, which
 //! share a `state`. `ownership` and `deliveries` check their responses as they arrive, `audit` checks the final state,
 //! and `tamper` has the planted bugs.
+//!
+//! There are two consumer groups, with dynamic and static members, and two share groups. One share group is
+//! `read_committed`, and the delivery limit is 3. The producers write plain records, and transactions of which half
+//! abort. The seed selects whether one share group has a dead-letter topic, and whether that topic needs all three
+//! replicas, which makes it unavailable whenever a broker is.
+//!
+//! `cargo test` runs seeds until every kind of event has occurred, such as a migration in each direction and a
+//! rejection while the dead-letter topic is unavailable.
+//!
+//! Not simulated: streams groups, transactional commits by members, deleted topics and groups, offset resets, and
+//! retention or compaction of a share group's topic.
 
 mod audit;
 mod classic;

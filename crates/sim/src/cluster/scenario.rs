@@ -3,6 +3,9 @@
 //! The producers keep five batches in flight, and their timestamps make segments roll often. A seed still determines
 //! the timing, and the invariants and the final audit are those of every run. Each script fails if the situation that
 //! it is meant to test does not arise.
+//!
+//! A leader restarts while acknowledgements wait for dead followers, a broker loses the end of an inactive segment, or
+//! disks fill up. `cargo test` runs one seed of each script.
 
 use std::path::Path;
 

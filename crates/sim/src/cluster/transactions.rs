@@ -3,6 +3,13 @@
 //! This module owns the phases of a run: setup, faults, recovery and audit. Its clients are `producer`, `consumer` and
 //! `operator`, which share a `state`. `history` checks their responses as they arrive, `audit`
 //! checks the final state, and `tamper` has the planted bugs.
+//!
+//! Three brokers and one controller get about one fault per second. The seed selects `transaction.version` 0, 1 or 2,
+//! or an upgrade during the run. A run fails unless every producer commits again after the faults have ended.
+//!
+//! Not simulated: the expiry of transactional ids, the removal of markers after `delete.retention.ms`, plain offset
+//! commits or group deletion while an offset is pending, and clients that return to a deposed coordinator after using
+//! its successor.
 
 mod audit;
 mod consumer;

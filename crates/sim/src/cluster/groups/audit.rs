@@ -1,4 +1,9 @@
 //! The final audit, after the faults have ended, and the polling of start offsets that it relies on.
+//!
+//! Each consumer group must be `Stable`, and its members must hold every subscribed partition once. The start offsets
+//! of the share groups must pass the end that the log had after the faults, and their lag must become 0. An aborted
+//! record is never delivered. Each record that was given up has a dead letter with its value, and no other record has
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! The final audit, after the faults have ended and all producers have exited.
+//!
+//! Every transaction must be complete. On every replica, the last stable offset must reach the log end offset, and a
+//! read-committed scan must show the same outcomes.
 
 use bytes::Bytes;
 use ottla_commit_log::{FirstBatch, LogView};

@@ -1,4 +1,6 @@
 //! Read-committed consumers of records and of stable offsets.
+//!
+//! They fetch records from random offsets, with limits down to one byte, and fetch offsets with `require_stable`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,6 +4,10 @@
 //! A record that consumers must skip, or an offset that is neither pending nor committed, proves an abort. Aborted
 //! reads, lost commits and torn transactions all appear as contradicting evidence. Evidence of a commit that the
 //! producer has not requested is a read of an open transaction.
+//!
+//! The original protocol cannot tell a late `EndTxn` from that of the next transaction (KAFKA-17754). For a transaction
+//! that such a request could end, the checker demands only that all consumers agree on each record. Version 2 has no
+//! such exemption.
 
 use std::collections::BTreeMap;
 use std::fmt;

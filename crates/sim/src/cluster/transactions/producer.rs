@@ -3,6 +3,10 @@
 //!
 //! Like Apache Kafka's clients, a producer commits only after all of its batches are acknowledged, and it gets a new
 //! epoch before it continues after a batch with an unknown result.
+//!
+//! Producers use both protocols, pipeline batches to several partitions, of which one is compacted, commit offsets and
+//! exhaust their epochs. The late requests are copies of `Produce`, `AddPartitionsToTxn`, `TxnOffsetCommit`, `EndTxn`
+//! and, in version 2, markers, and batches that arrive after their abort.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
