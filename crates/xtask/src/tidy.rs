@@ -1,10 +1,12 @@
 //! `cargo xtask tidy`: the rules of the code base that a tool can check, each with its reason.
 
 mod imports;
+mod links;
 mod log_lines;
 mod modules;
 mod purity;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -170,14 +172,19 @@ pub fn run() -> Result<()> {
         faults.extend(purity::check(&modules::of_crate(root, name)?));
     }
     faults.extend(imports::check(&modules::of_crate(root, "server")?, imports::SERVER_ORDER));
-    for path in tracked(root)? {
-        let Ok(text) = fs::read_to_string(root.join(&path)) else { continue };
-        check_text(root, &path, &text, &mut faults);
+    let files = tracked(root)?;
+    let mut pages = BTreeMap::new();
+    for path in &files {
+        let Ok(text) = fs::read_to_string(root.join(path)) else { continue };
+        check_text(root, path, &text, &mut faults);
         if path.extension().is_some_and(|extension| extension == "rs") {
-            check_source(&path, &text, &mut faults);
-            faults.extend(log_lines::check(&path, &text));
+            check_source(path, &text, &mut faults);
+            faults.extend(log_lines::check(path, &text));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.insert(path.clone(), links::Page::parse(&text));
         }
     }
+    faults.extend(links::check(&files, &pages));
     if !faults.is_empty() {
         bail!("tidy found {} problems:\n{}", faults.len(), faults.join("\n"));
     }
@@ -218,7 +225,8 @@ fn check_dependencies(root: &Path, faults: &mut Vec<String>) -> Result<()> {
 
 /// What no file of the project may contain: marks of unfinished work, and references to Markdown files that do not exist.
 fn check_text(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
-    if path.ends_with("tidy.rs") || path.starts_with("testdata") {
+    // This file names the marks, and the tests of `links` name files that do not exist.
+    if path.ends_with("tidy.rs") || path.ends_with("tidy/links.rs") || path.starts_with("testdata") {
         return;
     }
     let shown = path.display();

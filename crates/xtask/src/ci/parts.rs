@@ -66,6 +66,7 @@ pub const PARTS: &[Part] = &[
     part("go-vet", Both(Packages), &[&[Program("go"), Program("gofmt")]], go_vet),
     part("web-assets", Both(Packages), &[&[Program("biome"), Program("tsc")]], web_assets),
     part("tidy", Both(Packages), &[&[Program("git")]], tidy::run),
+    part("book", Both(Packages), &[&[Program("mdbook")]], book),
     part("deny", Both(Packages), &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
     part("tests", Standard, &[LIMITS], || run(&mut tests())),
     part("tests", Full(Faults), &[LIMITS], || run(tests().env("TOKIO_WORKER_THREADS", "8"))),
@@ -188,6 +189,10 @@ fn web_assets() -> Result<()> {
     let console = command::root().join("crates/console");
     run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(&console))?;
     run(Command::new("tsc").current_dir(console))
+}
+
+fn book() -> Result<()> {
+    run(Command::new("mdbook").arg("build").current_dir(command::root()))
 }
 
 fn deny() -> Result<()> {
