@@ -23,6 +23,7 @@ mod round_trip;
 mod sasl_client;
 mod sasl_server;
 mod segment_recovery;
+mod stored_record;
 mod subscription_regex;
 mod zookeeper;
 mod zookeeper_import;
@@ -67,6 +68,8 @@ pub const SASL_SERVER: Target =
     Target { name: "sasl_server", check: sasl_server::check, memory_base: 64 << 10 };
 pub const SEGMENT_RECOVERY: Target =
     Target { name: "segment_recovery", check: segment_recovery::check, memory_base: 4 << 20 };
+pub const STORED_RECORD: Target =
+    Target { name: "stored_record", check: stored_record::check, memory_base: 1 << 20 };
 /// The limit of 1 MiB applies to each of an expression's automata.
 pub const SUBSCRIPTION_REGEX: Target =
     Target { name: "subscription_regex", check: subscription_regex::check, memory_base: 16 << 20 };
@@ -79,7 +82,7 @@ pub const ZOOKEEPER_PEER: Target =
     Target { name: "zookeeper_peer", check: zookeeper_peer::check, memory_base: 1 << 20 };
 
 /// All targets, sorted by name.
-pub const TARGETS: [Target; 21] = [
+pub const TARGETS: [Target; 22] = [
     CERTIFICATE_PATH,
     CHECKPOINT,
     CONFIG_VALUE,
@@ -96,6 +99,7 @@ pub const TARGETS: [Target; 21] = [
     SASL_CLIENT,
     SASL_SERVER,
     SEGMENT_RECOVERY,
+    STORED_RECORD,
     SUBSCRIPTION_REGEX,
     ZOOKEEPER,
     ZOOKEEPER_IMPORT,

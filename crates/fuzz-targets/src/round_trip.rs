@@ -1,4 +1,4 @@
-//! The round trip of a message of the Kafka protocol, for the request and response targets.
+//! The round trip of a request, a response or a stored record.
 
 use bytes::Bytes;
 use ottla_protocol::schema::MessageSchema;
