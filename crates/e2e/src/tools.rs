@@ -109,6 +109,8 @@ impl Runner {
         ]);
         // Stdout carries the responses, so the JVM's own output must not go there.
         java.args(["-XX:+DisplayVMOutputToStderr", "-Dlog4j2.disable.jmx=true"]);
+        // The runner finds the clients that a tool has left open through their threads.
+        java.arg("--add-opens=java.base/java.lang=ALL-UNNAMED");
         java.args(["-cp", &classes, "Runner", &tools, &broker, &classes]);
         java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         let mut child = process::spawn(java)?;

@@ -11,11 +11,13 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
 import java.io.PrintStream;
+import java.lang.reflect.Field;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Proxy;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
@@ -91,7 +93,8 @@ public final class Runner {
     private static void run(int id, ClassLoader classes, int limit, byte[][] parts, DataOutputStream answers) {
         Streams streams = new Streams(parts[parts.length - 1]);
         int[] status = {OUT_OF_TIME};
-        Thread worker = new Thread(() -> {
+        ThreadGroup threads = new ThreadGroup("call-" + id);
+        Thread worker = new Thread(threads, () -> {
             CURRENT.set(streams);
             Thread.currentThread().setContextClassLoader(classes);
             String[] arguments = new String[parts.length - 2];
@@ -123,9 +126,32 @@ public final class Runner {
                 }
                 answers.flush();
             }
+            closeAdminClients(threads);
         } catch (IOException | InterruptedException gone) {
             Runtime.getRuntime().halt(1);
         }
+    }
+
+    /** A tool that exits leaves its admin client open, which would try to reconnect for the rest of the run. */
+    private static void closeAdminClients(ThreadGroup group) {
+        Thread[] threads = new Thread[group.activeCount()];
+        for (Thread thread : Arrays.copyOf(threads, group.enumerate(threads))) {
+            try {
+                Object loop = thread.getName().startsWith("kafka-admin-client") ? field(Thread.class, "target", thread) : null;
+                if (loop != null) {
+                    Object client = field(loop.getClass(), "this$0", loop);
+                    client.getClass().getMethod("close", Duration.class).invoke(client, Duration.ZERO);
+                }
+            } catch (ReflectiveOperationException changed) {
+                System.err.println("Runner: cannot close " + thread.getName() + ": " + changed);
+            }
+        }
+    }
+
+    private static Object field(Class<?> owner, String name, Object instance) throws ReflectiveOperationException {
+        Field field = owner.getDeclaredField(name);
+        field.setAccessible(true);
+        return field.get(instance);
     }
 
     private static int call(ClassLoader classes, String name, String[] arguments) {
