@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/certificate_path.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/certificate_path.rs`.
 
 #![no_main]
 

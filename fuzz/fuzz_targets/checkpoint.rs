@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/checkpoint.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/checkpoint.rs`.
 
 #![no_main]
 

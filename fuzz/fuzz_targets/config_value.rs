@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/config_value.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/config_value.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/coordinator.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/coordinator.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/jaas.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/jaas.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/key_store.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/key_store.rs`.
 
 #![no_main]
 

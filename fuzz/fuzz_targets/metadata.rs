@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/metadata.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/metadata.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/properties.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/properties.rs`.
 
 #![no_main]
 

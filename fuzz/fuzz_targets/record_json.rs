@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/record_json.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/record_json.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/request.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/request.rs`.
 
 #![no_main]
 

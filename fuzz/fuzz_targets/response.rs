@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/response.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/response.rs`.
 
 #![no_main]
 

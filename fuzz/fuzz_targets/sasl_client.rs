@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/sasl_client.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/sasl_client.rs`.
 
 #![no_main]
 

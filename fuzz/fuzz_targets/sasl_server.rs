@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/sasl_server.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/sasl_server.rs`.
 
 #![no_main]
 

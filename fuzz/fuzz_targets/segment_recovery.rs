@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/segment_recovery.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/segment_recovery.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/stored_record.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/stored_record.rs`.
 
 #![no_main]
 

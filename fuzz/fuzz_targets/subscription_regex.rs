@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/subscription_regex.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/subscription_regex.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/zookeeper.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/zookeeper.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/zookeeper_import.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/zookeeper_import.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/zookeeper_migration.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/zookeeper_migration.rs`.
 
 #![no_main]
 

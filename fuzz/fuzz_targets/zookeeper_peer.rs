@@ -1,4 +1,4 @@
-//! Runs the checks in `crates/fuzz-targets/src/zookeeper_peer.rs`.
+//! Runs the checks in `crates/dev/fuzz-targets/src/zookeeper_peer.rs`.
 
 #![no_main]
 

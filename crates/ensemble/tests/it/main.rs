@@ -8,5 +8,5 @@ mod limits;
 mod servers;
 mod standalone;
 mod tls;
-#[path = "../../../sim/src/ensemble/zookeeper_log.rs"]
+#[path = "../../../dev/sim/src/ensemble/zookeeper_log.rs"]
 mod zookeeper_log;

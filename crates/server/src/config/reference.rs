@@ -161,9 +161,14 @@ fn configuration_page_matches_the_config_table() {
 #[test]
 fn every_honoured_config_is_named_by_the_code_of_a_node() {
     let mut code = String::new();
-    for directory in
-        ["src", "../controller/src", "../coordinator/src", "../providers/src", "../tls/src", "../login/src"]
-    {
+    for directory in [
+        "src",
+        "../pure/controller/src",
+        "../pure/coordinator/src",
+        "../engines/providers/src",
+        "../engines/tls/src",
+        "../engines/login/src",
+    ] {
         read_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(directory), &mut code);
     }
     let between_quotes: BTreeSet<&str> = code.split('"').collect();

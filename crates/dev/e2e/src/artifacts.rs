@@ -1,0 +1,338 @@
+//! What the suites need from outside, fetched once into `target/e2e` and kept: Apache Kafka's jars, compiled
+//! Java classes, a Python environment, a Go binary, Node packages.
+//!
+//! Each artifact is a directory named after a hash of its inputs, with a marker once it is complete, so an
+//! interrupted run starts over. A missing tool or registry is an error which names it: nothing is skipped.
+
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+
+use anyhow::{Context, Result, bail, ensure};
+
+use crate::tier::{self, Need};
+
+/// Builds the clients that compile librdkafka ahead of the tests that use them.
+/// If a build fails, those tests repeat it and report the error.
+pub fn prepare() {
+    // Lowers the priority of this thread and its children only, so that running tests come first.
+    let _ = rustix::process::setpriority_process(None, 10);
+    let _ = rust_client();
+    let _ = node_rdkafka_client();
+}
+
+/// Where this crate's sources are.
+pub fn crate_dir() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// The workspace's target directory.
+pub fn target_dir() -> PathBuf {
+    match std::env::var_os("CARGO_TARGET_DIR") {
+        Some(dir) => PathBuf::from(dir),
+        None => crate_dir().join("../../../target"),
+    }
+}
+
+/// The binary under test: `OTTLA_BIN`, else the newer of target/release/ottla and target/debug/ottla.
+pub fn ottla_binary() -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os("OTTLA_BIN") {
+        let path = PathBuf::from(path);
+        ensure!(path.is_file(), "OTTLA_BIN is {}, which is not a file", path.display());
+        return Ok(path);
+    }
+    ["release/ottla", "debug/ottla"]
+        .iter()
+        .map(|name| target_dir().join(name))
+        .filter_map(|path| Some((fs::metadata(&path).ok()?.modified().ok()?, path)))
+        .max()
+        .map(|(_, path)| path)
+        .context(
+            "no ottla binary in target/release or target/debug; run `cargo build --release` or set OTTLA_BIN",
+        )
+}
+
+/// Returns `OTTLA_GSSAPI_BIN`, or else builds Ottla with the feature `gssapi`. The build has its own target directory,
+/// so that it does not replace the binary under test.
+pub fn gssapi_binary() -> Result<PathBuf> {
+    tier::require(Need::Kerberos)?;
+    if let Some(path) = std::env::var_os("OTTLA_GSSAPI_BIN") {
+        return Ok(path.into());
+    }
+    let build = target_dir().join("e2e/gssapi-build");
+    let arguments = "build --locked -q --package ottla-cli --features gssapi --target-dir".split(' ');
+    run(Command::new("cargo").current_dir(crate_dir()).args(arguments).arg(&build))?;
+    Ok(build.join("debug/ottla"))
+}
+
+/// Returns `OTTLA_PACKAGES`, or else a directory that `cargo xtask dist` has filled during this run.
+pub fn packages() -> Result<PathBuf> {
+    static BUILT: OnceLock<Result<(), String>> = OnceLock::new();
+    tier::require(Need::Packages)?;
+    if let Some(path) = std::env::var_os("OTTLA_PACKAGES") {
+        return Ok(std::path::absolute(path)?);
+    }
+    let directory = std::path::absolute(target_dir().join("e2e/packages"))?;
+    let mut dist = Command::new("cargo");
+    dist.current_dir(crate_dir()).args(["xtask", "dist", "--output"]).arg(&directory);
+    let built = BUILT.get_or_init(|| run(&mut dist).map_err(|error| format!("{error:#}")));
+    built.clone().map(|()| directory).map_err(anyhow::Error::msg)
+}
+
+/// Returns a class path with the jars of the reference broker (`broker`, 4.4.0) or of Apache's tools (`tools`, 4.3.1).
+pub fn jars(profile: &str) -> Result<String> {
+    maven_jars("apache/pom.xml", profile)
+}
+
+/// Returns a class path with kafka-clients and the API of Kafka Streams.
+pub fn client_api_jars() -> Result<String> {
+    maven_jars("clients/transactions/pom.xml", "client-apis")
+}
+
+/// Returns a class path that runs Kafka Streams (`streams`, 4.4.0) or Kafka Connect (`connect`, 4.3.1).
+pub fn framework_jars(profile: &str) -> Result<String> {
+    tier::require(Need::Frameworks)?;
+    maven_jars("clients/transactions/pom.xml", profile)
+}
+
+/// Returns a class path with Apache ZooKeeper 3.9.5, server and client.
+pub fn zookeeper_jars() -> Result<String> {
+    maven_jars("apache/zookeeper/pom.xml", "zookeeper")
+}
+
+fn maven_jars(pom: &str, profile: &str) -> Result<String> {
+    let pom = crate_dir().join(pom);
+    let dir = made(profile, &[&pom], |dir| {
+        run(Command::new("mvn")
+            .args(["-q", "-B", "-f"])
+            .arg(&pom)
+            .args(["-P", profile])
+            .args(["dependency:copy-dependencies", &format!("-DoutputDirectory={}", dir.display())]))
+    })?;
+    Ok(format!("{}/*", dir.display()))
+}
+
+/// Returns the classes of `clients/java`, compiled against the reference broker's jars.
+pub fn java_classes() -> Result<PathBuf> {
+    compile_java("java", &jars("broker")?, &["-nowarn"])
+}
+
+/// Returns the classes of `clients/transactions`. Any lint warning fails their compilation.
+pub fn transactional_classes() -> Result<PathBuf> {
+    compile_java("transactions", &client_api_jars()?, &["-Xlint:all", "-Werror"])
+}
+
+/// Returns the classes of `clients/groups`. Any lint warning fails their compilation.
+pub fn group_classes() -> Result<PathBuf> {
+    compile_java("groups", &client_api_jars()?, &["-Xlint:all", "-Werror"])
+}
+
+/// Returns the classes of `clients/security`. Any lint warning fails their compilation.
+pub fn security_classes() -> Result<PathBuf> {
+    compile_java("security", &jars("broker")?, &["-Xlint:all", "-Werror"])
+}
+
+/// Compiles the Java files in the directory of `clients` with this name.
+fn compile_java(name: &str, class_path: &str, options: &[&str]) -> Result<PathBuf> {
+    let sources = sorted(&crate_dir().join("clients").join(name), "java")?;
+    made(name, &sources.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
+        run(Command::new("javac").args(options).args(["-cp", class_path, "-d"]).arg(dir).args(&sources))
+    })
+}
+
+/// The interpreter of a Python environment with the pinned clients.
+pub fn python() -> Result<PathBuf> {
+    Ok(python_programs("python", "clients/python/requirements.txt")?.join("python"))
+}
+
+/// Returns a directory with `kubernetes-validate`, and with a `python` that has PyYAML.
+pub fn kubernetes_validate() -> Result<PathBuf> {
+    tier::require(Need::Packages)?;
+    python_programs("kubernetes-validate", "testdata/packages/requirements.txt")
+}
+
+/// Returns the class path and the Python interpreter for the programs of `clients/recipes`.
+pub fn zookeeper_clients() -> Result<(String, PathBuf)> {
+    let jars = maven_jars("clients/recipes/pom.xml", "curator")?;
+    let classes = compile_java("recipes", &jars, &["-Xlint:all", "-Werror"])?;
+    let python = python_programs("kazoo", "clients/recipes/requirements.txt")?.join("python");
+    Ok((format!("{}:{jars}", classes.display()), python))
+}
+
+/// Returns the directory with the programs of a Python environment.
+fn python_programs(name: &str, requirements: &str) -> Result<PathBuf> {
+    let requirements = crate_dir().join(requirements);
+    let dir = made(name, &[&requirements], |dir| {
+        run(Command::new("python3").args(["-m", "venv"]).arg(dir))?;
+        run(Command::new(dir.join("bin/python"))
+            .args(["-m", "pip", "install", "-q", "-r"])
+            .arg(&requirements))
+    })?;
+    Ok(dir.join("bin"))
+}
+
+/// The Go client, compiled.
+pub fn go_client() -> Result<PathBuf> {
+    go_program("go", ".")
+}
+
+/// Returns the Go client of the security tests, compiled.
+pub fn go_login_client() -> Result<PathBuf> {
+    go_program("go-login", "./login")
+}
+
+/// Returns the group member on franz-go, compiled.
+pub fn go_group_member() -> Result<PathBuf> {
+    go_program("go-member", "./member")
+}
+
+fn go_program(name: &str, package: &str) -> Result<PathBuf> {
+    let source = crate_dir().join("clients/go");
+    let inputs = [source.join(package).join("main.go"), source.join("go.mod"), source.join("go.sum")];
+    let dir = made(name, &inputs.each_ref().map(PathBuf::as_path), |dir| {
+        run(Command::new("go")
+            .current_dir(&source)
+            .args(["build", "-o"])
+            .arg(dir.join("client"))
+            .arg(package))
+    })?;
+    Ok(dir.join("client"))
+}
+
+/// Returns a directory with the KafkaJS client and its packages.
+pub fn kafkajs_client() -> Result<PathBuf> {
+    // Without install scripts, npm does not compile the librdkafka of the other client in that project.
+    node_project("kafkajs", "clients/node", &["client.js"], &["--ignore-scripts"])
+}
+
+/// Returns a directory with the node-rdkafka client and its packages.
+pub fn node_rdkafka_client() -> Result<PathBuf> {
+    tier::require(Need::LibrdkafkaBuild)?;
+    node_project("node-rdkafka", "clients/node", &["rdkafka.js"], &[])
+}
+
+/// Returns a copy of a Node project with its packages installed.
+fn node_project(name: &str, source: &str, programs: &[&str], npm_options: &[&str]) -> Result<PathBuf> {
+    let source = crate_dir().join(source);
+    let names = ["package.json", "package-lock.json"].iter().chain(programs);
+    let inputs: Vec<PathBuf> = names.map(|name| source.join(name)).collect();
+    made(name, &inputs.iter().map(PathBuf::as_path).collect::<Vec<_>>(), |dir| {
+        for input in &inputs {
+            fs::copy(input, dir.join(input.file_name().context("name a Node input")?))?;
+        }
+        let mut npm = Command::new("npm");
+        npm.current_dir(dir).args(["ci", "--no-audit", "--no-fund", "--loglevel=error"]).args(npm_options);
+        // The headers that came with node, where it has brought them: else npm fetches them.
+        if Path::new("/usr/include/node/node.h").is_file() {
+            npm.env("npm_config_nodedir", "/usr");
+        }
+        run(&mut npm)
+    })
+}
+
+/// The Rust client on rdkafka, a package of its own because librdkafka takes minutes to compile.
+pub fn rust_client() -> Result<PathBuf> {
+    tier::require(Need::LibrdkafkaBuild)?;
+    let source = crate_dir().join("clients/rust");
+    let inputs = [source.join("Cargo.toml"), source.join("Cargo.lock"), source.join("src/main.rs")];
+    let dir = made("rust", &inputs.each_ref().map(PathBuf::as_path), |dir| {
+        let build = target_dir().join("e2e/rust-build");
+        run(Command::new("cargo")
+            .current_dir(&source)
+            .args(["build", "--locked", "-q", "--target-dir"])
+            .arg(&build))?;
+        fs::copy(build.join("debug/ottla-e2e-rdkafka"), dir.join("client"))
+            .context("keep the Rust client")?;
+        Ok(())
+    })?;
+    Ok(dir.join("client"))
+}
+
+/// Files of one extension in a directory, in order of name.
+pub fn sorted(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir).with_context(|| format!("list {}", dir.display()))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|e| e == extension) {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// The JUnit wrapper of `testing/java` and its tests, compiled, with the jars they need.
+pub fn junit_wrapper() -> Result<PathBuf> {
+    let source = crate_dir().join("../../../testing/java");
+    let inputs = [
+        "pom.xml",
+        "src/main/java/ottla/testing/OttlaBroker.java",
+        "src/test/java/ottla/testing/OttlaBrokerTest.java",
+    ]
+    .map(|name| source.join(name));
+    made("junit", &inputs.each_ref().map(PathBuf::as_path), |dir| {
+        run(Command::new("mvn")
+            .args(["-q", "-B", "-f"])
+            .arg(&inputs[0])
+            .args(["dependency:copy-dependencies", &format!("-DoutputDirectory={}", dir.display())]))?;
+        let jars = format!("{}/*", dir.display());
+        run(Command::new("javac").args(["-nowarn", "-cp", &jars, "-d"]).arg(dir).args(&inputs[1..]))
+    })
+}
+
+/// The Node wrapper of `testing/node` and its tests, with the packages they need.
+pub fn node_wrapper() -> Result<PathBuf> {
+    node_project("node-wrapper", "../../../testing/node", &["index.js", "index.test.js"], &[])
+}
+
+/// The directory that `make` has filled, now or in an earlier run with the same `inputs`.
+pub fn made(name: &str, inputs: &[&Path], make: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let mut hash = DefaultHasher::new();
+    for input in inputs {
+        fs::read(input).with_context(|| format!("read {}", input.display()))?.hash(&mut hash);
+    }
+    let home = target_dir().join("e2e");
+    fs::create_dir_all(&home).with_context(|| format!("create {}", home.display()))?;
+    let home = home.canonicalize().context("resolve the target directory")?;
+    let dir = home.join(format!("{name}-{:016x}", hash.finish()));
+    // Another thread or process may be making the same artifact.
+    let lock =
+        fs::File::create(home.join(format!("{name}.lock"))).and_then(|file| file.lock().map(|()| file));
+    let _lock = lock.with_context(|| format!("lock the artifact `{name}`"))?;
+    let complete = dir.join(".complete");
+    if complete.is_file() {
+        return Ok(dir);
+    }
+    // A marker and not a rename: a Python environment cannot be moved.
+    if dir.exists() {
+        fs::remove_dir_all(&dir).with_context(|| format!("clear {}", dir.display()))?;
+    }
+    fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+    let begun = std::time::Instant::now();
+    make(&dir).with_context(|| format!("make the artifact `{name}`"))?;
+    fs::write(&complete, b"").with_context(|| format!("mark {}", dir.display()))?;
+    eprintln!("e2e: made {name} in {:.1} s", begun.elapsed().as_secs_f64());
+    Ok(dir)
+}
+
+/// Runs a command that builds an artifact, and shows its output only if it fails.
+pub fn run(command: &mut Command) -> Result<()> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let output = match command.output() {
+        Ok(output) => output,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            bail!("`{name}` is not installed; docs/testing.md lists what the black-box tests need")
+        }
+        Err(error) => return Err(error).with_context(|| format!("run {name}")),
+    };
+    ensure!(
+        output.status.success(),
+        "{name} failed ({}):\n{}{}",
+        output.status,
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(())
+}

@@ -1,0 +1,220 @@
+//! The table of the checks that `cargo xtask ci` runs.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use self::Section::{Faults, Kafka, Packages};
+use self::Tiers::{Both, Full, Standard};
+use super::cargo_users;
+use super::prerequisite::Prerequisite::{self, Probe, Program};
+use super::prerequisite::{
+    CHROMIUM, CLIENTS, CLUSTERS, GSSAPI, IMAGE, KDC, LIMITS, PACKAGES, PROMETHEUS, ROOT,
+};
+use crate::command::{self, cargo, run};
+use crate::{e2e, fuzz, schemas, sim, tidy};
+
+/// The last release, whose public API must keep working.
+const RELEASE: &str = "4fcc79d";
+/// The features that enable the test targets which `cargo test --workspace` leaves out.
+const ALL_TESTS: &str = "--features ottla-e2e/black-box,ottla-sim/planted-bugs";
+
+/// A third of the full tier, which can run on its own.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
+pub enum Section {
+    /// Clients, tools and clusters beside Apache Kafka
+    Kafka,
+    /// Injected faults, fuzzing and many threads
+    Faults,
+    /// Packages, installation, other builds and the lints
+    Packages,
+}
+
+/// The tiers that run a part, with its section in the full tier.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Tiers {
+    Both(Section),
+    /// The full tier has other parts, whose names start with this one's, that include it.
+    Standard,
+    Full(Section),
+}
+
+/// One check.
+pub struct Part {
+    pub name: &'static str,
+    pub tiers: Tiers,
+    pub needs: &'static [&'static [Prerequisite]],
+    /// Whether the part runs concurrently with the next one.
+    pub is_background: bool,
+    pub run: fn() -> Result<()>,
+}
+
+const fn part(
+    name: &'static str,
+    tiers: Tiers,
+    needs: &'static [&'static [Prerequisite]],
+    run: fn() -> Result<()>,
+) -> Part {
+    Part { name, tiers, needs, is_background: false, run }
+}
+
+/// All parts, with the quick ones first.
+pub const PARTS: &[Part] = &[
+    part("format", Both(Packages), &[&[Probe("rustfmt", "cargo fmt --version")]], format),
+    part("shellcheck", Both(Packages), &[&[Program("shellcheck")]], shellcheck),
+    part("ruff", Both(Packages), &[&[Program("ruff")]], ruff),
+    part("go-vet", Both(Packages), &[&[Program("go"), Program("gofmt")]], go_vet),
+    part("web-assets", Both(Packages), &[&[Program("biome"), Program("tsc")]], web_assets),
+    part("tidy", Both(Packages), &[&[Program("git")]], tidy::run),
+    part("book", Both(Packages), &[&[Program("mdbook")]], book),
+    part("deny", Both(Packages), &[&[Probe("cargo-deny", "cargo deny --version")]], deny),
+    part("tests", Standard, &[LIMITS], || run(&mut tests())),
+    part("tests", Full(Faults), &[LIMITS], || run(tests().env("TOKIO_WORKER_THREADS", "8"))),
+    part("clippy", Both(Packages), &[&[Probe("clippy", "cargo clippy --version")]], clippy),
+    part("rustdoc", Both(Packages), &[], rustdoc),
+    Part { is_background: true, ..part("simulator", Both(Faults), &[], sim::run_fresh_seeds) },
+    part("black-box", Standard, &[CLIENTS], || e2e::run(&e2e::Args::default())),
+    part("black-box-faults", Full(Faults), &[CLIENTS, CLUSTERS], || run(&mut black_box("faults")?)),
+    part("black-box-kafka", Full(Kafka), &[CLIENTS, CLUSTERS], || run(&mut black_box("kafka")?)),
+    part(
+        "black-box-packages",
+        Full(Packages),
+        &[CLIENTS, CLUSTERS, GSSAPI, KDC, IMAGE, PACKAGES, PROMETHEUS, CHROMIUM],
+        black_box_packages,
+    ),
+    part("eight-threads", Full(Faults), &[CLIENTS, CLUSTERS], eight_threads),
+    part("schemas", Full(Kafka), &[&[Program("mvn"), Program("unzip")]], || {
+        schemas::run(schemas::Args { kafka_version: schemas::KAFKA_VERSION.into() })
+    }),
+    part("planted-bugs", Full(Faults), &[], || {
+        run(&mut cargo("test --workspace --features ottla-sim/planted-bugs --test planted_bugs"))
+    }),
+    // The benchmark compiles only on Linux, so `cargo test --workspace` leaves it out.
+    part("bench-tests", Full(Packages), &[], || run(&mut cargo("test --workspace --bin ottla-bench"))),
+    part("portable", Full(Packages), &[], || {
+        run(&mut cargo(
+            "test --package ottla-transport --package ottla-server --features ottla-transport/portable",
+        ))
+    }),
+    part("gssapi", Full(Packages), &[GSSAPI], || {
+        run(&mut cargo("clippy --quiet --workspace --all-targets --features ottla-cli/gssapi -- -D warnings"))
+    }),
+    part(
+        "fuzz",
+        Full(Faults),
+        &[&[Program("g++"), Probe("cargo-fuzz", "cargo fuzz --version")]],
+        fuzz::run_briefly,
+    ),
+    part("install", Full(Packages), &[&[Program("git")]], cargo_users::install),
+    part("package", Full(Packages), &[&[Program("git")]], cargo_users::package),
+    part(
+        "semver",
+        Full(Packages),
+        &[&[Probe("cargo-semver-checks", "cargo semver-checks --version")]],
+        semver,
+    ),
+];
+
+fn format() -> Result<()> {
+    run(&mut cargo("fmt --all --check"))?;
+    run(&mut cargo("fmt --manifest-path fuzz/Cargo.toml --check"))
+}
+
+/// Returns the README's test command as an ordinary user runs it: with 1,024 descriptors and without capabilities.
+fn tests() -> Command {
+    let mut limited = Command::new("prlimit");
+    limited.arg("--nofile=1024");
+    if ROOT.is_met() {
+        limited.args(["setpriv", "--bounding-set=-all", "--inh-caps=-all"]);
+    }
+    limited.args(["cargo", "test", "--workspace"]).current_dir(command::root());
+    limited
+}
+
+/// Returns the command that runs the black-box tests of one section of the full tier.
+fn black_box(section: &str) -> Result<Command> {
+    let mut tests = e2e::prepare(&e2e::Args { full: true, arguments: vec![] })?;
+    tests.env("E2E_SECTION", section);
+    Ok(tests)
+}
+
+/// Builds the binary with Kerberos here, where it shares most crates with the tests, and runs the section's tests.
+fn black_box_packages() -> Result<()> {
+    let gssapi = command::built("debug/ottla-gssapi");
+    let built = e2e::build_debug(&["--features", "ottla-cli/gssapi"])?;
+    std::fs::copy(built, &gssapi).context("keep the binary with Kerberos")?;
+    run(black_box("packages")?.env("OTTLA_GSSAPI_BIN", gssapi))
+}
+
+/// Runs the crash, fault and client suites with as many threads as a server has.
+fn eight_threads() -> Result<()> {
+    let mut failed = Vec::new();
+    for suite in ["crashes::", "faults::", "failures::", "clients::", "clients_suite::"] {
+        let arguments = [suite, "--skip", "_apache"].map(String::from).into();
+        if run(e2e::prepare(&e2e::Args { full: true, arguments })?.env("E2E_THREADS", "8")).is_err() {
+            failed.push(suite);
+        }
+    }
+    ensure!(failed.is_empty(), "these suites failed with E2E_THREADS=8: {}", failed.join(", "));
+    Ok(())
+}
+
+fn shellcheck() -> Result<()> {
+    let debian = ["postinst", "prerm", "postrm"].map(|name| format!("packaging/debian/{name}"));
+    run(Command::new("shellcheck")
+        .args([".ci/run", "packaging/docker/run"])
+        .args(debian)
+        .current_dir(command::root()))
+}
+
+fn ruff() -> Result<()> {
+    for check in [&["check"][..], &["format", "--check"]] {
+        let mut ruff = Command::new("ruff");
+        run(ruff
+            .args(check)
+            .args(["--no-cache", "transactions", "security", "groups", "recipes"])
+            .current_dir(command::root().join("crates/dev/e2e/clients")))?;
+    }
+    Ok(())
+}
+
+fn go_vet() -> Result<()> {
+    // gofmt succeeds even if it prints a difference.
+    let script = "go vet ./login ./member && ! gofmt -d login member | grep .";
+    run(Command::new("sh")
+        .args(["-c", script])
+        .current_dir(command::root().join("crates/dev/e2e/clients/go")))
+}
+
+/// Lints the console's script and style sheet, and checks their formatting and the script's types.
+fn web_assets() -> Result<()> {
+    let console = command::root().join("crates/console");
+    run(Command::new("biome").args(["ci", "--error-on-warnings"]).current_dir(&console))?;
+    run(Command::new("tsc").current_dir(console))
+}
+
+fn book() -> Result<()> {
+    run(Command::new("mdbook").arg("build").current_dir(command::root()))
+}
+
+fn deny() -> Result<()> {
+    run(&mut cargo("deny --workspace check --hide-inclusion-graph licenses bans sources"))
+}
+
+fn clippy() -> Result<()> {
+    run(&mut cargo(&format!("clippy --quiet --workspace --all-targets {ALL_TESTS} -- -D warnings")))
+}
+
+fn rustdoc() -> Result<()> {
+    let mut doc = cargo("doc --quiet --workspace --no-deps --document-private-items");
+    run(doc.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// Checks the two public crates, and the two that they re-export, for changes that break their users.
+fn semver() -> Result<()> {
+    let mut check = cargo(&format!("semver-checks --baseline-rev {RELEASE} --release-type minor"));
+    for package in ["ottla-client", "ottla-testing", "ottla-model", "ottla-protocol"] {
+        check.args(["--package", package]);
+    }
+    run(&mut check)
+}
