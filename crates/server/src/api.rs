@@ -26,10 +26,10 @@ mod throttle_time;
 
 pub use access::Acl;
 pub use context::{RequestContext, anonymous};
-pub(crate) use handlers::api_versions;
-pub use handlers::broker_heartbeat::broker_of as heartbeat_sender;
-pub(crate) use handlers::high_watermarks::high_watermarks;
-pub use handlers::produce::PendingProduce;
+pub(crate) use handlers::cluster::api_versions;
+pub use handlers::cluster::broker_heartbeat::broker_of as heartbeat_sender;
+pub use handlers::records::produce::PendingProduce;
+pub(crate) use handlers::shared::high_watermarks::high_watermarks;
 pub use hook::{Intervention, RequestHook};
 pub use listener::ListenerContext;
 pub use long_poll::LongPoll;

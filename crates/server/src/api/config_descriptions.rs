@@ -19,7 +19,8 @@ use ottla_protocol::{EncodeError, Encoder, Message, Str};
 
 use super::access::{Access, denial_message};
 use super::context::RequestContext;
-use super::handlers::{config_access, describe_configs};
+use super::handlers::configs::describe_configs;
+use super::handlers::shared::config_access;
 use super::limits;
 use super::response::{EncodedResponse, OverLimit, RESPONSE_BYTES_MAX, Rejected};
 use crate::broker::Broker;

@@ -14,7 +14,9 @@ use ottla_protocol::{ApiKey, Decoder, Message, Str};
 
 use super::access::denial_message;
 use super::context::RequestContext;
-use super::handlers::{alter_client_quotas, alter_user_scram_credentials as scram, decisions};
+use super::handlers::cluster::decisions;
+use super::handlers::configs::alter_client_quotas;
+use super::handlers::security::alter_user_scram_credentials as scram;
 use super::response::{EncodedResponse, IntoReply, Rejected};
 use super::stages;
 

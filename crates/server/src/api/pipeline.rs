@@ -27,8 +27,8 @@ use tokio::sync::Notify;
 
 use super::access::{Access, Acl};
 use super::context::RequestContext;
-use super::handlers::api_versions;
-use super::handlers::produce::{self, PendingProduce};
+use super::handlers::cluster::api_versions;
+use super::handlers::records::produce::{self, PendingProduce};
 use super::hook::Intervention;
 use super::limits::{self, INLINE_BYTES_MAX, Limits, Placement};
 use super::listener::ListenerContext;

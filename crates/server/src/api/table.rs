@@ -41,7 +41,9 @@ use ottla_protocol::{ApiKey, Decoder, Listener};
 
 use super::access::Acl;
 use super::context::RequestContext;
-use super::handlers::*;
+use super::handlers::{
+    cluster::*, configs::*, groups::*, records::*, security::*, share_groups::*, topics::*, transactions::*,
+};
 use super::limits::{Limits, Placement};
 use super::listener::{ListenerContext, Role};
 use super::response::{EncodedResponse, IntoReply, Rejected, Unhandled};

@@ -1,0 +1,11 @@
+//! The APIs about nodes, their log directories and the quorum.
+
+pub mod alter_replica_log_dirs;
+pub mod api_versions;
+pub mod broker_heartbeat;
+pub mod decisions;
+pub mod describe_cluster;
+pub mod describe_log_dirs;
+pub mod describe_quorum;
+pub mod find_coordinator;
+pub mod quorum;

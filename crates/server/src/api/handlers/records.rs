@@ -1,0 +1,9 @@
+//! The APIs that write and read the records and offsets of partitions.
+
+pub mod delete_records;
+pub mod describe_producers;
+pub mod fetch;
+pub mod list_offsets;
+pub mod offset_for_leader_epoch;
+pub mod produce;
+mod replica_fetch;

@@ -1,0 +1,456 @@
+//! Produce (0): versions 3 to 13. Version 13 identifies topics by id.
+//!
+//! The connection's thread validates the batches and queues them in their partitions' shards. A ticket collects the
+//! outcome of each partition until all are complete. Batches that would occupy that thread for long, because they are
+//! highly compressed or very many, are deferred to an offloaded thread. So are those whose log is being created.
+//!
+//! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
+//! until the transaction coordinator has verified it (KIP-890).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_auth::acl::{Operation, ResourceType};
+use ottla_model::{ErrorCode, Millis, Offset, Uuid};
+use ottla_protocol::api::produce::{
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
+use ottla_protocol::{Records, Str};
+use ottla_record::{BatchHeader, validate};
+use tokio::sync::Notify;
+
+use crate::api::access::Access;
+use crate::api::context::RequestContext;
+use crate::api::handlers::shared::{leaders, repeats};
+use crate::api::limits::{self, Placement};
+use crate::api::response::Rejected;
+use crate::broker::Broker;
+use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
+use crate::broker::partition::{
+    LogWait, PartitionHandle, Shard, TopicRef, TransactionalRequest, VerificationMode, Work,
+};
+use crate::counters::Counters;
+use ottla_runtime::clock;
+
+/// The first version that identifies topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_VERSION: i16 = 4;
+/// The first version whose clients know TRANSACTION_ABORTABLE. Later versions add partitions to the transaction.
+const ABORTABLE_VERSION: i16 = 11;
+
+/// The maximum number of record errors in a response. Even a small request can contain millions of records.
+const RECORD_ERRORS_MAX: usize = 10_000;
+
+/// The time after which a network thread defers the remaining batches of a request.
+const INLINE_MS: i64 = 10;
+/// The time after which the remaining deferred batches fail with REQUEST_TIMED_OUT, which producers retry. The cost of
+/// decompression cannot be predicted from the size.
+const DEFERRED_MS: i64 = 1_500;
+
+/// A produce request whose batches are queued in their shards.
+pub struct PendingProduce<'a> {
+    broker: &'a Broker,
+    context: RequestContext,
+    acks: Acks,
+    acks_are_valid: bool,
+    began: Millis,
+    /// The deadline for replication.
+    deadline: Millis,
+    ticket: Arc<ProduceTicket>,
+    topics: Vec<PendingTopic>,
+    shards: Vec<Arc<Shard>>,
+    record_errors_left: usize,
+    deferred: Vec<Unvalidated>,
+    /// Set by the connection, which charges the request to its quotas.
+    pub throttle_time_ms: i32,
+}
+
+/// One partition of a request.
+struct Unvalidated {
+    /// The position of the topic in [`PendingProduce::topics`].
+    topic: usize,
+    partition: i32,
+    records: Bytes,
+    /// The position of the outcome in the ticket.
+    index: u32,
+}
+
+struct PendingTopic {
+    name: Str,
+    id: Uuid,
+    /// Partition indexes, in the order of the ticket's outcomes.
+    partitions: Vec<i32>,
+}
+
+/// Validates a request and queues its batches in their shards. [`PendingProduce::enter_shards`] must follow.
+pub fn start<'a>(
+    broker: &'a Broker,
+    context: RequestContext,
+    mut request: ProduceRequest,
+    completed: &Arc<Notify>,
+) -> PendingProduce<'a> {
+    drop_repeated(&mut request.topic_data);
+    let (now, began) = (clock::now(), clock::steady());
+    let count = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum::<usize>();
+    let (transaction, request_error) = match transaction_of(broker, &context, &request) {
+        Ok(transaction) => (transaction, None),
+        Err(outcome) => (None, Some(outcome)),
+    };
+    let ticket = ProduceTicket::new(count, transaction, Arc::clone(completed));
+    let acks = Acks::from_wire(request.acks);
+    let mut pending = PendingProduce {
+        broker,
+        context,
+        acks: acks.unwrap_or(Acks::Leader),
+        acks_are_valid: acks.is_some(),
+        began,
+        deadline: began + i64::from(request.timeout_ms.max(0)),
+        ticket,
+        topics: Vec::with_capacity(request.topic_data.len()),
+        shards: Vec::with_capacity(1),
+        record_errors_left: RECORD_ERRORS_MAX,
+        deferred: Vec::new(),
+        throttle_time_ms: 0,
+    };
+    let mut index = 0;
+    for (at, topic) in request.topic_data.into_iter().enumerate() {
+        let error =
+            request_error.clone().or_else(|| pending.authorize(&topic).err().map(AppendOutcome::failed));
+        let partitions = topic.partition_data.iter().map(|data| data.index).collect();
+        // Copy the name: a slice would retain the request buffer until the last replica has the records.
+        pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
+        for data in topic.partition_data {
+            let records = match data.records {
+                Some(Records::Bytes(records)) => records,
+                _ => Bytes::new(),
+            };
+            let entry = Unvalidated { topic: at, partition: data.index, records, index };
+            if let Some(outcome) = &error {
+                pending.ticket.complete(index, outcome.clone());
+            } else if pending.has_deferred() || (index > 0 && clock::steady() - began > INLINE_MS) {
+                pending.deferred.push(entry);
+            } else {
+                pending.validate(entry, now, Placement::Inline);
+            }
+            index += 1;
+        }
+    }
+    pending.ticket.seal();
+    pending
+}
+
+/// Leaves one entry per topic that has partitions, and the last entry of each partition, as Apache Kafka does.
+fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
+    topics.retain(|topic| !topic.partition_data.is_empty());
+    let count: usize = topics.iter().map(|topic| topic.partition_data.len()).sum();
+    if count < 2 {
+        return;
+    }
+    let mut seen = HashSet::with_capacity(topics.len() + count);
+    let has_no_repeats = topics.iter().all(|topic| {
+        // `None` stands for the topic's entry itself.
+        let mut entries = topic.partition_data.iter().map(|data| Some(data.index)).chain([None]);
+        entries.all(|entry| seen.insert((topic.topic_id, &*topic.name, entry)))
+    });
+    if has_no_repeats {
+        return;
+    }
+    let entries = topics.drain(..).map(|topic| {
+        ((topic.topic_id, topic.name), topic.partition_data.into_iter().map(|data| (data.index, data)))
+    });
+    let merged = repeats::merge(entries, repeats::keep_last);
+    topics.extend(merged.into_iter().map(|((topic_id, name), partitions)| TopicProduceData {
+        name,
+        topic_id,
+        partition_data: partitions.into_iter().map(|(_, data)| data).collect(),
+    }));
+}
+
+/// Returns the transaction of a request that has transactional batches. The flags of the batches decide that, and a
+/// transactional id without such a batch is ignored.
+///
+/// An error fails every partition, because Kafka checks the first batch of each before it does anything else.
+fn transaction_of(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &ProduceRequest,
+) -> Result<Option<TransactionalRequest>, AppendOutcome> {
+    let (mut is_transactional, mut producer, mut has_other_producer) = (false, None, false);
+    for data in request.topic_data.iter().flat_map(|topic| &topic.partition_data) {
+        if let Some(Records::Bytes(records)) = &data.records
+            && validate::is_transactional(records)?
+        {
+            is_transactional = true;
+            if let Some(header) = BatchHeader::parse(records).ok().filter(|header| header.has_producer_id()) {
+                let of_batch = (header.producer_id, header.producer_epoch);
+                has_other_producer |= *producer.get_or_insert(of_batch) != of_batch;
+            }
+        }
+    }
+    if !is_transactional {
+        return Ok(None);
+    }
+    let is_allowed = |id: &&Str| Access::new(broker, context).allows_transactional_id(Operation::Write, id);
+    let Some(transactional_id) = request.transactional_id.as_ref().filter(is_allowed) else {
+        return Err(AppendOutcome::failed(ErrorCode::TransactionalIdAuthorizationFailed));
+    };
+    if has_other_producer {
+        return Err(AppendOutcome {
+            message: Some("Transactional records contained more than one producer ID".into()),
+            ..AppendOutcome::failed(ErrorCode::InvalidProducerIdMapping)
+        });
+    }
+    Ok(Some(TransactionalRequest {
+        // Copy the id: a slice would retain the request buffer until the last replica has the records.
+        transactional_id: transactional_id.detached(),
+        mode: VerificationMode::of(context.api_version, ABORTABLE_VERSION),
+        verifier: Arc::downgrade(&broker.verifier) as _,
+    }))
+}
+
+impl PendingProduce<'_> {
+    /// Checks that the sender may write to a topic, before anything can reveal whether it exists.
+    fn authorize(&self, topic: &TopicProduceData) -> Result<(), ErrorCode> {
+        let access = Access::new(self.broker, &self.context);
+        match self.context.api_version {
+            TOPIC_ID_VERSION.. => access.check_topic_id(self.broker, Operation::Write, topic.topic_id),
+            _ => access.check(Operation::Write, ResourceType::Topic, &topic.name),
+        }
+    }
+
+    fn topic_ref<'t>(&self, topic: &'t PendingTopic) -> TopicRef<'t> {
+        match self.context.api_version {
+            TOPIC_ID_VERSION.. => TopicRef::Id(topic.id),
+            _ => TopicRef::Name(&topic.name),
+        }
+    }
+
+    fn lookup(&self, topic: &PendingTopic, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
+        self.broker.partitions.find(self.topic_ref(topic), partition)
+    }
+
+    /// Queues, fails or defers the batch of one partition.
+    fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
+        let topic = &self.topics[entry.topic];
+        let mut handle = self.lookup(topic, entry.partition);
+        if placement == Placement::Inline && !handle.as_ref().is_ok_and(|handle| handle.leadership().leads) {
+            if self.broker.partitions.is_pending(self.topic_ref(topic), entry.partition) {
+                return self.deferred.push(entry);
+            }
+            // The log may have been created since the first lookup.
+            handle = self.lookup(topic, entry.partition);
+        }
+        let handle = match handle {
+            Ok(handle) => handle,
+            Err(error) => return self.ticket.complete(entry.index, AppendOutcome::failed(error)),
+        };
+        let mut is_deferred = false;
+        let run_long = |work: &mut dyn FnMut()| match placement {
+            Placement::Inline => is_deferred = true,
+            Placement::Offloaded => work(),
+        };
+        match self.push(&handle, &entry, now, run_long) {
+            Ok(()) => {}
+            Err(_) if is_deferred => self.deferred.push(entry),
+            Err(outcome) => {
+                // The partition counts the requests that reach it.
+                handle.traffic.iter().for_each(|traffic| traffic.produce_requests.add(1));
+                self.ticket.complete(entry.index, outcome);
+            }
+        }
+    }
+
+    fn push(
+        &mut self,
+        handle: &PartitionHandle,
+        &Unvalidated { ref records, index, .. }: &Unvalidated,
+        now: Millis,
+        run_long: impl FnOnce(&mut dyn FnMut()),
+    ) -> Result<(), AppendOutcome> {
+        if handle.is_internal && self.context.client_id.as_deref() != Some("__admin_client") {
+            return Err(AppendOutcome::failed(ErrorCode::InvalidTopicException));
+        }
+        let rules = handle.rules.load();
+        let batch = validate::request_batch(records, self.context.api_version)?;
+        if !self.acks_are_valid {
+            return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
+        }
+        let batch = validate::produce_batch_with(batch, &rules, &handle.name, now, run_long);
+        let batch = batch.map_err(|mut invalid| {
+            invalid.record_errors.truncate(self.record_errors_left);
+            self.record_errors_left -= invalid.record_errors.len();
+            // Kafka returns the log start offset for errors from its log, but not for errors detected earlier.
+            let log_start_offset = match invalid.error {
+                ErrorCode::CorruptMessage | ErrorCode::MessageTooLarge => Offset::NONE,
+                _ => handle.log_start_offset(),
+            };
+            AppendOutcome { log_start_offset, ..AppendOutcome::from(invalid) }
+        })?;
+        let completion = Completion::Produce { ticket: Arc::clone(&self.ticket), index };
+        let append = StagedAppend { batch, acks: self.acks, deadline: self.deadline, completion };
+        handle.shard.push(Work::Append { slot: handle.slot, append });
+        if !self.shards.iter().any(|shard| Arc::ptr_eq(shard, &handle.shard)) {
+            self.shards.push(Arc::clone(&handle.shard));
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`Self::await_logs`] and [`Self::append_deferred`] must be called.
+    pub fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
+    /// Writes the batches that are queued, and waits briefly for the logs of the deferred ones.
+    pub async fn await_logs(&self) {
+        self.enter_shards();
+        let mut wait = LogWait::new(&self.broker.partitions);
+        for entry in &self.deferred {
+            wait.ready(self.topic_ref(&self.topics[entry.topic]), entry.partition).await;
+        }
+    }
+
+    /// Validates the deferred batches and enters the shards. This may take seconds.
+    pub fn append_deferred(&mut self) {
+        let (now, deadline) = (clock::now(), clock::steady() + DEFERRED_MS);
+        let mut deferred = std::mem::take(&mut self.deferred).into_iter();
+        while clock::steady() <= deadline
+            && let Some(entry) = deferred.next()
+        {
+            self.validate(entry, now, Placement::Offloaded);
+        }
+        if let count @ 1.. = deferred.len() {
+            let reason = format!("{count} batches were not validated within the limit of {DEFERRED_MS} ms");
+            limits::warn_of(&self.context, &reason);
+            let outcome = AppendOutcome {
+                message: Some(reason.into()),
+                ..AppendOutcome::failed(ErrorCode::RequestTimedOut)
+            };
+            deferred.for_each(|entry| self.ticket.complete(entry.index, outcome.clone()));
+        }
+        self.enter_shards();
+    }
+
+    /// Returns the time of the monotonic clock at which validation began.
+    pub fn began(&self) -> Millis {
+        self.began
+    }
+
+    /// Returns a measure of the memory that the request holds until its response is built.
+    pub fn entries(&self) -> usize {
+        let named = self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.partitions.len());
+        named.sum::<usize>() + RECORD_ERRORS_MAX - self.record_errors_left
+    }
+
+    /// Locks each shard that has batches of this request and drains its queue.
+    pub fn enter_shards(&self) {
+        for shard in &self.shards {
+            shard.enter();
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.ticket.is_complete()
+    }
+
+    pub fn context(&self) -> &RequestContext {
+        &self.context
+    }
+
+    /// Returns the response of a complete request. A request with `acks=0` has none; its failure closes the connection,
+    /// so that the client refreshes its metadata.
+    pub fn take_response(&mut self) -> Result<Option<ProduceResponse>, Rejected> {
+        let outcomes = self.ticket.take_outcomes();
+        if let Some(counters) = &self.broker.context.counters {
+            self.count_errors(counters, &outcomes);
+        }
+        let mut outcomes = outcomes.into_iter().flatten();
+        if self.acks == Acks::None {
+            return match outcomes.all(|outcome| outcome.error.is_ok()) {
+                true => Ok(None),
+                false => Err(Rejected::UnacknowledgedFailure),
+            };
+        }
+        let responses = Vec::with_capacity(self.topics.len());
+        let mut response =
+            ProduceResponse { responses, throttle_time_ms: self.throttle_time_ms, ..Default::default() };
+        for topic in self.topics.drain(..) {
+            let partition_responses = topic
+                .partitions
+                .into_iter()
+                .zip(&mut outcomes)
+                .map(|(index, outcome)| partition_response(index, outcome, self.context.api_version))
+                .collect();
+            response.responses.push(TopicProduceResponse {
+                name: topic.name,
+                topic_id: topic.id,
+                partition_responses,
+            });
+        }
+        leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
+        Ok(Some(response))
+    }
+
+    fn count_errors(&self, counters: &Counters, outcomes: &[Option<AppendOutcome>]) {
+        let partitions =
+            self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, *it)));
+        for (outcome, (topic, partition)) in outcomes.iter().flatten().zip(partitions) {
+            if !outcome.error.is_ok() {
+                let handle = self.lookup(topic, partition).ok();
+                counters.produce_failed(outcome.error, handle.as_ref().and_then(|it| it.traffic.as_deref()));
+            }
+        }
+    }
+}
+
+fn partition_response(index: i32, outcome: AppendOutcome, version: i16) -> PartitionProduceResponse {
+    let error = match outcome.error {
+        ErrorCode::KafkaStorageError if version < STORAGE_ERROR_VERSION => ErrorCode::NotLeaderOrFollower,
+        error => error,
+    };
+    PartitionProduceResponse {
+        index,
+        error_code: error.code(),
+        base_offset: outcome.base_offset.0,
+        log_append_time_ms: outcome.log_append_time.0,
+        log_start_offset: outcome.log_start_offset.0,
+        record_errors: outcome.record_errors,
+        error_message: outcome.message,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::api::produce::PartitionProduceData;
+
+    use super::*;
+
+    #[test]
+    fn last_entry_wins_when_a_partition_is_repeated() {
+        let topic = |name: &'static str, partitions: &[(i32, &'static [u8])]| TopicProduceData {
+            name: name.into(),
+            partition_data: partitions
+                .iter()
+                .map(|&(index, bytes)| PartitionProduceData {
+                    index,
+                    records: Some(Records::Bytes(Bytes::from_static(bytes))),
+                })
+                .collect(),
+            ..Default::default()
+        };
+        let unique = vec![topic("a", &[(0, b"1"), (1, b"2")]), topic("b", &[(0, b"3")])];
+        let mut topics = unique.clone();
+        drop_repeated(&mut topics);
+        assert_eq!(topics, unique);
+        let mut topics = vec![
+            topic("a", &[(0, b"1"), (1, b"2"), (0, b"3"), (0, b"4")]),
+            topic("b", &[(0, b"5")]),
+            topic("a", &[(1, b"6")]),
+            topic("b", &[(0, b"7")]),
+        ];
+        drop_repeated(&mut topics);
+        assert_eq!(topics, [topic("a", &[(0, b"4"), (1, b"6")]), topic("b", &[(0, b"7")])]);
+    }
+}
