@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: the rules of the code base that a tool can check, each with its reason.
 
 mod imports;
+mod layers;
 mod links;
 mod log_lines;
 mod modules;
@@ -13,146 +14,26 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// Which crates each crate may depend on. Dependencies point down only: the pure cores know no engine, the
-/// engines know no policy, and nothing below the shells knows them.
-const DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("protocol-derive", &[]),
-    ("protocol", &["model", "protocol-derive"]),
-    ("record", &["model"]),
-    ("raft", &["model"]),
-    ("auth", &["model"]),
-    ("metadata", &["model", "protocol"]),
-    ("controller", &["model", "protocol", "metadata", "auth"]),
-    ("assignor", &[]),
-    ("coordinator", &["model", "protocol", "metadata", "assignor"]),
-    ("replication", &["model"]),
-    ("delivery", &["model"]),
-    ("zk-protocol", &[]),
-    ("znodes", &["record", "zk-protocol"]),
-    ("commit-log", &["model", "record"]),
-    ("quorum", &["model", "protocol", "record", "raft", "commit-log"]),
-    ("transport", &[]),
-    ("tls", &["model", "auth"]),
-    ("settings", &["model", "auth", "tls"]),
-    ("login", &["model", "auth", "tls", "settings"]),
-    ("http", &["model", "transport", "tls"]),
-    ("runtime", &["model"]),
-    ("providers", &["model", "auth"]),
-    ("rpc", &["model", "protocol", "transport", "auth", "tls", "login"]),
-    (
-        "ensemble",
-        &[
-            "model",
-            "protocol",
-            "raft",
-            "auth",
-            "commit-log",
-            "quorum",
-            "transport",
-            "runtime",
-            "tls",
-            "settings",
-            "http",
-            "zk-protocol",
-            "znodes",
-        ],
-    ),
-    ("zk-client", &["model", "auth", "tls", "settings", "zk-protocol"]),
-    ("zk-migration", &["model", "protocol", "metadata", "auth", "commit-log", "quorum", "zk-client"]),
-    ("admin", &["model", "protocol", "record", "metadata", "client", "auth"]),
-    ("console", &["model", "client", "admin", "auth", "login"]),
-    (
-        "server",
-        &[
-            "model",
-            "protocol",
-            "record",
-            "raft",
-            "metadata",
-            "controller",
-            "coordinator",
-            "replication",
-            "delivery",
-            "commit-log",
-            "quorum",
-            "transport",
-            "runtime",
-            "rpc",
-            "providers",
-            "auth",
-            "tls",
-            "settings",
-            "login",
-            "http",
-        ],
-    ),
-    ("client", &["model", "protocol", "record", "transport", "rpc", "providers", "auth", "tls", "login"]),
-    (
-        "cli",
-        &[
-            "model",
-            "protocol",
-            "record",
-            "metadata",
-            "commit-log",
-            "runtime",
-            "server",
-            "ensemble",
-            "client",
-            "admin",
-            "console",
-            "zk-client",
-            "zk-migration",
-            "auth",
-            "tls",
-            "settings",
-            "login",
-            "http",
-        ],
-    ),
-    (
-        "sim",
-        &[
-            "model",
-            "protocol",
-            "record",
-            "raft",
-            "metadata",
-            "coordinator",
-            "commit-log",
-            "transport",
-            "runtime",
-            "rpc",
-            "server",
-            "ensemble",
-            "zk-protocol",
-        ],
-    ),
-    ("scenario", &[]),
-    (
-        "fuzz-targets",
-        &[
-            "model",
-            "protocol",
-            "record",
-            "commit-log",
-            "auth",
-            "tls",
-            "zk-protocol",
-            "znodes",
-            "metadata",
-            "quorum",
-            "coordinator",
-            "ensemble",
-            "zk-client",
-            "zk-migration",
-        ],
-    ),
-    ("bench", &["model", "protocol", "record", "client", "e2e", "auth", "tls", "login", "zk-protocol"]),
-    ("e2e", &["model", "protocol", "record", "client", "tls"]),
-    ("testing", &["model", "protocol", "commit-log", "runtime", "server", "auth", "tls"]),
-    ("xtask", &["model", "protocol", "bench"]),
+use self::layers::{Crate, Layer};
+
+/// The crates whose import cycles are tolerated. A crate must leave this list when it has none, and none may join it.
+const CRATES_WITH_CYCLES: &[&str] = &[
+    "admin",
+    "cli",
+    "client",
+    "commit-log",
+    "console",
+    "controller",
+    "coordinator",
+    "e2e",
+    "metadata",
+    "protocol",
+    "raft",
+    "record",
+    "sim",
+    "testing",
+    "tls",
+    "transport",
 ];
 
 /// Names that say nothing about the concept inside.
@@ -167,16 +48,13 @@ const COMMENT_WIDTH_MAX: usize = 120;
 pub fn run() -> Result<()> {
     let root = crate::command::root();
     let mut faults = Vec::new();
-    check_dependencies(root, &mut faults)?;
-    for name in purity::PURE_CRATES {
-        faults.extend(purity::check(&modules::of_crate(root, name)?));
-    }
-    faults.extend(imports::check(&modules::of_crate(root, "server")?, imports::SERVER_ORDER));
+    let mut crates = Vec::new();
     let files = tracked(root)?;
     let mut pages = BTreeMap::new();
     for path in &files {
         let Ok(text) = fs::read_to_string(root.join(path)) else { continue };
         check_text(root, path, &text, &mut faults);
+        crates.extend(Crate::parse(path, &text));
         if path.extension().is_some_and(|extension| extension == "rs") {
             check_source(path, &text, &mut faults);
             faults.extend(log_lines::check(path, &text));
@@ -185,6 +63,23 @@ pub fn run() -> Result<()> {
         }
     }
     faults.extend(links::check(&files, &pages));
+    faults.extend(layers::check(&crates));
+    for member in &crates {
+        let mut problems = Vec::new();
+        for target in files.iter().filter(|file| is_target(member, file)) {
+            let modules = modules::of_target(root, target)?;
+            if member.layer == Layer::Pure {
+                faults.extend(purity::check(&modules));
+            }
+            let orders = if member.name == "server" { imports::SERVER_ORDER } else { &[] };
+            problems.extend(imports::check(&modules, orders));
+        }
+        if !CRATES_WITH_CYCLES.contains(&member.name.as_str()) {
+            faults.extend(problems);
+        } else if problems.is_empty() {
+            faults.push(format!("remove {} from CRATES_WITH_CYCLES in xtask's tidy.rs", member.name));
+        }
+    }
     if !faults.is_empty() {
         bail!("tidy found {} problems:\n{}", faults.len(), faults.join("\n"));
     }
@@ -192,35 +87,18 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
+/// Returns whether `file` is the root of the library or of a binary of `member`.
+fn is_target(member: &Crate, file: &Path) -> bool {
+    file.strip_prefix(member.folder.join("src")).is_ok_and(|file| {
+        file == Path::new("lib.rs") || file.ends_with("main.rs") || file.parent() == Some(Path::new("bin"))
+    })
+}
+
 fn tracked(root: &Path) -> Result<Vec<PathBuf>> {
     let output =
         Command::new("git").args(["ls-files", "-z"]).current_dir(root).output().context("list files")?;
     let names = String::from_utf8(output.stdout).context("decode file names")?;
     Ok(names.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from).collect())
-}
-
-fn check_dependencies(root: &Path, faults: &mut Vec<String>) -> Result<()> {
-    for entry in fs::read_dir(root.join("crates")).context("list crates")? {
-        let folder = entry?.file_name().into_string().unwrap_or_default();
-        let Ok(manifest) = fs::read_to_string(root.join("crates").join(&folder).join("Cargo.toml")) else {
-            continue;
-        };
-        let Some((_, allowed)) = DEPENDENCIES.iter().find(|(name, _)| *name == folder) else {
-            faults.push(format!("crates/{folder} is not in the table of dependencies in xtask tidy"));
-            continue;
-        };
-        // Tests may use more: only the shipped dependencies are checked.
-        let shipped = manifest.split("[dev-dependencies]").next().unwrap_or_default();
-        for line in shipped.lines() {
-            if let Some(name) =
-                line.strip_prefix("ottla-").and_then(|rest| rest.split(['.', ' ', '=']).next())
-                && !allowed.contains(&name)
-            {
-                faults.push(format!("crates/{folder} must not depend on {name}"));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// What no file of the project may contain: marks of unfinished work, and references to Markdown files that do not exist.

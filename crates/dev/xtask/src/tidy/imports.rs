@@ -1,6 +1,8 @@
 //! Checks that a crate's modules import downwards only.
 //!
-//! Two rules: no files import each other in a cycle, and sibling modules that have a declared order keep to it.
+//! Two rules: no files import each other in a cycle, and sibling modules that have a declared order keep to it. A
+//! parent and its own descendants may import each other. An import counts for the file that defines the item, so a
+//! re-export hides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,16 +63,35 @@ pub const SERVER_ORDER: &[Order] = &[
     ),
 ];
 
-/// The modules that each module imports.
-type Graph<'a> = BTreeMap<&'a Segments, BTreeSet<&'a Segments>>;
+/// The modules of one library or binary, by name.
+type Tree<'a> = BTreeMap<&'a [String], &'a Module>;
+
+/// The modules that each module imports, each with one of these imports for the report.
+type Graph<'a> = BTreeMap<&'a [String], BTreeMap<&'a [String], String>>;
+
+/// The most re-exports that a path is followed through. Glob imports can form loops.
+const REEXPORTS_MAX: usize = 6;
 
 /// Returns a problem for each import that points upwards, and for each cycle.
 pub fn check(modules: &[Module], orders: &[Order]) -> Vec<String> {
-    let graph: Graph<'_> = modules.iter().map(|module| (&module.name, imports_of(module, modules))).collect();
+    let tree: Tree<'_> = modules.iter().map(|module| (&module.name[..], module)).collect();
+    let mut graph = Graph::new();
     let mut problems = Vec::new();
     for module in modules {
+        let mut imports = BTreeSet::new();
+        for path in BTreeSet::from_iter(&module.paths) {
+            let Some(found) = resolve(&tree, module, path, REEXPORTS_MAX) else { continue };
+            // In a crate with declared layers, no cycle may lead through a parent to its child either.
+            let is_exempt = module.name.starts_with(found[0])
+                || (orders.is_empty() && found[0].starts_with(&module.name));
+            if !is_exempt {
+                let example = format!("{} uses {}", module.file, path.join("::"));
+                graph.entry(&module.name).or_default().insert(found[0], example);
+            }
+            imports.extend(found);
+        }
         for order in orders {
-            check_order(module, &graph[&module.name], order, &mut problems);
+            check_order(module, &imports, order, &mut problems);
         }
     }
     let mut finished = BTreeSet::new();
@@ -80,27 +101,35 @@ pub fn check(modules: &[Module], orders: &[Order]) -> Vec<String> {
     problems
 }
 
-/// Returns the other modules whose items `module` names.
-fn imports_of<'a>(module: &Module, modules: &'a [Module]) -> BTreeSet<&'a Segments> {
-    let owner = |path: Segments| {
-        let containing = modules.iter().map(|known| &known.name).filter(|name| path.starts_with(name));
-        containing.max_by_key(|name| name.len())
+/// Returns the module that defines `path` as seen from `module`, followed by those that re-export it on the way.
+/// Returns `None` if `module` does not know the path's first name.
+fn resolve<'a>(
+    tree: &Tree<'a>,
+    module: &'a Module,
+    path: &[String],
+    hops: usize,
+) -> Option<Vec<&'a Segments>> {
+    let Some((first, rest)) = path.split_first() else { return Some(vec![&module.name]) };
+    let enter = |name: &[String]| {
+        let next = *tree.get(name)?;
+        // A name that is not found there is defined by a macro or by another crate.
+        resolve(tree, next, rest, hops).or_else(|| Some(vec![&next.name]))
     };
-    let absolute = module.paths.iter().filter_map(|path| absolute(module, path));
-    absolute.filter_map(owner).filter(|name| **name != module.name).collect()
-}
-
-/// Resolves a path that starts with `crate`, `super` or a child module.
-fn absolute(module: &Module, path: &[String]) -> Option<Segments> {
-    let levels = path.iter().take_while(|segment| *segment == "super").count();
-    match path {
-        [first, rest @ ..] if first == "crate" => Some(rest.to_vec()),
-        _ if levels > 0 => {
-            Some([&module.name[..module.name.len().checked_sub(levels)?], &path[levels..]].concat())
-        }
-        [first, _, ..] if module.children.contains(first) => Some([&module.name[..], path].concat()),
-        _ => None,
-    }
+    let mut found = match (first.as_str(), module.aliases.get(first)) {
+        ("crate", _) => return enter(&[]),
+        ("super", _) => return enter(module.name.split_last()?.1),
+        _ if module.children.contains(first) => return enter(&[&module.name[..], &path[..1]].concat()),
+        (_, Some(alias)) => resolve(tree, module, &[alias, rest].concat(), hops.checked_sub(1)?)?,
+        _ if module.items.contains(first) => Vec::new(),
+        _ => module.globs.iter().filter(|glob| glob.first() != Some(first)).find_map(|glob| {
+            let source = tree[&resolve(tree, module, glob, hops.checked_sub(1)?)?[0][..]];
+            // A lone identifier with the name of a module is a variable or a field.
+            let is_local = source.name == module.name || (rest.is_empty() && source.children.contains(first));
+            if is_local { None } else { resolve(tree, source, path, hops - 1) }
+        })?,
+    };
+    found.push(&module.name);
+    Some(found)
 }
 
 fn check_order(
@@ -131,20 +160,21 @@ fn check_order(
 /// Searches depth first from `name`. `trail` holds the modules whose imports led here.
 fn find_cycles<'a>(
     graph: &Graph<'a>,
-    name: &'a Segments,
-    trail: &mut Vec<&'a Segments>,
-    finished: &mut BTreeSet<&'a Segments>,
+    name: &'a [String],
+    trail: &mut Vec<&'a [String]>,
+    finished: &mut BTreeSet<&'a [String]>,
     problems: &mut Vec<String>,
 ) {
     if let Some(start) = trail.iter().position(|known| *known == name) {
-        let cycle: Vec<String> = trail[start..].iter().chain([&name]).map(|name| name.join("::")).collect();
-        return problems.push(format!("import cycle: {}", cycle.join(" -> ")));
+        let cycle = [&trail[start..], &[name]].concat();
+        let steps: Vec<&str> = cycle.windows(2).map(|step| graph[step[0]][step[1]].as_str()).collect();
+        return problems.push(format!("import cycle: {}", steps.join("; ")));
     }
     if finished.contains(name) {
         return;
     }
     trail.push(name);
-    for import in &graph[name] {
+    for import in graph.get(name).into_iter().flat_map(BTreeMap::keys) {
         find_cycles(graph, import, trail, finished, problems);
     }
     trail.pop();
@@ -159,7 +189,15 @@ mod tests {
     const ORDER: &[Order] = &[("", &["low", "high"])];
 
     fn problems(low: &str, child: &str, high: &str) -> Vec<String> {
-        check(&[parsed("low", low), parsed("low::child", child), parsed("high", high)], ORDER)
+        check(
+            &[
+                parsed("", "mod low; mod high;"),
+                parsed("low", low),
+                parsed("low::child", child),
+                parsed("high", high),
+            ],
+            ORDER,
+        )
     }
 
     #[test]
@@ -178,9 +216,41 @@ mod tests {
     }
 
     #[test]
-    fn cycle_between_a_parent_and_its_child_is_reported() {
-        let found = problems("mod child; use child::B;", "use super::{A};", "");
-        assert_eq!(found, ["import cycle: low -> low::child -> low"]);
+    fn parent_and_child_may_import_each_other() {
+        assert_eq!(problems("mod child; use child::B;", "use super::{A};", ""), Vec::<String>::new());
+    }
+
+    /// Checks a crate in which `b` imports `a::child`.
+    fn cycles(root: &str, child_of_a: &str) -> Vec<String> {
+        let root = parsed("", &format!("mod a; mod b; {root}"));
+        let b = parsed("b", "use crate::a::A; pub struct B;");
+        check(&[root, parsed("a", "mod child; pub use child::A;"), parsed("a::child", child_of_a), b], &[])
+    }
+
+    #[test]
+    fn cycle_is_reported_with_its_imports() {
+        let found = cycles("", "use crate::b::B;");
+        assert_eq!(found, ["import cycle: a::child uses crate::b::B; b uses crate::a::A"]);
+    }
+
+    #[test]
+    fn cycle_behind_a_reexport_is_reported() {
+        for (root, child) in [
+            ("pub use b::B;", "use crate::B;"),
+            ("pub use self::b::{B as C};", "fn f() { super::super::C::new(); }"),
+            ("use b as c;", "use crate::c::B;"),
+            ("pub use a::*; pub use b::*;", "use crate::B;"),
+            ("use b::B;", "use crate::*; fn f(b: &'static B) {}"),
+        ] {
+            assert_eq!(cycles(root, child).len(), 1, "{root}");
+        }
+        assert_eq!(cycles("pub use b::*; struct C;", "use crate::*; fn f(b: C) {}").len(), 0);
+    }
+
+    #[test]
+    fn cycle_through_a_parent_is_reported_in_a_crate_with_layers() {
+        let found = problems("mod child; use child::B;", "use crate::high::H;", "use crate::low::L;");
+        assert!(found[1].starts_with("import cycle: "), "{found:?}");
     }
 
     #[test]

@@ -1,23 +1,7 @@
-//! Checks that the pure crates use no I/O, clock, threads or randomness.
+//! Checks that the pure crates use no I/O, clock, threads or randomness, so that scenarios and simulations can be
+//! repeated.
 
 use super::modules::Module;
-
-/// The crates whose behaviour depends on their inputs alone, so that scenarios and simulations can be repeated.
-pub const PURE_CRATES: &[&str] = &[
-    "model",
-    "protocol",
-    "record",
-    "raft",
-    "auth",
-    "metadata",
-    "controller",
-    "assignor",
-    "coordinator",
-    "replication",
-    "delivery",
-    "zk-protocol",
-    "znodes",
-];
 
 /// Paths that a pure crate must not mention, with everything below them.
 const IMPURE_PATHS: &[&str] = &[
