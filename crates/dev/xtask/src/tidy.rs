@@ -21,7 +21,6 @@ const CRATES_WITH_CYCLES: &[&str] = &[
     "admin",
     "cli",
     "client",
-    "commit-log",
     "console",
     "controller",
     "coordinator",

@@ -9,6 +9,7 @@
 
 mod offset_map;
 mod rewrite;
+mod source;
 mod transactions;
 
 use std::sync::Arc;

@@ -136,3 +136,14 @@ impl ReadError {
         }
     }
 }
+
+/// Ignores a failure to write derived data to a full disk. The data stays in memory, or is derived again.
+pub(crate) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
+    match &written {
+        Err(error) if error.is_full() => {
+            tracing::warn!(%error, "the disk is full; continuing without the file");
+            Ok(())
+        }
+        _ => written,
+    }
+}

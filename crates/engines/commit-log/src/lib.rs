@@ -14,6 +14,7 @@ mod checked_reader;
 pub mod checkpoint;
 mod cleaner;
 mod config;
+mod dir_shared;
 pub mod disk;
 pub mod epoch_cache;
 mod error;
@@ -27,6 +28,7 @@ mod reserve;
 mod scan;
 mod segment;
 mod tail;
+mod text_file;
 mod view;
 
 pub use batch_run::BatchRun;
@@ -34,16 +36,18 @@ pub use checked_reader::CheckedReader;
 pub use checkpoint::{EpochEntry, MetaProperties, OffsetCheckpoint};
 pub use cleaner::{CleanJob, CleanStats, Cleanable, CleanedGroup, CleanerLimits, Cleaning};
 pub use config::LogConfig;
+pub use dir_shared::LogContext;
 pub use disk::{Disk, DiskFile, OpenMode, RealDisk, SimDisk};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, IoContext, ReadError, StorageError};
 pub use file_cache::{FileCache, FileCacheConfig, FileHandle};
 pub use index::AbortedTxn;
 pub use log::{
-    AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, LogContext, ReindexJob, ReindexOutcome, Staged,
-    SyncJob, SyncKind, SyncOutcome,
+    AppendInfo, DeleteJob, LoadOptions, LoadReport, Log, ReindexJob, ReindexOutcome, Staged, SyncJob,
+    SyncKind, SyncOutcome,
 };
-pub use log_dir::{Disposition, LoadedDir, LogDir, METADATA_TOPIC, OpenDirError, read_meta_properties};
+pub use log_dir::{Disposition, LoadedDir, LogDir, OpenDirError, read_meta_properties};
+pub use names::METADATA_TOPIC;
 pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, VerificationGuard};
 pub use reserve::Priority;
 pub use segment::Segment;

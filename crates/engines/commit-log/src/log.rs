@@ -14,12 +14,14 @@ mod epochs;
 mod full_disk;
 mod gaps;
 mod invariants;
-pub(crate) mod load;
+mod load;
+mod loader;
 mod recover;
 mod reindex;
 mod replay;
 mod retention;
 mod retries;
+mod roll_marker;
 mod sync;
 mod topic_id;
 mod truncate;
@@ -37,11 +39,11 @@ use parking_lot::Mutex;
 
 use crate::checkpoint::EpochEntry;
 use crate::config::LogConfig;
+use crate::dir_shared::DirShared;
 use crate::epoch_cache::EpochCache;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::index::{OffsetEntry, TimeEntry};
-use crate::log_dir::DirShared;
 use crate::names::{self, offset_file};
 use crate::producer_state::{
     ProducerState, ProducerStates, TransactionProtocol, VerificationGuard, encode_snapshot,
@@ -52,21 +54,14 @@ use crate::view::{LogShared, LogView};
 
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
-use gaps::RollMarker;
 pub(crate) use load::next_offset;
-pub use load::{LoadOptions, LoadReport};
+pub use loader::{LoadOptions, LoadReport};
 pub use reindex::{ReindexJob, ReindexOutcome};
 pub use retention::DeleteJob;
 use retries::RetryWindow;
+use roll_marker::RollMarker;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
-
-/// What all logs of a process share.
-#[derive(Clone, Debug)]
-pub struct LogContext {
-    pub files: Arc<FileCache>,
-    pub tails: Arc<TailBudget>,
-}
 
 /// One partition's log. Single owner; see the module.
 #[derive(Debug)]

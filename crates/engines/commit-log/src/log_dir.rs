@@ -3,8 +3,6 @@
 //! This module owns the files at the top of a log directory and the names of partition directories. The logs belong to
 //! the caller that opened them. Checkpoints read the logs' published state, from any thread.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,17 +16,15 @@ use crate::checkpoint::{
     MetaProperties, OffsetCheckpoint, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::config::LogConfig;
+use crate::dir_shared::{DirShared, LogContext};
 use crate::disk::{Disk, write_file_atomically};
 use crate::error::{IoContext, StorageError};
-use crate::log::load::{read_lossy, read_text, read_topic_id};
-use crate::log::{LoadOptions, LoadReport, Log, LogContext, SyncJob};
-use crate::names::{self, PartitionDir, suffixed_dir};
-use crate::reserve::{Priority, Reserve};
+use crate::log::{LoadOptions, LoadReport, Log, SyncJob};
+use crate::names::{self, METADATA_TOPIC, PartitionDir, suffixed_dir};
+use crate::reserve::Priority;
 use crate::segment::remove_if_there;
-use crate::view::LogShared;
+use crate::text_file::{read_lossy, read_text, read_topic_id};
 
-/// Kafka's own log of metadata: no part of the checkpoints, not loaded with the others.
-pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Left by tiered storage; not a partition.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 
@@ -36,30 +32,6 @@ const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 #[derive(Clone, Debug)]
 pub struct LogDir {
     shared: Arc<DirShared>,
-}
-
-/// What the directory and its logs share.
-#[derive(Debug)]
-pub(crate) struct DirShared {
-    pub path: PathBuf,
-    pub context: LogContext,
-    pub reserve: Arc<Reserve>,
-    /// The `-delete` directories that have not been removed yet.
-    deleted_dirs: Mutex<BTreeSet<PathBuf>>,
-    lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
-    logs: Mutex<BTreeMap<TopicPartition, Arc<LogShared>>>,
-    /// What the recovery-point checkpoint says on the disk.
-    recovery_points: Mutex<OffsetCheckpoint>,
-    /// What the cleaner's checkpoint says on the disk.
-    cleaner_offsets: Mutex<OffsetCheckpoint>,
-    /// The log start checkpoint on the disk. Locked from before the offsets are read until they are written.
-    log_starts: Mutex<OffsetCheckpoint>,
-    /// The high watermark checkpoint on the disk. Locked in the same way.
-    high_watermarks: Mutex<OffsetCheckpoint>,
-    /// The greatest number that the name of a directory in here has had.
-    last_number: Mutex<u128>,
-    /// Deleted logs that are no longer in `cleaner_offsets`, but may still be in its file.
-    stale_cleaner_entries: Mutex<BTreeSet<TopicPartition>>,
 }
 
 /// A directory that cannot be used.
@@ -616,60 +588,6 @@ impl LogDir {
         remove_if_there(self.disk(), &self.path().join(LOCK))?;
         self.shared.lock.lock().take();
         Ok(())
-    }
-}
-
-impl DirShared {
-    /// See [`LogDir::cleaner_offset`].
-    pub(crate) fn cleaner_offset(&self, partition: &TopicPartition) -> Option<Offset> {
-        self.cleaner_offsets.lock().get(partition).copied()
-    }
-
-    pub(crate) fn check_space(&self) -> Result<(), StorageError> {
-        self.reserve.refill().during("write", || self.path.join(names::RESERVE))
-    }
-
-    /// An offset of each log in here, as they have published it; of those that have it.
-    fn published(&self, offset: impl Fn(&LogShared) -> Option<Offset>) -> OffsetCheckpoint {
-        let logs = self.logs.lock();
-        logs.iter().filter_map(|(partition, log)| Some((partition.clone(), offset(log)?))).collect()
-    }
-
-    /// Lowers the checkpointed recovery point to at most `offset`, for a log that is about to be truncated.
-    pub(crate) fn lower_recovery_point(
-        &self,
-        partition: &TopicPartition,
-        offset: Offset,
-    ) -> Result<(), StorageError> {
-        let mut on_disk = self.recovery_points.lock();
-        if on_disk.get(partition).is_none_or(|known| *known <= offset) {
-            return Ok(());
-        }
-        let mut lowered = on_disk.clone();
-        lowered.insert(partition.clone(), offset);
-        self.write_offsets(RECOVERY_POINT_CHECKPOINT, &lowered)?;
-        *on_disk = lowered;
-        Ok(())
-    }
-
-    /// Lowers the cleaner offset to at most `offset`, because records written after a truncation are dirty.
-    pub(crate) fn lower_cleaner_offset(
-        &self,
-        partition: &TopicPartition,
-        offset: Offset,
-    ) -> Result<(), StorageError> {
-        let mut offsets = self.cleaner_offsets.lock();
-        match offsets.get_mut(partition) {
-            Some(known) if *known > offset => *known = offset,
-            _ => return Ok(()),
-        }
-        self.write_offsets(CLEANER_CHECKPOINT, &offsets)
-    }
-
-    fn write_offsets(&self, name: &str, offsets: &OffsetCheckpoint) -> Result<(), StorageError> {
-        let text = checkpoint::format_offsets(offsets.iter().map(|(partition, offset)| (partition, *offset)));
-        let path = self.path.join(name);
-        write_file_atomically(self.context.files.disk(), &path, text.as_bytes()).during("write", || path)
     }
 }
 

@@ -2,6 +2,9 @@
 
 use ottla_model::{Offset, TopicPartition};
 
+/// Kafka's own log of metadata: no part of the checkpoints, not loaded with the others.
+pub const METADATA_TOPIC: &str = "__cluster_metadata";
+
 pub const LOG: &str = ".log";
 pub const INDEX: &str = ".index";
 pub const TIME_INDEX: &str = ".timeindex";

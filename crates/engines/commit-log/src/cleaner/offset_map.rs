@@ -7,9 +7,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use ottla_model::Offset;
-use ottla_record::Batch;
 
 use super::Cleanable;
+use super::source::{legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use crate::error::StorageError;
 use crate::index::AbortedTxn;
@@ -129,7 +129,7 @@ impl OffsetMap {
             let header = at.header;
             pace(at.size() as u64);
             if at.magic < 2 {
-                for record in super::rewrite::legacy_records(&at, batch_bytes_max, path)? {
+                for record in legacy_records(&at, batch_bytes_max, path)? {
                     if let Some(key) = record.key.filter(|_| record.offset >= start)
                         && !self.put(&key, record.offset)
                     {
@@ -157,12 +157,6 @@ impl OffsetMap {
         }
         Ok(true)
     }
-}
-
-/// A batch of its bytes in a segment.
-pub(super) fn parse(bytes: &[u8], path: impl Fn() -> std::path::PathBuf) -> Result<Batch, StorageError> {
-    Batch::parse(&bytes::Bytes::copy_from_slice(bytes))
-        .map_err(|error| StorageError::corrupt(path(), error.to_string()))
 }
 
 #[cfg(test)]

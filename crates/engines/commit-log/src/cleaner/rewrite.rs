@@ -8,7 +8,8 @@ use ottla_model::{Millis, Offset};
 use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchBuilder, BatchHeader, Codec, Compression, Record, RecordIter};
 
-use super::offset_map::{OffsetMap, parse};
+use super::offset_map::OffsetMap;
+use super::source::{legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use super::{Meter, Rules};
 use crate::error::{IoContext, StorageError};
@@ -227,18 +228,6 @@ impl Pass<'_, '_> {
         kept.iter().for_each(|record| builder.append_record(record));
         output.add(builder.build())
     }
-}
-
-/// The records of an entry of format 0 or 1.
-pub(super) fn legacy_records(
-    at: &BatchAt<'_>,
-    bytes_max: usize,
-    path: impl Fn() -> PathBuf,
-) -> Result<Vec<Record>, StorageError> {
-    let bytes = Bytes::copy_from_slice(at.bytes);
-    let records = LegacyEntry::split_first(&bytes)
-        .and_then(|entry| entry.map_or_else(|| Ok(Vec::new()), |(entry, _)| entry.records(bytes_max)));
-    records.map_err(|error| StorageError::corrupt(path(), error.to_string()))
 }
 
 /// The new segment while it is written.

@@ -3,13 +3,14 @@
 use ottla_model::Offset;
 use ottla_record::BatchHeader;
 
-use super::load::{Loader, read_lossy};
+use super::loader::Loader;
 use crate::checkpoint;
 use crate::epoch_cache::EpochCache;
 use crate::error::StorageError;
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::scan::Walk;
 use crate::segment::holder;
+use crate::text_file::read_lossy;
 
 impl Loader {
     /// Reads `leader-epoch-checkpoint`. A damaged file counts as empty.

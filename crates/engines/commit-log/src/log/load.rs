@@ -5,69 +5,31 @@
 //! segment that holds the recovery point is checked first, and rebuilt from the whole segment if it is not plausible.
 //! Missing indexes, leader epochs and topic ids are rebuilt, and so are damaged ones.
 
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_model::{Millis, Offset, TopicPartition, Uuid};
+use ottla_model::{Millis, Offset, TopicPartition};
 
-use super::gaps::{Gaps, RollMarker};
+use super::gaps::Gaps;
+use super::loader::{LoadOptions, LoadReport, Loader};
 use super::recover::unindexed_bytes_max;
 use super::replay::{load_snapshot, replay};
 use super::retries::RetryWindow;
+use super::roll_marker::RollMarker;
 use super::sync::NameChanges;
 use super::{Active, Log, StagedBatches, new_view};
-use crate::checkpoint;
 use crate::config::LogConfig;
-use crate::disk::{DirEntry, Disk, read_file};
+use crate::dir_shared::DirShared;
+use crate::disk::DirEntry;
 use crate::epoch_cache::EpochCache;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, TimeEntry};
-use crate::log_dir::DirShared;
 use crate::names::{self, offset_file, parse_offset_file};
 use crate::producer_state::ProducerStates;
 use crate::scan::Walk;
 use crate::segment::{Segment, SegmentSizes, remove_if_there};
-
-/// What is known of a log before its directory is read.
-#[derive(Clone, Copy, Debug)]
-pub struct LoadOptions {
-    /// The last stop was clean: everything is complete.
-    pub clean: bool,
-    /// From `recovery-point-offset-checkpoint`; 0 if unknown.
-    pub recovery_point: Offset,
-    /// From `log-start-offset-checkpoint`; 0 if unknown.
-    pub log_start: Offset,
-    /// From `replication-offset-checkpoint`.
-    pub high_watermark: Offset,
-    pub now: Millis,
-    /// The directory was created just now.
-    pub(crate) is_new: bool,
-}
-
-impl LoadOptions {
-    /// Options for an existing log with no known state: all of it is checked. `__cluster_metadata` is loaded this way.
-    pub fn unknown(now: Millis) -> Self {
-        Self {
-            clean: false,
-            recovery_point: Offset::ZERO,
-            log_start: Offset::ZERO,
-            high_watermark: Offset::ZERO,
-            now,
-            is_new: false,
-        }
-    }
-}
-
-/// Statistics of loading a log.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct LoadReport {
-    pub segments_recovered: usize,
-    pub bytes_scanned: u64,
-    /// Bytes that were truncated because they were not a complete, valid batch.
-    pub bytes_truncated: u64,
-}
+use crate::text_file::read_topic_id;
 
 const SEGMENT_KINDS: [&str; 4] = [names::LOG, names::INDEX, names::TIME_INDEX, names::TXN_INDEX];
 
@@ -155,28 +117,7 @@ impl Log {
     }
 }
 
-/// The state of a log while it is being loaded.
-pub(super) struct Loader {
-    pub(super) dir: Arc<DirShared>,
-    pub(super) path: PathBuf,
-    pub(super) config: LogConfig,
-    pub(super) options: LoadOptions,
-    pub(super) report: LoadReport,
-    pub(super) segments: Vec<Arc<Segment>>,
-    pub(super) snapshots: Vec<Offset>,
-    pub(super) roll_markers: Vec<RollMarker>,
-    pub(super) epochs: EpochCache,
-    /// The contents of `leader-epoch-checkpoint`, or `None` if it is damaged.
-    pub(super) epochs_on_disk: Option<EpochCache>,
-    pub(super) producers: Option<ProducerStates>,
-    pub(super) retry_window_start: Offset,
-}
-
 impl Loader {
-    pub(super) fn disk(&self) -> &dyn Disk {
-        self.dir.context.files.disk()
-    }
-
     /// Lists the files that are named after an offset. Anything else is read by name or is left alone.
     fn list(&self) -> Result<Vec<DirEntry>, StorageError> {
         let mut entries = self.disk().list(&self.path).during("list", || self.path.clone())?;
@@ -438,13 +379,6 @@ impl Loader {
         Ok(without_index)
     }
 
-    pub(super) fn remove_segments_from(&mut self, first: usize) -> Result<(), StorageError> {
-        for segment in self.segments.drain(first.min(self.segments.len())..).rev() {
-            segment.remove_files()?;
-        }
-        Ok(())
-    }
-
     fn remove_snapshots(&mut self, should_remove: impl Fn(Offset) -> bool) -> Result<(), StorageError> {
         for offset in self.snapshots.iter().filter(|offset| should_remove(**offset)) {
             remove_if_there(self.disk(), &self.path.join(offset_file(*offset, names::SNAPSHOT)))?;
@@ -490,39 +424,4 @@ fn contiguous_end(segment: &Segment) -> Result<Offset, StorageError> {
         next = batch.header.next_offset();
     }
     Ok(end)
-}
-
-/// Ignores a failure to write derived data to a full disk. The data stays in memory, or is derived again.
-pub(super) fn unless_disk_full(written: Result<(), StorageError>) -> Result<(), StorageError> {
-    match &written {
-        Err(error) if error.is_full() => {
-            tracing::warn!(%error, "the disk is full; continuing without the file");
-            Ok(())
-        }
-        _ => written,
-    }
-}
-
-/// Returns the topic id in the `partition.metadata` of `dir`, or `None` if the file is missing or damaged.
-pub(crate) fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<Uuid>, StorageError> {
-    let text = read_lossy(disk, &dir.join(names::PARTITION_METADATA))?;
-    Ok(text.and_then(|text| checkpoint::parse_partition_metadata(&text).ok()))
-}
-
-/// Reads a text file, or returns `None` if it is missing. Bytes that are not UTF-8 are an error.
-pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
-    let text = read_if_there(disk, path)?.map(String::from_utf8).transpose();
-    text.map_err(|_| StorageError::corrupt(path, "not UTF-8"))
-}
-
-/// Like [`read_text`], for a file whose damage is tolerated: its parser rejects the bytes that are not UTF-8.
-pub(crate) fn read_lossy(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageError> {
-    Ok(read_if_there(disk, path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
-}
-
-fn read_if_there(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-    match read_file(disk, path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(Some).during("read", || path.to_owned()),
-    }
 }

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use ottla_model::{Millis, Offset};
 
-use super::load::{Loader, unless_disk_full};
+use super::loader::Loader;
 use super::reindex::IndexBuilder;
 use super::replay::{load_snapshot, replay, replay_batch};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{AbortedTxn, IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::producer_state::ProducerStates;
 use crate::scan::{BatchAt, Walk};

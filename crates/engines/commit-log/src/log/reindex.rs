@@ -8,8 +8,7 @@ use std::sync::Arc;
 use ottla_model::{Millis, Offset};
 
 use super::Log;
-use super::load::unless_disk_full;
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::scan::{BatchAt, Walk};
 use crate::segment::Segment;

@@ -14,7 +14,7 @@ use ottla_model::{Millis, Offset};
 use ottla_record::BatchHeader;
 
 use super::Log;
-use super::load::Loader;
+use super::loader::Loader;
 use super::replay::visit_batches;
 use crate::disk::{DirEntry, OpenMode};
 use crate::error::{IoContext, StorageError};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_model::{Millis, Offset};
 
 use super::Log;
-use super::gaps::RollMarker;
+use super::roll_marker::RollMarker;
 use crate::checkpoint::format_epochs;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, StorageError};

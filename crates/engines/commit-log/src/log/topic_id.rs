@@ -7,9 +7,9 @@ use std::path::Path;
 
 use ottla_model::Uuid;
 
-use super::{Log, load};
+use super::Log;
 use crate::disk::{Disk, OpenMode, temporary_path, write_file_atomically};
-use crate::error::{IoContext, StorageError};
+use crate::error::{IoContext, StorageError, unless_disk_full};
 use crate::{checkpoint, names};
 
 impl Log {
@@ -31,7 +31,7 @@ impl Log {
         let mut written = self.write_topic_id(topic_id);
         if self.size_bytes() > 0 {
             tracing::warn!(path = %path.display(), %topic_id, "rebuilding a missing or damaged partition.metadata");
-            written = load::unless_disk_full(written);
+            written = unless_disk_full(written);
         }
         self.or_offline(written)?;
         self.topic_id = Some(topic_id);

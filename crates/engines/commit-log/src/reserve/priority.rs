@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use crate::log_dir::METADATA_TOPIC;
-use crate::names::{self, PartitionDir};
+use crate::names::{self, METADATA_TOPIC, PartitionDir};
 
 /// The topics without whose writes consumers in a group cannot read.
 const COORDINATOR_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

@@ -1,0 +1,84 @@
+//! The state that the steps of loading a log share. `load` runs the steps.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ottla_model::{Millis, Offset};
+
+use super::roll_marker::RollMarker;
+use crate::config::LogConfig;
+use crate::dir_shared::DirShared;
+use crate::disk::Disk;
+use crate::epoch_cache::EpochCache;
+use crate::error::StorageError;
+use crate::producer_state::ProducerStates;
+use crate::segment::Segment;
+
+/// The state of a log while it is being loaded.
+pub(super) struct Loader {
+    pub(super) dir: Arc<DirShared>,
+    pub(super) path: PathBuf,
+    pub(super) config: LogConfig,
+    pub(super) options: LoadOptions,
+    pub(super) report: LoadReport,
+    pub(super) segments: Vec<Arc<Segment>>,
+    pub(super) snapshots: Vec<Offset>,
+    pub(super) roll_markers: Vec<RollMarker>,
+    pub(super) epochs: EpochCache,
+    /// The contents of `leader-epoch-checkpoint`, or `None` if it is damaged.
+    pub(super) epochs_on_disk: Option<EpochCache>,
+    pub(super) producers: Option<ProducerStates>,
+    pub(super) retry_window_start: Offset,
+}
+
+impl Loader {
+    pub(super) fn disk(&self) -> &dyn Disk {
+        self.dir.context.files.disk()
+    }
+
+    pub(super) fn remove_segments_from(&mut self, first: usize) -> Result<(), StorageError> {
+        for segment in self.segments.drain(first.min(self.segments.len())..).rev() {
+            segment.remove_files()?;
+        }
+        Ok(())
+    }
+}
+
+/// What is known of a log before its directory is read.
+#[derive(Clone, Copy, Debug)]
+pub struct LoadOptions {
+    /// The last stop was clean: everything is complete.
+    pub clean: bool,
+    /// From `recovery-point-offset-checkpoint`; 0 if unknown.
+    pub recovery_point: Offset,
+    /// From `log-start-offset-checkpoint`; 0 if unknown.
+    pub log_start: Offset,
+    /// From `replication-offset-checkpoint`.
+    pub high_watermark: Offset,
+    pub now: Millis,
+    /// The directory was created just now.
+    pub(crate) is_new: bool,
+}
+
+impl LoadOptions {
+    /// Options for an existing log with no known state: all of it is checked. `__cluster_metadata` is loaded this way.
+    pub fn unknown(now: Millis) -> Self {
+        Self {
+            clean: false,
+            recovery_point: Offset::ZERO,
+            log_start: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+            now,
+            is_new: false,
+        }
+    }
+}
+
+/// Statistics of loading a log.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct LoadReport {
+    pub segments_recovered: usize,
+    pub bytes_scanned: u64,
+    /// Bytes that were truncated because they were not a complete, valid batch.
+    pub bytes_truncated: u64,
+}
