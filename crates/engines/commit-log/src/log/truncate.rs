@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use ottla_model::{Millis, Offset};
 
-use super::Log;
+use super::{Log, StagedBatches};
 use crate::error::{IoContext, StorageError};
 use crate::names;
 use crate::producer_state::ProducerStates;
@@ -81,9 +81,7 @@ impl Log {
     }
 
     fn restart_at(&mut self, offset: Offset, now: Millis) -> Result<(), StorageError> {
-        self.staged.batches.clear();
-        self.staged.index.clear();
-        self.staged.time_index.clear();
+        self.staged = StagedBatches::default();
         self.leader_epoch = None;
         self.lower_recovery_point(offset)?;
         let removed: Vec<_> = self.segments.drain(..).rev().collect();

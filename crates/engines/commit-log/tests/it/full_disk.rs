@@ -320,3 +320,15 @@ fn pending_read_of_a_deleted_segment_never_returns_another_segment() {
     log.truncate_fully_and_start_at(Offset(0), NOW).unwrap();
     assert_eq!(pending.to_bytes().unwrap_err().kind(), std::io::ErrorKind::NotFound);
 }
+
+#[test]
+fn failed_append_does_not_restore_epochs_from_before_a_full_truncation() {
+    let (disk, dir) = small_disk();
+    let mut log = create(&dir, &config());
+    append(&mut log, batch(5, 10, NOW.0));
+    stage(&mut log, batch(1, 10, NOW.0), 1, CLIENT);
+    log.truncate_fully_and_start_at(Offset(100), NOW).unwrap();
+    fill(&disk, 0);
+    append_until_full(&mut log);
+    assert_eq!((log.log_end_offset(), log.latest_epoch()), (Offset(100), None));
+}
