@@ -308,6 +308,7 @@ impl Log {
 
     /// A cleaning of what [`Self::cleanable`] found. One at a time per log.
     pub fn clean_job(&self, cleanable: Cleanable, limits: CleanerLimits, now: Millis) -> CleanJob {
+        self.segments().windows(2).for_each(|pair| pair[0].seal(pair[1].base_offset));
         let window_start = self.retry_window_start(now);
         let last = |state: &crate::producer_state::ProducerState| LastOfProducer {
             last_data_offset: state.last_batch().map(|batch| Offset(batch.last_offset)),

@@ -397,10 +397,15 @@ impl Log {
         cleaned: Segment,
         now: Millis,
     ) -> Result<(), StorageError> {
+        let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
+        assert!(
+            !is_source(&self.active.segment),
+            "{}: compaction includes the active segment",
+            self.partition()
+        );
         let replaced = self.swap_files(&sources, &cleaned, now);
         self.or_offline(replaced)?;
         let cleaned = Arc::new(cleaned);
-        let is_source = |segment: &Arc<Segment>| sources.iter().any(|source| Arc::ptr_eq(source, segment));
         if let Some(at) = self.segments.iter().position(is_source) {
             self.segments.drain(at..at + sources.len());
             self.segments.insert(at, cleaned);

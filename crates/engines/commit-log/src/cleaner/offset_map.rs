@@ -9,11 +9,10 @@ use std::sync::Arc;
 use ottla_model::Offset;
 
 use super::Cleanable;
-use super::source::{legacy_records, parse};
+use super::source::{SourceScan, legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use crate::error::StorageError;
 use crate::index::AbortedTxn;
-use crate::scan::Walk;
 use crate::segment::{Segment, holder};
 
 /// A key's hash, and the offset after its latest record (0 in an empty slot). The same size as in Kafka.
@@ -123,9 +122,8 @@ impl OffsetMap {
         pace: &mut dyn FnMut(u64),
     ) -> Result<bool, StorageError> {
         let path = || segment.log.path();
-        let mut scan = segment.scan(0, Walk::Bodies)?;
+        let mut scan = SourceScan::new(segment)?;
         while let Some(at) = scan.next()? {
-            at.verify_crc(&segment.log)?;
             let header = at.header;
             pace(at.size() as u64);
             if at.magic < 2 {

@@ -9,14 +9,14 @@ use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchBuilder, BatchHeader, Codec, Compression, Record, RecordIter};
 
 use super::offset_map::OffsetMap;
-use super::source::{legacy_records, parse};
+use super::source::{SourceScan, legacy_records, parse};
 use super::transactions::CleanedTransactions;
 use super::{Meter, Rules};
 use crate::error::{IoContext, StorageError};
 use crate::file_cache::FileCache;
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::names;
-use crate::scan::{BatchAt, Walk};
+use crate::scan::BatchAt;
 use crate::segment::{Segment, SegmentSizes};
 use crate::view::aborted_between;
 
@@ -94,10 +94,8 @@ impl Pass<'_, '_> {
     fn segment(&mut self, segment: &Segment, output: &mut Output) -> Result<(), StorageError> {
         let path = || segment.log.path();
         let keep_legacy_deletes = segment.modified()? > self.rules.legacy_horizon;
-        let mut scan = segment.scan(0, Walk::Bodies)?;
+        let mut scan = SourceScan::new(segment)?;
         while let Some(at) = scan.next()? {
-            // A rewritten batch gets a new checksum, which would hide the damage.
-            at.verify_crc(&segment.log)?;
             self.meter.stats.bytes_read += at.size() as u64;
             (self.meter.pace)(at.size() as u64);
             if at.magic < 2 {

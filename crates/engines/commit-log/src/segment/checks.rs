@@ -33,6 +33,8 @@ pub(super) struct Checks {
     loaded_end: AtomicI64,
     /// The ranges of that part whose batch headers have been checked. Each ends at a batch boundary.
     checked: Mutex<Vec<Range<u64>>>,
+    /// The base offset of the next segment, from the start of a cleaning until the segment is active again.
+    sealed_end: Mutex<Option<Offset>>,
     /// Whether this process may append to the segment. Index entries then become visible before their batches do.
     is_written: AtomicBool,
     /// Whether the largest timestamp comes from the batches, and not only from the time index.
@@ -52,8 +54,19 @@ impl Segment {
 
     /// Records that the segment is the active one, possibly after a truncation.
     pub(crate) fn set_active(&self) {
+        *self.checks.sealed_end.lock() = None;
         self.checks.is_written.store(true, Ordering::Relaxed);
         self.checks.loaded_bytes.fetch_min(self.size_bytes(), Ordering::AcqRel);
+    }
+
+    /// Records that the next segment begins at `end`.
+    pub(crate) fn seal(&self, end: Offset) {
+        *self.checks.sealed_end.lock() = Some(end);
+    }
+
+    /// Returns whether `offset` is within the segment, whose end is known only after [`Self::seal`].
+    pub(crate) fn may_hold(&self, offset: Offset) -> bool {
+        (self.base_offset..self.checks.sealed_end.lock().unwrap_or(Offset::MAX)).contains(&offset)
     }
 
     pub(super) fn bounds(&self) -> OffsetBounds {

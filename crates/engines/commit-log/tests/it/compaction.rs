@@ -558,3 +558,41 @@ fn a_compressed_message_of_an_older_format_is_searched_by_time() {
     let log = load_dir(&open_dir(disk, DIR), &settings()).logs.pop().unwrap();
     assert_eq!(log.view().offset_for_timestamp(NOW + 1).unwrap(), Some((NOW + 1, Offset(1))));
 }
+
+/// No checksum covers a base offset. The wrong ones are before, in and after the batch's segment.
+#[test]
+fn compaction_fails_without_losing_records_when_a_base_offset_is_damaged() {
+    for damaged in [1_000, 70, 20, -5, i64::MAX] {
+        for in_clean_part in [false, true] {
+            let (disk, dir, mut log) = new_log(&settings());
+            for n in 0..40 {
+                append(&mut log, keyed(&format!("k{}", n % 3), Some("value"), Codec::None));
+            }
+            if in_clean_part {
+                dir.set_cleaner_offset(&tp(), Offset(50)).unwrap();
+            }
+            let (name, before) = ("00000000000000000000.log", read_all(&log.view(), Offset(0), 1000));
+            let file = disk.open(&path_of(name), ottla_commit_log::OpenMode::ReadWrite).unwrap();
+            file.write_all_at(&damaged.to_be_bytes(), 0).unwrap();
+
+            let cleaned = clean(&dir, &mut log, CleanerLimits::default(), NOW);
+            assert!(matches!(cleaned, Err(StorageError::Corrupt { .. })), "{damaged}: {cleaned:?}");
+            file.write_all_at(&0_i64.to_be_bytes(), 0).unwrap();
+            assert_eq!(keys(&read_all(&log.view(), Offset(0), 1000)), keys(&before));
+        }
+    }
+}
+
+#[test]
+fn compaction_is_abandoned_without_an_error_when_a_truncated_segment_grows() {
+    let (_disk, _dir, mut log) = new_log(&settings());
+    for _ in 0..40 {
+        append(&mut log, keyed("k", Some("value"), Codec::None));
+    }
+    log.set_high_watermark(log.log_end_offset());
+    let job = log.clean_job(log.cleanable(None, NOW).unwrap().unwrap(), CleanerLimits::default(), NOW);
+    log.truncate_to(Offset(2), NOW).unwrap();
+    append(&mut log, batch(50, 1, NOW.0));
+    let group = job.start(&mut |_| ()).unwrap().next_group(&mut |_| ()).unwrap().unwrap();
+    assert!(!log.put_cleaned(group, NOW).unwrap());
+}
