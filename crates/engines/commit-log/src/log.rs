@@ -63,28 +63,38 @@ use roll_marker::RollMarker;
 use sync::NameChanges;
 pub use sync::{SyncJob, SyncKind, SyncOutcome};
 
-/// One partition's log. Single owner; see the module.
+/// One partition's log, which has a single owner. The invariants of its fields hold while it is online.
 #[derive(Debug)]
 pub struct Log {
+    /// What readers see. It includes no staged batch, only the epochs of such batches.
     view: LogView,
+    /// The log directory, whose checkpoints are lowered before a truncation.
     dir: Arc<DirShared>,
+    /// The partition's directory. It changes when the directory is renamed.
     path: PathBuf,
+    /// `None` while `partition.metadata` is missing or damaged and no id has been set.
     topic_id: Option<Uuid>,
     /// Whether `partition.metadata` has yet to be written, because the disk was full.
     topic_id_dirty: bool,
+    /// The topic's current config.
     config: LogConfig,
-    /// The segments, ascending; the last one is active. The same list is published.
+    /// Never empty, and ordered by base offset. The last one is active, and is never compacted. `view` has a copy.
     segments: Vec<Arc<Segment>>,
+    /// Where each leader epoch starts. Epochs increase, and start offsets never decrease. `view` has a copy.
     epochs: EpochCache,
     /// The epoch of the last [`Self::become_leader`]. Truncation clears it, because only followers truncate.
     leader_epoch: Option<LeaderEpoch>,
+    /// The producer states as of `next_offset`, so with the staged batches.
     producers: ProducerStates,
+    /// The part of the log whose batches a producer may still retry.
     retry_window: RetryWindow,
+    /// The state of the last of `segments`.
     active: Active,
+    /// The batches between the log end and `next_offset`. All belong to the active segment.
     staged: StagedBatches,
-    /// Where the next batch goes: the log end plus what is staged.
+    /// The offset after the last staged batch, or else the log end. Only truncating or discarding batches lowers it.
     next_offset: Offset,
-    /// Everything below is on stable storage.
+    /// Every batch below it is durable. It is between the recovery point and the log end; only a truncation lowers it.
     synced_offset: Offset,
     /// Offsets of the `.snapshot` files there are, ascending.
     snapshots: Vec<Offset>,
@@ -104,34 +114,45 @@ pub struct Log {
     generation: u64,
     /// Segments renamed to `.deleted`, each with the time at which it may be removed.
     deleted: Vec<(Millis, Arc<Segment>)>,
+    /// When the last batch was staged, or else when the log was loaded.
     last_append: Millis,
+    /// When expired producers were last removed.
     producers_checked_at: Millis,
-    /// How far space is reserved in the active segment's file.
+    /// The position up to which the active segment's file is preallocated, or 0. Appends may pass it.
     allocated_to: u64,
 }
 
 /// What is known of the segment that is written, staged batches included.
 #[derive(Debug)]
 struct Active {
+    /// The segment itself, whose published size counts only written batches.
     segment: Arc<Segment>,
+    /// The file position of the next batch: the written bytes plus the staged ones.
     size: u64,
+    /// The next batch gets an index entry if this exceeds `index.interval.bytes`.
     bytes_since_index_entry: u64,
+    /// The largest timestamp, with the last offset of the first batch that has it.
     max_timestamp: TimeEntry,
+    /// The timestamp of the last time index entry, or -1. The next entry's must be greater.
     last_indexed_timestamp: Millis,
-    /// -1: no batch yet.
+    /// The first batch's largest timestamp, from which `segment.ms` counts. Negative if there is none.
     first_timestamp: Millis,
+    /// How much earlier than `segment.ms` the segment rolls.
     roll_jitter_ms: i64,
 }
 
 /// Batches accepted and not yet written. The vectors are reused.
 #[derive(Debug, Default)]
 struct StagedBatches {
+    /// In offset order, without overlaps.
     batches: Vec<StampedBatch>,
-    /// File position of the first one.
+    /// The file position of the first batch, which is the written size of the segment. Stale without batches.
     position: u64,
+    /// The offset index entries of `batches`. They are added to the index after the batches are written.
     index: Vec<OffsetEntry>,
+    /// The same for the time index.
     time_index: Vec<TimeEntry>,
-    /// The leader epochs without the staged batches, if those have added one.
+    /// The leader epochs to restore if `batches` are discarded. `None` unless one of them has added an epoch.
     epochs_before: Option<EpochCache>,
 }
 

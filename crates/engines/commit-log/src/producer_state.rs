@@ -73,12 +73,17 @@ impl BatchMetadata {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProducerState {
     pub producer_id: ProducerId,
+    /// The epoch of its last batch or marker. A client's batch of an older epoch is rejected.
     pub epoch: ProducerEpoch,
+    /// The coordinator epoch of its last marker, or -1.
     pub coordinator_epoch: i32,
+    /// The timestamp of its last batch or marker. Expiration counts from it, unless a transaction is open.
     pub last_timestamp: Millis,
     /// First offset of the open transaction.
     pub current_txn_first_offset: Option<Offset>,
+    /// Its last batches in `epoch`, oldest first, for recognising retries.
     batches: [BatchMetadata; BATCHES_REMEMBERED],
+    /// How many of `batches` are in use.
     batch_count: u8,
     /// Whether the log may hold earlier batches that belong in `batches`, because a snapshot stores only the last.
     is_partial: bool,
@@ -195,11 +200,13 @@ pub struct TxnMarker {
 /// All producers of one log.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStates {
+    /// The producers that have written to the log and have not expired.
     producers: HashMap<ProducerId, ProducerState, RandomState>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Ended, but the marker is not below the high watermark yet: first offset to marker offset.
     unreplicated: BTreeMap<Offset, Offset>,
+    /// The transactions that are being verified with their coordinators. No snapshot stores them.
     verifications: Verifications,
 }
 

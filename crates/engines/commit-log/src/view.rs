@@ -23,22 +23,35 @@ use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 
 /// The published state of one log.
+///
+/// Between two calls of the writer, `log_start <= last_stable <= high_watermark <= log_end`. A reader loads the
+/// offsets one by one, and may see them out of order.
 #[derive(Debug)]
 pub(crate) struct LogShared {
     pub partition: TopicPartition,
+    /// Never empty, and ordered by base offset.
     pub segments: ArcSwap<Vec<Arc<Segment>>>,
+    /// Where each leader epoch starts. The latest one may have no written batch yet.
     pub epochs: ArcSwap<EpochCache>,
+    /// The first offset that may be read. It can be inside a segment or a batch.
     pub log_start: AtomicI64,
+    /// The offset after the written batches. It rises only after their bytes are readable.
     pub log_end: AtomicI64,
+    /// The offset below which records are committed, as set by the log's owner.
     pub high_watermark: AtomicI64,
+    /// The start of the first transaction without a committed marker, within the bounds above.
     pub last_stable: AtomicI64,
+    /// Batches and indexes below it are durable. It never passes `log_end`.
     pub recovery_point: AtomicI64,
-    /// [`Offset::MAX`] if there is none.
+    /// The start of the first gap between segments that may be lost data, or [`Offset::MAX`].
     pub unconfirmed_gap: AtomicI64,
+    /// The bytes written or recovered that no checkpoint sync has covered.
     pub dirty_bytes: AtomicU64,
+    /// Set by a storage error, and never cleared.
     pub offline: AtomicBool,
     /// The corrupt files that readers have logged. Each is logged once, however often clients retry.
     pub corrupt_files: Mutex<BTreeSet<PathBuf>>,
+    /// The last written batches of the active segment.
     pub tail: Mutex<Tail>,
 }
 
