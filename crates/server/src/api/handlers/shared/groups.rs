@@ -106,4 +106,4 @@ macro_rules! expect_response {
         }
     };
 }
-pub use expect_response;
+pub(crate) use expect_response;
