@@ -4,7 +4,6 @@
 //! aborts a hanging transaction. A marker in `__consumer_offsets` also reaches the partition's group coordinator: when
 //! it is committed, in log order with that coordinator's own appends, and even if its request has timed out by then.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_commit_log::AppendOrigin;
@@ -22,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::coordinator_runtime::MarkerTarget;
 use super::groups::GroupCoordinators;
 use super::internal_topics::CONSUMER_OFFSETS;
-use super::partition::{Acks, AppendOutcome, Completion, Partitions, Shard, StagedAppend, Work};
+use super::partition::{Acks, AppendOutcome, Completion, Partitions, ShardSet};
 
 /// The first `transaction.version` in which each transaction has its own producer epoch, which the marker ends.
 const EPOCH_PER_TRANSACTION: i8 = 2;
@@ -41,7 +40,7 @@ pub async fn write(
     request: WriteTxnMarkersRequest,
 ) -> WriteTxnMarkersResponse {
     // Append all markers before waiting for any, so that one partition's followers do not delay the other partitions.
-    let mut writer = Writer { partitions, groups, shards: Vec::new() };
+    let mut writer = Writer { partitions, groups, shards: ShardSet::default() };
     let mut pushed = Vec::new();
     for marker in &request.markers {
         let batch = batch_of(marker);
@@ -50,7 +49,7 @@ pub async fn write(
             pushed.extend(indexes.map(|index| writer.push(marker, &batch, &topic.name, *index)));
         }
     }
-    writer.shards.iter().for_each(Shard::enter);
+    writer.shards.enter();
 
     let deadline = Instant::now() + WRITE_TIMEOUT;
     let mut errors = Vec::with_capacity(pushed.len());
@@ -110,7 +109,7 @@ struct Writer<'a> {
     partitions: &'a Partitions,
     groups: &'a GroupCoordinators,
     /// The shards that have markers in their queues.
-    shards: Vec<Arc<Shard>>,
+    shards: ShardSet,
 }
 
 impl Writer<'_> {
@@ -143,11 +142,7 @@ impl Writer<'_> {
             AppendOrigin::Marker { bumped_epoch: marker.transaction_version >= EPOCH_PER_TRANSACTION };
         let completion = Completion::Coordinator { epoch, origin, on_complete };
         // No deadline, because the group coordinator must learn of a marker that is committed late.
-        let append = StagedAppend { batch, acks: Acks::All, deadline: Millis::MAX, completion };
-        handle.shard.push(Work::Append { slot: handle.slot, append });
-        if !self.shards.iter().any(|shard| Arc::ptr_eq(shard, &handle.shard)) {
-            self.shards.push(Arc::clone(&handle.shard));
-        }
+        self.shards.insert(handle.append(batch, Acks::All, Millis::MAX, completion));
         Ok(written)
     }
 }

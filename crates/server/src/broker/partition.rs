@@ -16,8 +16,11 @@ mod table;
 mod unverified;
 mod verification;
 mod waiters;
+mod write;
 
-pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket, StagedAppend};
+#[cfg(test)]
+pub use append::StagedAppend;
+pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket};
 pub use follower::{Correction, FollowError, FollowerLog, Replicated};
 pub use leadership::{Served, id_list};
 pub use log_wait::LogWait;
@@ -34,3 +37,4 @@ pub use verification::{TransactionalRequest, Verification, VerificationMode, Ver
 #[cfg(test)]
 pub use waiters::Waiters;
 pub use waiters::{ChangeList, ReadyList, Subscription};
+pub use write::ShardSet;

@@ -27,7 +27,7 @@ use super::config::RuntimeConfig;
 use super::load::{LoadError, replay_log, result_of};
 use super::outbound::OutboundSender;
 use crate::broker::context::SharedImage;
-use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle, StagedAppend, Work};
+use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle};
 
 /// Partitions that load at the same time. Each occupies a thread.
 const LOADS_MAX: usize = 2;
@@ -466,13 +466,8 @@ impl<M: StateMachine> Host<M> {
         let completion = Completion::Coordinator { epoch: Some(self.epoch()), origin, on_complete };
         let batch = Batch::parse(&bytes).expect("invariant: a batch that was just built can be parsed");
         // No deadline: the machine times its responses out itself, and must still learn whether the append commits.
-        let append = StagedAppend {
-            batch: ValidBatch::trusted(batch),
-            acks: Acks::All,
-            deadline: Millis::MAX,
-            completion,
-        };
-        self.partition.shard.push(Work::Append { slot: self.partition.slot, append });
+        // `settle` enters the shard.
+        let _ = self.partition.append(ValidBatch::trusted(batch), Acks::All, Millis::MAX, completion);
         Ok(())
     }
 }

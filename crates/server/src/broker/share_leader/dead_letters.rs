@@ -20,16 +20,13 @@ use ottla_protocol::{AnyMessage, Records};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter, validate};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{clock, loops};
-use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::group::Group;
 use crate::broker::context::BrokerContext;
 use crate::broker::coordinator_runtime::InterBrokerClient;
-use crate::broker::partition::{
-    Acks, Completion, PartitionHandle, Partitions, ProduceTicket, StagedAppend, Work,
-};
+use crate::broker::partition::{PartitionHandle, Partitions};
 use crate::broker::share_state::inter_broker_client;
 
 const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
@@ -210,21 +207,7 @@ impl DeadLetterWriter {
         let batch = Batch::parse(&batch).expect("invariant: a newly built batch is valid");
         let validate = || validate::produce_batch(batch, &handle.rules.load(), &handle.name, clock::now());
         let batch = loops::run_long_here(validate).map_err(|invalid| invalid.error)?;
-        let completed = Arc::new(Notify::new());
-        let ticket = ProduceTicket::new(1, None, completed.clone());
-        ticket.seal();
-        let completion = Completion::Produce { ticket: ticket.clone(), index: 0 };
-        let deadline = clock::steady() + i64::from(WRITE_TIMEOUT_MS);
-        let append = StagedAppend { batch, acks: Acks::All, deadline, completion };
-        handle.shard.push(Work::Append { slot: handle.slot, append });
-        handle.shard.enter();
-        completed.notified().await;
-        ticket
-            .take_outcomes()
-            .pop()
-            .flatten()
-            .map(|outcome| outcome.error)
-            .ok_or(ErrorCode::NotLeaderOrFollower)
+        Ok(handle.produce(batch, clock::steady() + i64::from(WRITE_TIMEOUT_MS)).await.error)
     }
 
     async fn produce(

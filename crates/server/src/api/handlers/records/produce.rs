@@ -26,9 +26,9 @@ use crate::api::handlers::shared::{leaders, repeats};
 use crate::api::limits::{self, Placement};
 use crate::api::response::Rejected;
 use crate::broker::Broker;
-use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
+use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket};
 use crate::broker::partition::{
-    LogWait, PartitionHandle, Shard, TopicRef, TransactionalRequest, VerificationMode, Work,
+    LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
 use crate::counters::Counters;
 use ottla_runtime::clock;
@@ -60,7 +60,7 @@ pub struct PendingProduce<'a> {
     deadline: Millis,
     ticket: Arc<ProduceTicket>,
     topics: Vec<PendingTopic>,
-    shards: Vec<Arc<Shard>>,
+    shards: ShardSet,
     record_errors_left: usize,
     deferred: Vec<Unvalidated>,
     /// Set by the connection, which charges the request to its quotas.
@@ -109,7 +109,7 @@ pub fn start<'a>(
         deadline: began + i64::from(request.timeout_ms.max(0)),
         ticket,
         topics: Vec::with_capacity(request.topic_data.len()),
-        shards: Vec::with_capacity(1),
+        shards: ShardSet::default(),
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
         throttle_time_ms: 0,
@@ -289,11 +289,7 @@ impl PendingProduce<'_> {
             AppendOutcome { log_start_offset, ..AppendOutcome::from(invalid) }
         })?;
         let completion = Completion::Produce { ticket: Arc::clone(&self.ticket), index };
-        let append = StagedAppend { batch, acks: self.acks, deadline: self.deadline, completion };
-        handle.shard.push(Work::Append { slot: handle.slot, append });
-        if !self.shards.iter().any(|shard| Arc::ptr_eq(shard, &handle.shard)) {
-            self.shards.push(Arc::clone(&handle.shard));
-        }
+        self.shards.insert(handle.append(batch, self.acks, self.deadline, completion));
         Ok(())
     }
 
@@ -345,9 +341,7 @@ impl PendingProduce<'_> {
 
     /// Locks each shard that has batches of this request and drains its queue.
     pub fn enter_shards(&self) {
-        for shard in &self.shards {
-            shard.enter();
-        }
+        self.shards.enter();
     }
 
     pub fn is_complete(&self) -> bool {

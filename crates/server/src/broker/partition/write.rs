@@ -1,0 +1,59 @@
+//! The one way to append to a partition that this broker leads.
+
+use std::sync::Arc;
+
+use ottla_model::Millis;
+use ottla_record::ValidBatch;
+use tokio::sync::Notify;
+
+use super::append::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
+use super::replica::{PartitionHandle, Shard, Work};
+
+impl PartitionHandle {
+    /// Queues a batch behind the partition's earlier work. `completion` receives the outcome when the batch is
+    /// replicated as `acks` requires, when it has failed, or at `deadline` of the monotonic clock.
+    ///
+    /// The caller may hold a lock. It must enter the returned shard afterwards, without one. The batches that are
+    /// queued by then share a write.
+    #[must_use = "the batch is not written until its shard is entered"]
+    #[inline]
+    pub fn append(
+        &self,
+        batch: ValidBatch,
+        acks: Acks,
+        deadline: Millis,
+        completion: Completion,
+    ) -> &Arc<Shard> {
+        let append = StagedAppend { batch, acks, deadline, completion };
+        self.shard.push(Work::Append { slot: self.slot, append });
+        &self.shard
+    }
+
+    /// Appends a batch as a producer with `acks=all` would, and waits for its commit.
+    pub async fn produce(&self, batch: ValidBatch, deadline: Millis) -> AppendOutcome {
+        let completed = Arc::new(Notify::new());
+        let ticket = ProduceTicket::new(1, None, completed.clone());
+        ticket.seal();
+        self.append(batch, Acks::All, deadline, Completion::Produce { ticket: ticket.clone(), index: 0 })
+            .enter();
+        completed.notified().await;
+        ticket.take_outcomes().pop().flatten().expect("invariant: a complete ticket has all its outcomes")
+    }
+}
+
+/// The shards in which a caller has queued work.
+#[derive(Default)]
+pub struct ShardSet(Vec<Arc<Shard>>);
+
+impl ShardSet {
+    pub fn insert(&mut self, shard: &Arc<Shard>) {
+        if !self.0.iter().any(|known| Arc::ptr_eq(known, shard)) {
+            self.0.push(Arc::clone(shard));
+        }
+    }
+
+    /// Locks each shard and drains its queue.
+    pub fn enter(&self) {
+        self.0.iter().for_each(Shard::enter);
+    }
+}
