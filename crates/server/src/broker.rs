@@ -14,6 +14,7 @@ pub mod log_dirs;
 pub mod markers;
 pub mod partition;
 mod parts;
+pub mod peers;
 pub mod producer_ids;
 pub mod reconcile;
 pub mod replication;

@@ -23,8 +23,7 @@ use tokio::runtime::Handle;
 use self::limits::{Limits, WhenFull};
 use self::recent::Recent;
 use self::requests::NetworkThreads;
-use crate::broker::coordinator_runtime::InterBrokerClient;
-use crate::broker::share_state::inter_broker_client;
+use crate::broker::peers::PeerClient;
 use crate::controller::QuorumStatus;
 use crate::net::Network;
 use crate::quorum::peers::PeerTraffic;
@@ -39,7 +38,7 @@ pub struct Sources {
     threads: NetworkThreads,
     quorum_rates: Recent<4>,
     /// Requests the high watermarks for the lag of groups.
-    leaders: InterBrokerClient,
+    leaders: PeerClient,
 }
 
 /// The state that the HTTP listener contributes to a scrape.
@@ -61,7 +60,7 @@ impl Sources {
             peers,
             threads: NetworkThreads::new(Handle::current().metrics()),
             quorum_rates: Recent::new([0.0; 4]),
-            leaders: inter_broker_client(&node.broker().context, node.security().to_brokers(), "metrics"),
+            leaders: PeerClient::for_purpose(&node.broker().context, node.security().to_brokers(), "metrics"),
         }
     }
 

@@ -12,12 +12,10 @@
 mod config;
 mod host;
 mod load;
-mod outbound;
 mod runtime;
 #[cfg(test)]
 mod tests;
 
 pub use config::RuntimeConfig;
-pub use host::MarkerTarget;
-pub use outbound::{InterBrokerClient, OutboundResponse, OutboundSender, REQUEST_TIMEOUT};
+pub use host::{MarkerTarget, OutboundResponse, OutboundSender};
 pub use runtime::{CoordinatorRuntime, Coordinators};

@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use ottla_coordinator::group::{ConsumerConfig, CoordinatorConfig, GroupCoordinator, GroupMemory};
 use ottla_record::{Codec, Compression};
-use ottla_rpc::RpcNetwork;
 
 use super::context::BrokerContext;
-use super::coordinator_runtime::{CoordinatorRuntime, InterBrokerClient, REQUEST_TIMEOUT, RuntimeConfig};
+use super::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
 use super::internal_topics::CONSUMER_OFFSETS;
 
 /// The group coordinators of this broker.
 pub type GroupCoordinators = CoordinatorRuntime<GroupCoordinator>;
 
 /// Returns the runtime for `__consumer_offsets`, configured by the broker's `group.*` and `offsets.*` configs.
-pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoordinators> {
+pub fn runtime(broker: &BrokerContext) -> Arc<GroupCoordinators> {
     let (groups, offsets) = (&broker.config.groups, &broker.config.offsets);
     let machine = CoordinatorConfig {
         min_session_timeout_ms: groups.min_session_timeout_ms,
@@ -39,12 +38,5 @@ pub fn runtime(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<GroupCoo
         load_buffer_bytes: usize::try_from(offsets.load_buffer_bytes).unwrap_or(0).max(1),
         commit_timeout: Duration::from_millis(machine.write_timeout_ms.max(0) as u64),
     };
-    let brokers = InterBrokerClient::new(
-        network,
-        broker.shared_image(),
-        broker.config.inter_broker_listener.clone(),
-        format!("broker-{}-group-coordinator", broker.node_id),
-        REQUEST_TIMEOUT,
-    );
-    Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), brokers))
+    Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), None))
 }

@@ -78,7 +78,7 @@ impl Broker {
         let log_dirs =
             LogDirs::new(context.clone(), partitions.clone(), fetchers.clone(), dirs, unopened_dirs);
         let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
-        let groups = groups::runtime(&context, network.clone());
+        let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
         let transactions = Transactions::new(
             &context,
@@ -88,7 +88,7 @@ impl Broker {
             producer_ids.clone(),
         );
         let auto_topics = AutoTopics::new(context.clone());
-        let share_state = ShareState::new(&context, network.clone());
+        let share_state = ShareState::new(&context);
         let state_client =
             StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
         let share_groups = ShareGroups::new(groups.clone(), state_client);

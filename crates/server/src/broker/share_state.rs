@@ -27,10 +27,9 @@ use ottla_protocol::api::write_share_group_state::{
     self as write, WriteShareGroupStateRequest, WriteShareGroupStateResponse,
 };
 use ottla_record::{Codec, Compression};
-use ottla_rpc::RpcNetwork;
 
 use super::context::{BrokerContext, SharedImage};
-use super::coordinator_runtime::{CoordinatorRuntime, InterBrokerClient, REQUEST_TIMEOUT, RuntimeConfig};
+use super::coordinator_runtime::{CoordinatorRuntime, RuntimeConfig};
 use super::internal_topics::SHARE_GROUP_STATE;
 
 /// The share coordinators of this broker.
@@ -87,7 +86,7 @@ macro_rules! results {
 
 impl ShareState {
     /// Returns the runtime for `__share_group_state`, configured by the broker's `share.coordinator.*` configs.
-    pub fn new(broker: &BrokerContext, network: Arc<RpcNetwork>) -> Arc<Self> {
+    pub fn new(broker: &BrokerContext) -> Arc<Self> {
         let shares = &broker.config.shares;
         let machine = ShareConfig {
             updates_per_snapshot: shares.updates_per_snapshot,
@@ -104,8 +103,7 @@ impl ShareState {
             load_buffer_bytes: shares.load_buffer_bytes as usize,
             commit_timeout: Duration::from_millis(shares.write_timeout_ms as u64),
         };
-        let brokers = inter_broker_client(broker, network, "share-coordinator");
-        let coordinators = Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), brokers));
+        let coordinators = Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), None));
         Arc::new(Self { coordinators, image: broker.shared_image() })
     }
 
@@ -197,17 +195,6 @@ impl ShareState {
         }
         topics
     }
-}
-
-/// Returns a client for the inter-broker listeners, whose client id ends with `purpose`.
-pub(crate) fn inter_broker_client(
-    broker: &BrokerContext,
-    network: Arc<RpcNetwork>,
-    purpose: &str,
-) -> InterBrokerClient {
-    let (listener, client_id) =
-        (broker.config.inter_broker_listener.clone(), format!("broker-{}-{purpose}", broker.node_id));
-    InterBrokerClient::new(network, broker.shared_image(), listener, client_id, REQUEST_TIMEOUT)
 }
 
 fn full_state(state: Option<&PartitionState>, _error_code: i16) -> read::PartitionResult {

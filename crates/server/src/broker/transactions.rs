@@ -1,6 +1,5 @@
 //! Sets up the coordinator runtime for transactions, and routes requests to it.
 
-mod marker_queue;
 mod sender;
 
 use std::collections::BTreeSet;
@@ -61,8 +60,9 @@ impl Transactions {
             load_buffer_bytes: usize::try_from(transactions.load_buffer_bytes).unwrap_or(0).max(1),
             commit_timeout: Duration::from_millis(TransactionConfig::WRITE_TIMEOUT_MS as u64),
         };
-        let sender = TransactionSender::new(broker, network, partitions, groups, producer_ids);
-        let coordinators = Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), sender));
+        let sender = Box::new(TransactionSender::new(broker, network, partitions, groups, producer_ids));
+        let coordinators =
+            Arc::new(CoordinatorRuntime::new(config, machine, broker.shared_image(), Some(sender)));
         Arc::new(Self { coordinators, image: broker.shared_image() })
     }
 

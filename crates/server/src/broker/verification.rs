@@ -2,12 +2,10 @@
 //!
 //! Each transactional id with pending verifications has one task. The task sends all of them to the coordinator as one
 //! transaction of AddPartitionsToTxn, because the coordinator rejects concurrent changes to a transaction. It calls a
-//! coordinator on this broker directly; [`remote`] batches the transactions for the other brokers.
+//! coordinator on this broker directly; the transactions for another broker share requests.
 //!
 //! Invariants: a verification succeeds only if the coordinator confirms its partition in a request that was sent after
 //! the verification was submitted. Every verification completes in bounded time.
-
-mod remote;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +16,8 @@ use ottla_commit_log::TransactionProtocol;
 use ottla_model::{ErrorCode, NodeId};
 use ottla_protocol::Str;
 use ottla_protocol::api::add_partitions_to_txn::{
-    AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTransaction,
 };
 use ottla_rpc::RpcNetwork;
 use parking_lot::Mutex;
@@ -26,11 +25,10 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::context::BrokerContext;
-use super::coordinator_runtime::InterBrokerClient;
 use super::internal_topics::TRANSACTION_STATE;
 use super::partition::{Verification, VerificationSink};
+use super::peers::{BatchedCall, CallKey, Dispatch, PeerClient, Replies, RequestOutcome};
 use super::transactions::Transactions;
-use remote::RemoteCoordinators;
 
 /// The maximum number of pending verifications. Further ones fail with an error that clients retry.
 const PENDING_MAX: usize = 100_000;
@@ -42,7 +40,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Verifier {
     broker: Arc<BrokerContext>,
     local: Arc<Transactions>,
-    remote: Arc<RemoteCoordinators>,
+    client: PeerClient,
     pending: Mutex<Pending>,
     /// Shards also run on threads outside the tokio runtime.
     tokio: Handle,
@@ -64,14 +62,9 @@ impl Verifier {
 
     /// Must be called inside a runtime.
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, local: Arc<Transactions>) -> Arc<Self> {
-        let remote = RemoteCoordinators::new(InterBrokerClient::new(
-            network,
-            broker.shared_image(),
-            broker.config.inter_broker_listener.clone(),
-            format!("AddPartitionsManager-client-{}", broker.node_id),
-            QUERY_TIMEOUT,
-        ));
-        Arc::new(Self { broker, local, remote, pending: Mutex::default(), tokio: Handle::current() })
+        let client_id = format!("AddPartitionsManager-client-{}", broker.node_id);
+        let client = PeerClient::new(&broker, network, client_id, QUERY_TIMEOUT);
+        Arc::new(Self { broker, local, client, pending: Mutex::default(), tokio: Handle::current() })
     }
 
     /// Completes the verifications of a transactional id until none is left.
@@ -122,12 +115,13 @@ impl Verifier {
         &self,
         transaction: AddPartitionsToTxnTransaction,
     ) -> Result<AddPartitionsToTxnResult, ErrorCode> {
-        match self.coordinator_of(&transaction.transactional_id).ok_or(ErrorCode::CoordinatorNotAvailable)? {
-            coordinator if coordinator == self.broker.node_id => {
-                Ok(self.local.add_partitions(transaction).await)
-            }
-            coordinator => self.remote.query(coordinator, transaction).await,
-        }
+        let coordinator =
+            self.coordinator_of(&transaction.transactional_id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let local = |mut request: AddPartitionsToTxnRequest| async move {
+            let result = self.local.add_partitions(request.transactions.remove(0)).await;
+            Ok(AddPartitionsToTxnResponse { results_by_transaction: vec![result], ..Default::default() })
+        };
+        self.client.call_batched(coordinator, transaction, local).await
     }
 
     fn coordinator_of(&self, transactional_id: &str) -> Option<NodeId> {
@@ -152,6 +146,43 @@ impl VerificationSink for Verifier {
                 drop(pending);
                 self.tokio.spawn(Arc::clone(&self).run(transactional_id.clone()));
             }
+        }
+    }
+}
+
+impl BatchedCall for AddPartitionsToTxnTransaction {
+    type Request = AddPartitionsToTxnRequest;
+    type Reply = AddPartitionsToTxnResult;
+
+    /// An Ottla broker handles a request of this size on a network thread.
+    const ENTRIES_MAX: usize = 2_000;
+    const DISPATCH: Dispatch = Dispatch::Promptly;
+    const OMITTED: ErrorCode = ErrorCode::NetworkException;
+
+    fn key(&self) -> CallKey {
+        CallKey::Transaction(self.transactional_id.clone())
+    }
+
+    fn entries(&self) -> usize {
+        let elements: usize = self.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+        (1 + elements) * (1 + self.transactional_id.len() / 256)
+    }
+
+    fn request(transactions: Vec<Self>) -> Self::Request {
+        AddPartitionsToTxnRequest { transactions, ..Default::default() }
+    }
+
+    fn replies(outcome: RequestOutcome<Self::Request>) -> Replies<Self::Reply> {
+        let response = outcome.map_err(|error| match error {
+            ErrorCode::NetworkException | ErrorCode::RequestTimedOut => ErrorCode::NetworkException,
+            _ => ErrorCode::CoordinatorNotAvailable,
+        })?;
+        let keyed = |result: Self::Reply| (CallKey::Transaction(result.transactional_id.clone()), result);
+        match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None => Ok(response.results_by_transaction.into_iter().map(keyed).collect()),
+            // It is not the producer that lacks the permission.
+            ErrorCode::ClusterAuthorizationFailed => Err(ErrorCode::InvalidTxnState),
+            error => Err(error),
         }
     }
 }

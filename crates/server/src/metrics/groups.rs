@@ -8,15 +8,12 @@ use std::time::Duration;
 
 use ottla_coordinator::group::GroupSummary;
 use ottla_metadata::MetadataImage;
-use ottla_model::{ErrorCode, Uuid};
-use ottla_protocol::AnyMessage;
-use ottla_protocol::api::list_offsets::ListOffsetsResponse;
+use ottla_model::Uuid;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
 
 use crate::api::high_watermarks;
 use crate::broker::Broker;
-use crate::broker::coordinator_runtime::InterBrokerClient;
+use crate::broker::peers::PeerClient;
 use ottla_http::metrics::{Labels, Page};
 
 /// The time for a leader to report its high watermarks. Without them the scrape has no lag for its partitions.
@@ -50,7 +47,7 @@ struct Series {
 }
 
 /// Writes the series of the groups that this broker coordinates. Blocks.
-pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, leaders: &InterBrokerClient) {
+pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, leaders: &PeerClient) {
     let mut series = Series::default();
     for (_, groups) in broker.groups.inspect(|coordinator| coordinator.summaries()) {
         groups.iter().for_each(|group| series.add_group(group, image));
@@ -68,12 +65,8 @@ pub fn write(page: &mut Page, broker: &Broker, image: &MetadataImage, leaders: &
     }
     let wanted: BTreeSet<_> =
         series.commits().chain(&series.share_partitions).map(|it| it.partition).collect();
-    let call = |leader, request| async move {
-        let response = timeout(LEADER_TIMEOUT, leaders.call(leader, &AnyMessage::new(request))).await;
-        let response = response.map_err(|_| ErrorCode::RequestTimedOut)??;
-        response.downcast_ref::<ListOffsetsResponse>().cloned().ok_or(ErrorCode::UnknownServerError)
-    };
-    let ends = Handle::current().block_on(high_watermarks(broker, image, Vec::from_iter(wanted), call));
+    let ends = high_watermarks(broker, image, Vec::from_iter(wanted), leaders, LEADER_TIMEOUT);
+    let ends = Handle::current().block_on(ends);
     series.write(page, |position| {
         let done = position.offset.saturating_add(position.completed.into());
         Some(ends.get(&position.partition)?.ok()?.saturating_sub(done).max(0))

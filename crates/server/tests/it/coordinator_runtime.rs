@@ -15,9 +15,12 @@ use ottla_protocol::api::create_topics::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::api::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
+use ottla_server::broker::context::BrokerContext;
 use ottla_server::broker::coordinator_runtime::{
-    CoordinatorRuntime, Coordinators, InterBrokerClient, RuntimeConfig,
+    CoordinatorRuntime, Coordinators, OutboundResponse, OutboundSender, RuntimeConfig,
 };
+use ottla_server::broker::peers::PeerClient;
+use ottla_server::config::ServerConfig;
 
 use crate::node::TestNode;
 
@@ -127,6 +130,18 @@ impl StateMachine for Probe {
     }
 }
 
+/// Sends requests as broker 2, so that those to the node pass through a socket.
+struct Sender(PeerClient);
+
+impl OutboundSender for Sender {
+    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_> {
+        let request = request.downcast_ref::<DescribeClusterRequest>().unwrap().clone();
+        let local =
+            |_| async { DescribeClusterResponse { cluster_id: "local".into(), ..Default::default() } };
+        Box::pin(async move { self.0.call(broker, request, local).await.map(AnyMessage::new) })
+    }
+}
+
 async fn create_topic(node: &TestNode, name: &'static str) {
     let topic =
         CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
@@ -145,9 +160,11 @@ fn runtime(node: &TestNode) -> CoordinatorRuntime<Probe> {
         load_buffer_bytes: 1 << 20,
         commit_timeout: timeout,
     };
-    let brokers =
-        InterBrokerClient::new(RpcNetwork::new(), image.clone(), "PLAINTEXT".into(), "probe".into(), timeout);
-    let runtime = CoordinatorRuntime::new(config, (), image, brokers);
+    let mut other = ServerConfig::clone(&broker.context.config);
+    other.node_id = NodeId(2);
+    let other = BrokerContext::new(other.into(), "", broker.context.controller.clone(), image.clone());
+    let sender = Sender(PeerClient::new(&other, RpcNetwork::new(), "probe".into(), timeout));
+    let runtime = CoordinatorRuntime::new(config, (), image, Some(Box::new(sender)));
     let partition = broker.partitions.by_name("probe", 0).unwrap();
     runtime.follow(0, Some(&partition), partition.leader_epoch());
     runtime
@@ -205,6 +222,7 @@ async fn machine_receives_the_outcome_of_its_requests_to_brokers() {
         assert_eq!(call(&runtime, || Request::ClusterId(NodeId(1))).await, node.running.node.cluster_id());
     }
     assert_eq!(call(&runtime, || Request::ClusterId(NodeId(9))).await, "BROKER_NOT_AVAILABLE");
+    assert_eq!(call(&runtime, || Request::ClusterId(NodeId(2))).await, "local");
     node.running.stop().await;
     assert_eq!(call(&runtime, || Request::ClusterId(NodeId(1))).await, "NETWORK_EXCEPTION");
 }

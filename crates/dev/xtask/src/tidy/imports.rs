@@ -44,6 +44,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "session",
             "producer_ids",
             "auto_topics",
+            "peers",
             "partition",
             "fetch_session",
             "replication",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,8 +12,8 @@ use ottla_coordinator::{
     Actions, Append, BatchLimit, ClientContext, Event, ImageUpdate, Outbound, StateMachine, Ticket,
 };
 use ottla_metadata::MetadataChanges;
-use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Uuid};
-use ottla_protocol::Str;
+use ottla_model::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, ProducerEpoch, ProducerId, Uuid};
+use ottla_protocol::{AnyMessage, Str};
 use ottla_record::control::TransactionResult;
 use ottla_record::validate::ValidBatch;
 use ottla_record::{Batch, BatchBuilder};
@@ -25,7 +26,6 @@ use tracing::{debug, error, warn};
 
 use super::config::RuntimeConfig;
 use super::load::{LoadError, replay_log, result_of};
-use super::outbound::OutboundSender;
 use crate::broker::context::SharedImage;
 use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle};
 
@@ -38,12 +38,21 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest wait for the lock during which a thread keeps its other connections waiting too.
 const INLINE_WAIT_MAX: Duration = Duration::from_millis(1);
 
+/// Delivers the [`Outbound`] requests of a runtime's coordinators.
+pub trait OutboundSender: Send + Sync + 'static {
+    /// Sends `request` once. No lock of the runtime or of a shard is held while the result is polled.
+    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_>;
+}
+
+/// The pending response to an outbound request.
+pub type OutboundResponse<'a> = Pin<Box<dyn Future<Output = Result<AnyMessage, ErrorCode>> + Send + 'a>>;
+
 /// The state that all hosts of one runtime share.
 pub struct Shared<M: StateMachine> {
     pub config: RuntimeConfig,
     pub machine_config: M::Config,
     pub image: SharedImage,
-    brokers: Box<dyn OutboundSender>,
+    brokers: Option<Box<dyn OutboundSender>>,
     loads: Semaphore,
     /// Metadata is published by threads outside the tokio runtime.
     tokio: Handle,
@@ -54,7 +63,7 @@ impl<M: StateMachine> Shared<M> {
         config: RuntimeConfig,
         machine_config: M::Config,
         image: SharedImage,
-        brokers: Box<dyn OutboundSender>,
+        brokers: Option<Box<dyn OutboundSender>>,
     ) -> Arc<Self> {
         let (loads, tokio) = (Semaphore::new(LOADS_MAX), Handle::current());
         Arc::new(Self { config, machine_config, image, brokers, loads, tokio })
@@ -412,7 +421,8 @@ impl<M: StateMachine> Host<M> {
     fn send(self: &Arc<Self>, Outbound { id, broker, request }: Outbound) {
         let (shared, host) = (Arc::clone(&self.shared), Arc::downgrade(self));
         self.shared.tokio.spawn(async move {
-            let result = shared.brokers.send(broker, request).await;
+            let brokers = shared.brokers.as_ref().expect("invariant: a machine that sends has a sender");
+            let result = brokers.send(broker, request).await;
             if let Some(host) = host.upgrade() {
                 host.step(Event::Response { request: id, result });
             }

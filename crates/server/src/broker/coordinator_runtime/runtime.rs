@@ -10,8 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
 use super::config::RuntimeConfig;
-use super::host::{Host, MarkerTarget, Shared};
-use super::outbound::OutboundSender;
+use super::host::{Host, MarkerTarget, OutboundSender, Shared};
 use crate::broker::context::SharedImage;
 use crate::broker::partition::PartitionHandle;
 
@@ -44,14 +43,15 @@ pub trait Coordinators: Send + Sync {
 }
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
-    /// Returns a runtime without coordinators. Must be called inside a tokio runtime.
+    /// Returns a runtime without coordinators. `brokers` is `None` if the machine sends no requests. Must be called
+    /// inside a tokio runtime.
     pub fn new(
         config: RuntimeConfig,
         machine: M::Config,
         image: SharedImage,
-        brokers: impl OutboundSender,
+        brokers: Option<Box<dyn OutboundSender>>,
     ) -> Self {
-        let shared = Shared::new(config, machine, image, Box::new(brokers));
+        let shared = Shared::new(config, machine, image, brokers);
         Self { shared, hosts: RwLock::default(), stopped: AtomicBool::new(false) }
     }
 

@@ -23,11 +23,10 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId};
 use ottla_protocol::Str;
 use ottla_record::Compression;
-use ottla_rpc::RpcNetwork;
 use tokio::time::timeout;
 
 use super::load::replay_log;
-use super::{CoordinatorRuntime, Coordinators, InterBrokerClient, RuntimeConfig};
+use super::{CoordinatorRuntime, Coordinators, RuntimeConfig};
 use crate::broker::partition::tests::replica_context;
 use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
 
@@ -45,14 +44,7 @@ fn runtime<M: StateMachine>(machine: M::Config, write_timeout_ms: i64) -> Coordi
         load_buffer_bytes: 1 << 20,
         commit_timeout: Duration::from_millis(write_timeout_ms as u64),
     };
-    let brokers = InterBrokerClient::new(
-        RpcNetwork::new(),
-        Arc::default(),
-        "PLAINTEXT".into(),
-        "test".into(),
-        Duration::ZERO,
-    );
-    CoordinatorRuntime::new(config, machine, Arc::default(), brokers)
+    CoordinatorRuntime::new(config, machine, Arc::default(), None)
 }
 
 struct Host {

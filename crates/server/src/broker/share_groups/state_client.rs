@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla_coordinator::group::{GroupError, StartOffsets, StateChangeKind};
 use ottla_model::{ErrorCode, NodeId, Uuid};
+use ottla_protocol::Str;
 use ottla_protocol::api::delete_share_group_state::{self as delete, DeleteShareGroupStateRequest};
 use ottla_protocol::api::initialize_share_group_state::{
     self as initialize, InitializeShareGroupStateRequest,
@@ -13,15 +14,14 @@ use ottla_protocol::api::initialize_share_group_state::{
 use ottla_protocol::api::read_share_group_state_summary::{
     self as summary, ReadShareGroupStateSummaryRequest,
 };
-use ottla_protocol::{AnyMessage, Request, Str};
 use ottla_rpc::RpcNetwork;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::broker::auto_topics::AutoTopics;
 use crate::broker::context::BrokerContext;
-use crate::broker::coordinator_runtime::InterBrokerClient;
 use crate::broker::internal_topics::SHARE_GROUP_STATE;
-use crate::broker::share_state::{ShareState, inter_broker_client};
+use crate::broker::peers::PeerClient;
+use crate::broker::share_state::ShareState;
 
 /// The time for a call with all its retries. It is well below the default `group.share.initialize.retry.interval.ms`,
 /// after which the group coordinator may begin another change.
@@ -48,7 +48,8 @@ pub(super) enum Call {
 pub struct StateClient {
     broker: Arc<BrokerContext>,
     local: Arc<ShareState>,
-    remote: InterBrokerClient,
+    /// Also requests the high watermarks for the lag of share groups.
+    pub client: PeerClient,
     auto_topics: AutoTopics,
 }
 
@@ -59,23 +60,8 @@ impl StateClient {
         local: Arc<ShareState>,
         auto_topics: AutoTopics,
     ) -> Arc<Self> {
-        let remote = inter_broker_client(&broker, network, "share-groups");
-        Arc::new(Self { broker, local, remote, auto_topics })
-    }
-
-    /// Sends a request to another broker once.
-    ///
-    /// Errors: those of [`InterBrokerClient::call`].
-    pub async fn call_broker<R: Request>(
-        &self,
-        broker: NodeId,
-        request: R,
-    ) -> Result<R::Response, ErrorCode> {
-        let response = self.remote.call(broker, &AnyMessage::new(request)).await?;
-        Ok(response
-            .downcast_ref::<R::Response>()
-            .expect("invariant: a response has its request's API key")
-            .clone())
+        let client = PeerClient::for_purpose(&broker, network, "share-groups");
+        Arc::new(Self { broker, local, client, auto_topics })
     }
 
     /// Returns an outcome for every partition. It is COORDINATOR_NOT_AVAILABLE if no coordinator has responded in time.
@@ -176,10 +162,7 @@ impl StateClient {
                     let partitions = entries.iter().map(|it| (it.0.1, it.1)).map($partition).collect();
                     request.topics.push($api::$topic { topic_id: entries[0].0.0, partitions });
                 }
-                let response = match broker == self.broker.node_id {
-                    true => self.local.$method(request).await,
-                    false => self.call_broker(broker, request).await?,
-                };
+                let response = self.client.call(broker, request, |it| self.local.$method(it)).await?;
                 let mut results = Vec::new();
                 for topic in response.results {
                     results.extend(topic.partitions.into_iter().map($summary).map(|it| (topic.topic_id, it)));

@@ -14,9 +14,12 @@ use ottla_commit_log::{LogView, ReadError};
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
+use ottla_protocol::Records;
 use ottla_protocol::api::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use ottla_protocol::api::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
-use ottla_protocol::{AnyMessage, Records};
+use ottla_protocol::api::produce::{
+    PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
+    TopicProduceResponse,
+};
 use ottla_record::{Batch, BatchBuilder, HEADER_BYTES, Headers, Record, RecordIter, validate};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{clock, loops};
@@ -25,9 +28,8 @@ use tracing::warn;
 
 use super::group::Group;
 use crate::broker::context::BrokerContext;
-use crate::broker::coordinator_runtime::InterBrokerClient;
 use crate::broker::partition::{PartitionHandle, Partitions};
-use crate::broker::share_state::inter_broker_client;
+use crate::broker::peers::PeerClient;
 
 const TOPIC_ENABLE: &str = "errors.deadletterqueue.group.enable";
 /// How long the leader waits for its replicas. It is shorter than the timeout of a request to another broker.
@@ -47,7 +49,7 @@ const HEADER_OVERHEAD_BYTES: usize = 4;
 pub struct DeadLetterWriter {
     broker: Arc<BrokerContext>,
     partitions: Arc<Partitions>,
-    client: InterBrokerClient,
+    client: PeerClient,
 }
 
 /// The offset, the delivery count and the cause of one dead letter.
@@ -78,7 +80,7 @@ impl From<ErrorCode> for Failure {
 
 impl DeadLetterWriter {
     pub fn new(broker: Arc<BrokerContext>, network: Arc<RpcNetwork>, partitions: Arc<Partitions>) -> Self {
-        let client = inter_broker_client(&broker, network, "dead-letters");
+        let client = PeerClient::for_purpose(&broker, network, "dead-letters");
         Self { broker, partitions, client }
     }
 
@@ -135,10 +137,7 @@ impl DeadLetterWriter {
             build_batch(&group.id, source, letters, originals, destination.bytes_max)
         })?;
         let count = batch.record_count() as usize;
-        let error = match destination.leader == self.broker.node_id {
-            true => self.append(&destination, batch.build()).await?,
-            false => self.produce(topic, &destination, batch.build()).await?,
-        };
+        let error = self.produce(topic, &destination, batch.build()).await?;
         if error.is_ok() { Ok(count) } else { Err(error.into()) }
     }
 
@@ -216,16 +215,22 @@ impl DeadLetterWriter {
         destination: &Destination,
         batch: Bytes,
     ) -> Result<ErrorCode, ErrorCode> {
-        let partition_data =
-            vec![PartitionProduceData { index: destination.index, records: Some(Records::Bytes(batch)) }];
+        let partition_data = vec![PartitionProduceData {
+            index: destination.index,
+            records: Some(Records::Bytes(batch.clone())),
+        }];
         let topic_data =
             vec![TopicProduceData { name: topic.into(), topic_id: destination.topic_id, partition_data }];
         let request =
             ProduceRequest { transactional_id: None, acks: -1, timeout_ms: WRITE_TIMEOUT_MS, topic_data };
-        let response = self.client.call(destination.leader, &AnyMessage::new(request)).await;
-        let response = response.map_err(|_| ErrorCode::NetworkException)?;
-        let topic =
-            response.downcast_ref::<ProduceResponse>().and_then(|response| response.responses.first());
+        let local = |_| async move {
+            let (Ok(error) | Err(error)) = self.append(destination, batch).await;
+            let partition = PartitionProduceResponse { error_code: error.code(), ..Default::default() };
+            let topic = TopicProduceResponse { partition_responses: vec![partition], ..Default::default() };
+            ProduceResponse { responses: vec![topic], ..Default::default() }
+        };
+        let response = self.client.call(destination.leader, request, local).await;
+        let topic = response.as_ref().map_err(|_| ErrorCode::NetworkException)?.responses.first();
         let error =
             topic.and_then(|topic| ErrorCode::from_code(topic.partition_responses.first()?.error_code));
         error.ok_or(ErrorCode::UnknownServerError)

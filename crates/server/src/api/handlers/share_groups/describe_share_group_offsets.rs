@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_auth::acl::{Operation, ResourceType};
 use ottla_coordinator::group::{GroupError, ShareOperation, ShareReply, StartOffsets};
@@ -79,8 +80,8 @@ async fn describe(
     };
     let with_lag = summaries.iter().filter(|(_, summary)| summary.as_ref().is_ok_and(has_lag));
     let with_lag: Vec<(Uuid, i32)> = with_lag.map(|(partition, _)| *partition).collect();
-    let call = |leader, request| broker.share_groups.state.call_broker(leader, request);
-    let ends = high_watermarks(broker, &image, with_lag, call).await;
+    let ends =
+        high_watermarks(broker, &image, with_lag, &broker.share_groups.state.client, Duration::MAX).await;
 
     let offsets = |topic_id: Result<Uuid, ErrorCode>, index: i32| -> Result<ResponsePartition, GroupError> {
         let partition = match topic_id {

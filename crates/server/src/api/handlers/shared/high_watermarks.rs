@@ -1,41 +1,42 @@
 //! Finds the high watermarks of partitions on any broker, for the lag of groups.
 
 use std::collections::BTreeMap;
+use std::future::ready;
+use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::list_offsets::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ListOffsetsTopic, ListOffsetsTopicResponse,
 };
+use tokio::time::timeout;
 
 use super::groups;
 use crate::broker::Broker;
+use crate::broker::peers::PeerClient;
 
 /// In ListOffsets, the timestamp of the log's end, and the replica id of a client.
 const LATEST: i64 = -1;
 const CONSUMER: i32 = -1;
 
-/// Returns the high watermark of each of the sorted `partitions`, from its leader. `call` sends a request to another
-/// broker.
-pub async fn high_watermarks<F: Future<Output = Result<ListOffsetsResponse, ErrorCode>>>(
+/// Returns the high watermark of each of the sorted `partitions`, from its leader. It is LEADER_NOT_AVAILABLE if the
+/// request fails or takes longer than `wait_max`.
+pub async fn high_watermarks(
     broker: &Broker,
     image: &MetadataImage,
     partitions: Vec<(Uuid, i32)>,
-    call: impl Fn(NodeId, ListOffsetsRequest) -> F,
+    leaders: &PeerClient,
+    wait_max: Duration,
 ) -> BTreeMap<(Uuid, i32), Result<i64, ErrorCode>> {
-    let (mut ends, mut remote) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new());
+    let (mut ends, mut by_leader) = (BTreeMap::new(), BTreeMap::<NodeId, Vec<ListOffsetsTopic>>::new());
     for (topic_id, partition_index) in partitions {
         let Some(topic) = image.topics.by_id(topic_id) else { continue };
         let leader =
             topic.partitions.get(&partition_index).map_or(NodeId::NONE, |partition| partition.leader);
-        let mut end = Err(ErrorCode::LeaderNotAvailable);
-        if leader == broker.context.node_id {
-            end = broker.partitions.by_name(&topic.name, partition_index).and_then(|handle| {
-                handle.check_leader_epoch(LeaderEpoch::NONE).map(|_| handle.view().high_watermark().0)
-            });
-        } else if leader.is_some() {
-            let topics = remote.entry(leader).or_default();
+        if leader.is_some() {
+            let topics = by_leader.entry(leader).or_default();
             let entry = ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
             match topics.last_mut().filter(|last| last.name == *topic.name) {
                 Some(last) => last.partitions.push(entry),
@@ -44,16 +45,15 @@ pub async fn high_watermarks<F: Future<Output = Result<ListOffsetsResponse, Erro
                 }
             }
         }
-        ends.insert((topic_id, partition_index), end);
+        ends.insert((topic_id, partition_index), Err(ErrorCode::LeaderNotAvailable));
     }
     let mut calls = Vec::new();
-    for (leader, topics) in remote {
+    for (leader, topics) in by_leader {
         let request = ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() };
-        calls.push(call(leader, request));
+        let call = leaders.call(leader, request, |request| ready(read_locally(broker, request)));
+        calls.push(async move { timeout(wait_max, call).await.ok()?.ok() });
     }
-    for topic in
-        groups::all(calls.into_iter()).await.into_iter().flatten().flat_map(|response| response.topics)
-    {
+    for topic in groups::all(calls.into_iter()).await.into_iter().flatten().flat_map(|it| it.topics) {
         let Some(topic_id) = image.topics.id(&topic.name) else { continue };
         for found in topic.partitions {
             let error = ErrorCode::from_code(found.error_code).unwrap_or(ErrorCode::UnknownServerError);
@@ -62,4 +62,18 @@ pub async fn high_watermarks<F: Future<Output = Result<ListOffsetsResponse, Erro
         }
     }
     ends
+}
+
+fn read_locally(broker: &Broker, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let topics = request.topics.into_iter().map(|ListOffsetsTopic { name, partitions }| {
+        let partitions = partitions.iter().map(|&ListOffsetsPartition { partition_index, .. }| {
+            let end = broker.partitions.by_name(&name, partition_index).and_then(|handle| {
+                handle.check_leader_epoch(LeaderEpoch::NONE).map(|_| handle.view().high_watermark().0)
+            });
+            let (error_code, offset) = (end.err().unwrap_or_default().code(), end.unwrap_or(-1));
+            ListOffsetsPartitionResponse { partition_index, error_code, offset, ..Default::default() }
+        });
+        ListOffsetsTopicResponse { partitions: partitions.collect(), name }
+    });
+    ListOffsetsResponse { topics: topics.collect(), ..Default::default() }
 }

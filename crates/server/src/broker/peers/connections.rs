@@ -1,6 +1,5 @@
-//! Sends the requests of coordinators to the inter-broker listeners of brokers.
+//! The pool of connections of one [`PeerClient`](super::PeerClient).
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,28 +10,16 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
-use crate::broker::context::SharedImage;
+use crate::broker::context::{BrokerContext, SharedImage};
 use crate::security;
-
-/// The timeout of a coordinator's requests to brokers: Apache Kafka's default of `request.timeout.ms`.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Requests in flight, each on its own connection so that none waits for another. Further requests wait for a turn.
 const IN_FLIGHT_MAX: usize = 64;
 /// Idle connections that are kept for reuse. A steady load must not open new ones, also in a cluster of many brokers.
 const IDLE_CONNECTIONS_MAX: usize = IN_FLIGHT_MAX;
 
-/// Delivers the [`Outbound`](ottla_coordinator::Outbound) requests of a runtime's coordinators.
-pub trait OutboundSender: Send + Sync + 'static {
-    /// Sends `request` once. No lock of the runtime or of a shard is held while the result is polled.
-    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_>;
-}
-
-/// The pending response to an outbound request.
-pub type OutboundResponse<'a> = Pin<Box<dyn Future<Output = Result<AnyMessage, ErrorCode>> + Send + 'a>>;
-
 /// A pool of connections to the brokers of the cluster. It opens none until the first request.
-pub struct InterBrokerClient {
+pub struct Connections {
     network: Arc<RpcNetwork>,
     image: SharedImage,
     listener: String,
@@ -43,15 +30,14 @@ pub struct InterBrokerClient {
     idle: Mutex<Vec<(NodeAddress, NodeClient)>>,
 }
 
-impl InterBrokerClient {
-    /// Returns a client that finds each broker's `listener` in `image`.
+impl Connections {
     pub fn new(
+        broker: &BrokerContext,
         network: Arc<RpcNetwork>,
-        image: SharedImage,
-        listener: String,
         client_id: String,
         request_timeout: Duration,
     ) -> Self {
+        let (image, listener) = (broker.shared_image(), broker.config.inter_broker_listener.clone());
         let (in_flight, idle) = (Semaphore::new(IN_FLIGHT_MAX), Mutex::default());
         Self { network, image, listener, client_id, request_timeout, in_flight, idle }
     }
@@ -64,7 +50,7 @@ impl InterBrokerClient {
         let _permit = self.in_flight.acquire().await;
         let address = self.address_of(broker).ok_or(ErrorCode::BrokerNotAvailable)?;
         self.exchange(address, request).await.map_err(|error| {
-            debug!(%broker, request = request.schema().name(), %error, "a coordinator's request to a broker failed");
+            debug!(%broker, request = request.schema().name(), %error, "a request to another broker failed");
             match error {
                 RpcError::TimedOut(_) => ErrorCode::RequestTimedOut,
                 RpcError::UnsupportedVersion(_) | RpcError::Encode(_) => ErrorCode::UnsupportedVersion,
@@ -102,11 +88,5 @@ impl InterBrokerClient {
         let mut idle = self.idle.lock();
         let at = idle.iter().rposition(|(known, _)| known == address)?;
         Some(idle.remove(at).1)
-    }
-}
-
-impl OutboundSender for InterBrokerClient {
-    fn send(&self, broker: NodeId, request: AnyMessage) -> OutboundResponse<'_> {
-        Box::pin(async move { self.call(broker, &request).await })
     }
 }
