@@ -9,6 +9,7 @@ pub mod coordinator_runtime;
 pub mod fetch_session;
 pub mod groups;
 pub mod internal_topics;
+pub mod leadership;
 pub mod lifecycle;
 pub mod log_dirs;
 pub mod markers;

@@ -18,4 +18,4 @@ mod tests;
 
 pub use config::RuntimeConfig;
 pub use host::{MarkerTarget, OutboundResponse, OutboundSender};
-pub use runtime::{CoordinatorRuntime, Coordinators};
+pub use runtime::CoordinatorRuntime;

@@ -16,6 +16,7 @@ use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
 use super::fetch_session::FetchSessions;
 use super::groups::{self, GroupCoordinators};
+use super::leadership::LeadershipListeners;
 use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
 use super::partition::{PartitionHandle, Partitions};
 use super::producer_ids::ProducerIds;
@@ -46,7 +47,7 @@ pub struct Broker {
     pub share_state: Arc<ShareState>,
     pub share_groups: Arc<ShareGroups>,
     /// The share sessions, and the delivery state of the share-partitions that this broker leads.
-    pub share_leader: ShareLeader,
+    pub share_leader: Arc<ShareLeader>,
     /// Verifies transactional writes with their coordinators.
     pub verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
@@ -74,10 +75,6 @@ impl Broker {
         let seed = clock::now().0 as u64;
         let partitions = Partitions::new(context.node_id, context.shared_image());
         let replication = Replication::new(context.clone(), network.clone(), seed);
-        let fetchers = &replication.fetchers;
-        let log_dirs =
-            LogDirs::new(context.clone(), partitions.clone(), fetchers.clone(), dirs, unopened_dirs);
-        let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
         let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
         let transactions = Transactions::new(
@@ -93,15 +90,25 @@ impl Broker {
             StateClient::new(context.clone(), network.clone(), share_state.clone(), auto_topics.clone());
         let share_groups = ShareGroups::new(groups.clone(), state_client);
         let share_leader =
-            ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone());
+            Arc::new(ShareLeader::new(context.clone(), &network, partitions.clone(), share_state.clone()));
         let verifier = Verifier::new(context.clone(), network, transactions.clone());
+        let listeners = LeadershipListeners(vec![
+            replication.fetchers.clone(),
+            groups.clone(),
+            transactions.coordinators.clone(),
+            share_state.coordinators.clone(),
+            share_leader.clone(),
+        ]);
+        let log_dirs =
+            LogDirs::new(context.clone(), partitions.clone(), listeners.clone(), dirs, unopened_dirs);
+        let log_dir_moves = LogDirMoves::new(context.clone(), partitions.clone(), log_dirs.clone());
         let reconciler = Reconciler::new(
             context.clone(),
             partitions.clone(),
             log_dirs.clone(),
             log_dir_moves.clone(),
-            fetchers.clone(),
-            vec![groups.clone(), transactions.coordinators.clone(), share_state.coordinators.clone()],
+            replication.fetchers.tiered_topics.clone(),
+            listeners,
         );
         let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
         let sessions = FetchSessions::new(slots_max, context.config.resources.budgets().fetch_sessions, seed);

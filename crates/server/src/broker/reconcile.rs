@@ -22,13 +22,13 @@ use ottla_replication::Registration;
 use tracing::{error, info, warn};
 
 use super::context::BrokerContext;
-use super::coordinator_runtime::Coordinators;
 use super::internal_topics;
+use super::leadership::{LeadershipListeners, ReplicaRole};
 use super::log_dirs::{self, BrokerDir, LogDirMoves, LogDirs, LogReplacer};
 use super::partition::{
     Partition, PartitionHandle, PartitionTable, Partitions, ReplicaContext, TopicPartitions, TopicSettings,
 };
-use super::replication::{IsrChanges, ReplicaFetchers};
+use super::replication::{IsrChanges, TieredTopics};
 use ottla_runtime::clock;
 use parking_lot::Mutex;
 
@@ -38,9 +38,8 @@ pub struct Reconciler {
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
     moves: Arc<LogDirMoves>,
-    fetchers: Arc<ReplicaFetchers>,
-    /// One runtime for each internal topic that has a coordinator.
-    coordinators: Vec<Arc<dyn Coordinators>>,
+    tiered_topics: Arc<TieredTopics>,
+    listeners: LeadershipListeners,
     replica_context: Arc<ReplicaContext>,
     /// Logs that were found on disk or created in bulk, and have no partition yet, with the index of their directory.
     loaded: BTreeMap<TopicPartition, (usize, Log)>,
@@ -68,8 +67,8 @@ impl Reconciler {
         partitions: Arc<Partitions>,
         log_dirs: Arc<LogDirs>,
         moves: Arc<LogDirMoves>,
-        fetchers: Arc<ReplicaFetchers>,
-        coordinators: Vec<Arc<dyn Coordinators>>,
+        tiered_topics: Arc<TieredTopics>,
+        listeners: LeadershipListeners,
     ) -> Self {
         let replica_context = Arc::new(ReplicaContext {
             node_id: broker.node_id,
@@ -84,8 +83,8 @@ impl Reconciler {
             partitions,
             log_dirs,
             moves,
-            fetchers,
-            coordinators,
+            tiered_topics,
+            listeners,
             replica_context,
             loaded: BTreeMap::new(),
             futures: Vec::new(),
@@ -222,7 +221,6 @@ impl Reconciler {
     /// Closes all logs and writes the clean shutdown marker with the broker `epoch` to each directory. A failure in one
     /// directory does not prevent the others from closing.
     pub fn close(&mut self, epoch: BrokerEpoch) -> Result<(), StorageError> {
-        self.fetchers.stop();
         let table = self.partitions.table();
         let mut first_error = None;
         // A failed directory gets no clean shutdown marker, so the next start recovers it.
@@ -240,10 +238,7 @@ impl Reconciler {
     /// Applies the changes between the previous image and `image`.
     pub fn apply(&mut self, image: &Arc<MetadataImage>, changes: &MetadataChanges) {
         let deleted_topics = self.apply_to_partitions(image, changes);
-        let update = ImageUpdate { image, changes, deleted_topics: &deleted_topics };
-        for coordinators in &self.coordinators {
-            coordinators.on_image(&update);
-        }
+        self.listeners.notify_image(&ImageUpdate { image, changes, deleted_topics: &deleted_topics });
     }
 
     /// Creates, updates and deletes partitions. Returns the names and ids of the deleted topics.
@@ -307,11 +302,6 @@ impl Reconciler {
         self.partitions.publish(table);
     }
 
-    /// Returns the coordinator runtime of `topic`, if it is an internal topic that has one.
-    fn coordinators_of(&self, topic: &str) -> Option<&Arc<dyn Coordinators>> {
-        self.coordinators.iter().find(|coordinators| coordinators.topic() == topic)
-    }
-
     /// Deletes logs that were found on disk but whose partitions have since been removed from this broker.
     fn delete_found(&mut self, image: &MetadataImage) {
         let node_id = self.broker.node_id;
@@ -344,7 +334,7 @@ impl Reconciler {
             if topic.is_none() {
                 deleted.push((Str::from(&*known.name), *id));
                 table.remove(*id);
-                self.fetchers.tiered_topics.forget(*id);
+                self.tiered_topics.forget(*id);
             }
         }
         self.delete(gone);
@@ -380,7 +370,7 @@ impl Reconciler {
                     let name = TopicPartition::new(Arc::clone(&topic.name), *index);
                     match self.create(&name, topic.id, registration, &settings) {
                         Ok(handle) => {
-                            self.fetchers.tiered_topics.set_tiered(&handle, settings.is_tiered);
+                            self.tiered_topics.set_tiered(&handle, settings.is_tiered);
                             self.apply_registration(&handle, registration);
                             partitions.to_mut()[slot] = Some(handle);
                         }
@@ -394,13 +384,6 @@ impl Reconciler {
                     }
                 }
                 None => {}
-            }
-        }
-        if let Some(coordinators) = self.coordinators_of(&topic.name) {
-            for (index, registration) in &topic.partitions {
-                let handle = partitions[*index as usize].as_ref();
-                let leads = registration.leader == self.broker.node_id;
-                coordinators.follow(*index, handle.filter(|_| leads), registration.leader_epoch);
             }
         }
         if let Cow::Owned(partitions) = partitions {
@@ -497,7 +480,7 @@ impl Reconciler {
             Some((partition.log, waiting))
         });
         let Some((old, waiting)) = removed else { return Ok(Some(log)) };
-        self.fetchers.forget(handle);
+        self.listeners.notify_role(handle, ReplicaRole::Unavailable);
         log.set_high_watermark(old.high_watermark());
         log.increment_log_start(old.log_start_offset());
         // Sync before deleting the old log, whose records may already be durable.
@@ -527,11 +510,6 @@ impl Reconciler {
         self.apply_registration(&moved, registration);
         let mut partitions = known.partitions.clone();
         partitions[index as usize] = Some(Arc::clone(&moved));
-        if let Some(coordinators) = self.coordinators_of(&topic.name) {
-            let leads = registration.leader == self.broker.node_id;
-            coordinators.resign(index);
-            coordinators.follow(index, Some(&moved).filter(|_| leads), registration.leader_epoch);
-        }
         table.insert(TopicPartitions { name: Arc::clone(&known.name), id: known.id, partitions });
         self.partitions.publish(table);
         promoted.map(|()| None)
@@ -555,7 +533,7 @@ impl Reconciler {
         if !handle.view().is_offline() {
             self.report_directory((handle.topic_id, handle.name.partition), registration, handle.dir_id);
         }
-        self.apply_leader(handle, registration);
+        self.notify_role(handle, registration);
     }
 
     /// Reports a replica's directory to the controller, unless the metadata names it.
@@ -573,14 +551,16 @@ impl Reconciler {
         }
     }
 
-    /// Starts or stops fetching a partition, depending on its leader.
-    fn apply_leader(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
-        let is_online = !handle.view().is_offline();
-        if is_online && registration.has_leader() && registration.leader != self.broker.node_id {
-            self.fetchers.follow(handle, registration.leader, registration.leader_epoch);
+    /// Notifies the listeners of the role that the metadata assigns to a replica.
+    fn notify_role(&self, handle: &Arc<PartitionHandle>, registration: &PartitionRegistration) {
+        let role = if registration.leader == self.broker.node_id {
+            ReplicaRole::Leader(registration.leader_epoch)
+        } else if registration.has_leader() && !handle.view().is_offline() {
+            ReplicaRole::Follower(registration.leader, registration.leader_epoch)
         } else {
-            self.fetchers.forget(handle);
-        }
+            ReplicaRole::Lost
+        };
+        self.listeners.notify_role(handle, role);
     }
 
     /// Stops partitions and renames their directories in one batch. The files are deleted after `file.delete.delay.ms`.
@@ -588,10 +568,7 @@ impl Reconciler {
         for dir in self.log_dirs.opened() {
             let mut logs = Vec::new();
             for handle in handles.iter().filter(|handle| handle.dir_id == dir.id) {
-                if let Some(coordinators) = self.coordinators_of(&handle.name.topic) {
-                    coordinators.resign(handle.name.partition);
-                }
-                self.fetchers.forget(handle);
+                self.listeners.notify_role(handle, ReplicaRole::Lost);
                 self.moves.cancel(&handle.name);
                 logs.extend(take_log(handle));
             }
@@ -623,12 +600,12 @@ impl Reconciler {
             let table = self.partitions.table();
             let Some(known) = table.topic_by_id(topic.id) else { continue };
             for handle in known.partitions.iter().flatten() {
-                self.fetchers.tiered_topics.set_tiered(handle, settings.is_tiered);
+                self.tiered_topics.set_tiered(handle, settings.is_tiered);
                 let settings = settings.clone();
                 handle.run_blocking(move |partition| partition.set_settings(settings, clock::steady()));
                 // `num.replica.fetchers` may have changed.
                 if broker_changed && let Some(registration) = topic.partitions.get(&handle.name.partition) {
-                    self.apply_leader(handle, registration);
+                    self.notify_role(handle, registration);
                 }
             }
         }

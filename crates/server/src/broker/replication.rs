@@ -19,6 +19,7 @@ pub use fetchers::ReplicaFetchers;
 pub use isr_changes::IsrChanges;
 pub use quota::{Meter, ReplicationQuotas};
 pub use sessions::{ReplicaFetch, ReplicaSessions, SessionPartition};
+pub use tiered_topics::TieredTopics;
 
 /// Both sides of replication on one broker.
 pub struct Replication {

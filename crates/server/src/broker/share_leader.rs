@@ -27,7 +27,8 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use super::context::BrokerContext;
-use super::partition::Partitions;
+use super::leadership::{LeadershipListener, ReplicaRole};
+use super::partition::{PartitionHandle, Partitions};
 use super::share_state::ShareState;
 use dead_letters::DeadLetterWriter;
 use group::Group;
@@ -233,6 +234,17 @@ impl ShareLeader {
         for (_, (partition, task)) in partitions {
             partition.stop();
             task.abort();
+        }
+    }
+}
+
+impl LeadershipListener for ShareLeader {
+    fn on_role(self: Arc<Self>, partition: &Arc<PartitionHandle>, role: ReplicaRole) {
+        if matches!(role, ReplicaRole::Follower(..) | ReplicaRole::Lost) {
+            let key = PartitionKey { topic_id: partition.topic_id, index: partition.name.partition };
+            for (led, _) in self.table.lock().groups.values().filter_map(|entry| entry.partitions.get(&key)) {
+                led.check_leadership();
+            }
         }
     }
 }

@@ -17,8 +17,9 @@ use ottla_record::Compression;
 use ottla_rpc::RpcNetwork;
 use ottla_server::broker::context::BrokerContext;
 use ottla_server::broker::coordinator_runtime::{
-    CoordinatorRuntime, Coordinators, OutboundResponse, OutboundSender, RuntimeConfig,
+    CoordinatorRuntime, OutboundResponse, OutboundSender, RuntimeConfig,
 };
+use ottla_server::broker::leadership::LeadershipListener;
 use ottla_server::broker::peers::PeerClient;
 use ottla_server::config::ServerConfig;
 
@@ -166,7 +167,7 @@ fn runtime(node: &TestNode) -> CoordinatorRuntime<Probe> {
     let sender = Sender(PeerClient::new(&other, RpcNetwork::new(), "probe".into(), timeout));
     let runtime = CoordinatorRuntime::new(config, (), image, Some(Box::new(sender)));
     let partition = broker.partitions.by_name("probe", 0).unwrap();
-    runtime.follow(0, Some(&partition), partition.leader_epoch());
+    runtime.lead(&partition, partition.leader_epoch());
     runtime
 }
 
@@ -233,11 +234,11 @@ async fn machine_follows_the_next_leader_epoch_and_is_replaced_after_a_gap() {
     create_topic(&node, "probe").await;
     let runtime = runtime(&node);
     let partition = node.running.node.broker().partitions.by_name("probe", 0).unwrap();
-    runtime.follow(0, Some(&partition), LeaderEpoch(1));
+    runtime.lead(&partition, LeaderEpoch(1));
     assert_eq!(call(&runtime, || Request::Epochs).await, "[0, 1]");
     // The partition itself is still in epoch 0.
     assert_eq!(call(&runtime, || Request::Append).await, "NOT_LEADER_OR_FOLLOWER");
-    runtime.follow(0, Some(&partition), LeaderEpoch(3));
+    runtime.lead(&partition, LeaderEpoch(3));
     assert_eq!(call(&runtime, || Request::Epochs).await, "[3]");
     node.running.stop().await;
 }

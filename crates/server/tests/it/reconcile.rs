@@ -5,6 +5,7 @@ use ottla_metadata::{MetadataDelta, MetadataImage};
 use ottla_model::{ErrorCode, Millis, TopicPartition, Uuid};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 use ottla_record::Batch;
+use ottla_server::broker::leadership::LeadershipListeners;
 use ottla_server::broker::reconcile::Reconciler;
 
 use crate::node::TestNode;
@@ -34,8 +35,8 @@ impl Harness {
             broker.partitions.clone(),
             broker.log_dirs.clone(),
             broker.log_dir_moves.clone(),
-            broker.replication.fetchers.clone(),
-            vec![broker.groups.clone()],
+            broker.replication.fetchers.tiered_topics.clone(),
+            LeadershipListeners(vec![broker.replication.fetchers.clone(), broker.groups.clone()]),
         );
         reconciler.load(&self.image).unwrap();
         reconciler

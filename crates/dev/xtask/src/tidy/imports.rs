@@ -46,6 +46,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "auto_topics",
             "peers",
             "partition",
+            "leadership",
             "fetch_session",
             "replication",
             "log_dirs",

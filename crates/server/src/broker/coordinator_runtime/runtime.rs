@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::config::RuntimeConfig;
 use super::host::{Host, MarkerTarget, OutboundSender, Shared};
 use crate::broker::context::SharedImage;
+use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::PartitionHandle;
 
 /// The coordinators of one internal topic: a state machine `M` for each partition that this broker leads.
@@ -19,27 +20,6 @@ pub struct CoordinatorRuntime<M: StateMachine> {
     shared: Arc<Shared<M>>,
     hosts: RwLock<BTreeMap<i32, Arc<Host<M>>>>,
     stopped: AtomicBool,
-}
-
-/// The operations on a [`CoordinatorRuntime`] that do not depend on its state machine.
-pub trait Coordinators: Send + Sync {
-    /// Returns the internal topic.
-    fn topic(&self) -> &'static str;
-
-    /// Applies a partition's leadership: `led` is the partition if this broker leads it in `epoch`.
-    ///
-    /// A new coordinator loads in the background and returns COORDINATOR_LOAD_IN_PROGRESS until it is ready. An
-    /// existing one continues, unless another broker may have led in between.
-    fn follow(&self, index: i32, led: Option<&Arc<PartitionHandle>>, epoch: LeaderEpoch);
-
-    /// Unloads a partition's coordinator. Its pending requests fail with NOT_COORDINATOR.
-    fn resign(&self, index: i32);
-
-    /// Passes new cluster metadata to every coordinator.
-    fn on_image(&self, update: &ImageUpdate<'_>);
-
-    /// Unloads all coordinators and loads no more. Pending requests, which may wait for minutes, fail at once.
-    fn stop(&self);
 }
 
 impl<M: StateMachine> CoordinatorRuntime<M> {
@@ -141,15 +121,35 @@ async fn response_to<R>(submitted: Result<oneshot::Receiver<R>, ErrorCode>) -> R
     submitted?.await.map_err(|_| ErrorCode::NotCoordinator)
 }
 
-impl<M: StateMachine> Coordinators for CoordinatorRuntime<M> {
-    fn topic(&self) -> &'static str {
-        self.shared.config.topic
+impl<M: StateMachine> LeadershipListener for CoordinatorRuntime<M> {
+    fn on_role(self: Arc<Self>, partition: &Arc<PartitionHandle>, role: ReplicaRole) {
+        match role {
+            _ if *partition.name.topic != *self.shared.config.topic => {}
+            ReplicaRole::Leader(epoch) => self.lead(partition, epoch),
+            ReplicaRole::Follower(..) | ReplicaRole::Lost => self.resign(partition.name.partition),
+            // Appends fail until the next role arrives, and the committed state stays valid.
+            ReplicaRole::Unavailable => {}
+        }
     }
 
-    fn follow(&self, index: i32, led: Option<&Arc<PartitionHandle>>, epoch: LeaderEpoch) {
-        let Some(partition) = led.filter(|_| !self.is_stopped()) else {
+    fn on_image(&self, update: &ImageUpdate<'_>) {
+        for host in self.all_hosts() {
+            host.on_image(update);
+        }
+    }
+}
+
+/// Loading and unloading.
+impl<M: StateMachine> CoordinatorRuntime<M> {
+    /// Coordinates a partition that this broker leads in `epoch`.
+    ///
+    /// A new coordinator loads in the background and returns COORDINATOR_LOAD_IN_PROGRESS until it is ready. An
+    /// existing one continues, unless another broker may have led in between or the log was replaced.
+    pub fn lead(&self, partition: &Arc<PartitionHandle>, epoch: LeaderEpoch) {
+        let index = partition.name.partition;
+        if self.is_stopped() {
             return self.resign(index);
-        };
+        }
         if self.hosts.read().get(&index).is_some_and(|host| host.continues_in(partition, epoch)) {
             return;
         }
@@ -160,19 +160,15 @@ impl<M: StateMachine> Coordinators for CoordinatorRuntime<M> {
         host.start();
     }
 
+    /// Unloads a partition's coordinator. Its pending requests fail with NOT_COORDINATOR.
     fn resign(&self, index: i32) {
         if let Some(host) = self.hosts.write().remove(&index) {
             host.close();
         }
     }
 
-    fn on_image(&self, update: &ImageUpdate<'_>) {
-        for host in self.all_hosts() {
-            host.on_image(update);
-        }
-    }
-
-    fn stop(&self) {
+    /// Unloads all coordinators and loads no more. Pending requests, which may wait for minutes, fail at once.
+    pub fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         for host in std::mem::take(&mut *self.hosts.write()).into_values() {
             host.close();

@@ -26,7 +26,8 @@ use ottla_record::Compression;
 use tokio::time::timeout;
 
 use super::load::replay_log;
-use super::{CoordinatorRuntime, Coordinators, RuntimeConfig};
+use super::{CoordinatorRuntime, RuntimeConfig};
+use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::tests::replica_context;
 use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
 
@@ -48,7 +49,7 @@ fn runtime<M: StateMachine>(machine: M::Config, write_timeout_ms: i64) -> Coordi
 }
 
 struct Host {
-    groups: CoordinatorRuntime<GroupCoordinator>,
+    groups: Arc<CoordinatorRuntime<GroupCoordinator>>,
     partition: Arc<PartitionHandle>,
 }
 
@@ -69,7 +70,7 @@ impl Host {
             Arc::clone(&state.partition(slot).unwrap().handle)
         });
         let machine = CoordinatorConfig { write_timeout_ms, ..Default::default() };
-        Self { groups: runtime(machine, write_timeout_ms), partition: partition.await }
+        Self { groups: Arc::new(runtime(machine, write_timeout_ms)), partition: partition.await }
     }
 
     /// Applies a registration with `leader` to the partition in its shard.
@@ -150,7 +151,7 @@ async fn coordinator_does_not_expose_uncommitted_state() {
     let host = Arc::new(Host::new(LONG_TIMEOUT_MS).await);
     assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
     host.apply(SELF, 0, 0, &[SELF]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    host.groups.lead(&host.partition, LeaderEpoch(0));
     assert_eq!(host.commit(10).await, Ok(0));
 
     // The ISR has a second replica that never fetches, so the commit stays pending.
@@ -160,7 +161,7 @@ async fn coordinator_does_not_expose_uncommitted_state() {
         Ok(ErrorCode::NotCoordinator.code()),
         "the append uses the previous epoch"
     );
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
+    host.groups.lead(&host.partition, LeaderEpoch(1));
     assert_eq!(host.committed().await, Ok(10), "the coordinator survives an epoch bump");
     let client = Arc::clone(&host);
     let waiting = tokio::spawn(async move { client.commit(20).await });
@@ -170,7 +171,7 @@ async fn coordinator_does_not_expose_uncommitted_state() {
 
     // After another broker was the leader, the coordinator reloads and finds the commit, which may still be truncated.
     host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
+    host.groups.lead(&host.partition, LeaderEpoch(3));
     assert_eq!(waiting.await.unwrap(), Ok(ErrorCode::NotCoordinator.code()));
     for _ in 0..100 {
         tokio::task::spawn_blocking(|| ()).await.unwrap();
@@ -181,7 +182,7 @@ async fn coordinator_does_not_expose_uncommitted_state() {
     assert_eq!(host.committed_when_loaded().await, 20);
 
     host.apply(OTHER, 4, 4, &[SELF, OTHER]).await;
-    host.groups.follow(0, None, LeaderEpoch(4));
+    host.groups.clone().on_role(&host.partition, ReplicaRole::Follower(OTHER, LeaderEpoch(4)));
     assert_eq!(host.committed().await, Err(ErrorCode::NotCoordinator));
 }
 
@@ -190,10 +191,10 @@ async fn coordinator_does_not_expose_uncommitted_state() {
 async fn a_topic_that_is_deleted_while_a_coordinator_loads_leaves_no_offsets() {
     let host = Host::new(LONG_TIMEOUT_MS).await;
     host.apply(SELF, 0, 0, &[SELF]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    host.groups.lead(&host.partition, LeaderEpoch(0));
     assert_eq!(host.commit(10).await, Ok(0));
     host.apply(SELF, 2, 1, &[SELF]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(2));
+    host.groups.lead(&host.partition, LeaderEpoch(2));
     let (image, changes) = (&Arc::default(), &Default::default());
     host.groups.on_image(&ImageUpdate { image, changes, deleted_topics: &[("t".into(), Uuid::ZERO)] });
     assert_eq!(host.committed_when_loaded().await, -1);
@@ -204,16 +205,16 @@ async fn a_topic_that_is_deleted_while_a_coordinator_loads_leaves_no_offsets() {
 async fn groups_are_listed_though_the_last_records_are_not_committed() {
     let host = Host::new(1).await;
     host.apply(SELF, 0, 0, &[SELF]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(0));
+    host.groups.lead(&host.partition, LeaderEpoch(0));
     assert_eq!(host.commit(10).await, Ok(0));
     host.apply(SELF, 1, 1, &[SELF, OTHER]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(1));
+    host.groups.lead(&host.partition, LeaderEpoch(1));
     host.send(Request::DeleteGroups(vec!["g".into()]))
         .await
         .expect("a response, although the deletion is uncommitted");
 
     host.apply(SELF, 3, 2, &[SELF, OTHER]).await;
-    host.groups.follow(0, Some(&host.partition), LeaderEpoch(3));
+    host.groups.lead(&host.partition, LeaderEpoch(3));
     assert_eq!(when_loaded(async || host.list().await).await, ["g"], "the deletion may still be truncated");
     assert_eq!(host.committed().await, Err(ErrorCode::CoordinatorLoadInProgress));
     host.apply(SELF, 3, 3, &[SELF]).await;
@@ -307,7 +308,7 @@ impl StateMachine for Closures {
 async fn other_tasks_run_during_a_long_step_and_while_a_request_waits_for_it() {
     let partition = Host::new(LONG_TIMEOUT_MS).await.partition;
     let coordinators = Arc::new(runtime::<Closures>((), LONG_TIMEOUT_MS));
-    coordinators.follow(0, Some(&partition), LeaderEpoch(0));
+    coordinators.lead(&partition, LeaderEpoch(0));
     let (same, (sender, received)) = (Arc::clone(&coordinators), mpsc::channel());
     // The step ends when a third task has run on the only worker, after a second one has sent a request.
     let long: Closure = Box::new(move || {

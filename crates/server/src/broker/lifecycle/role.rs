@@ -12,7 +12,6 @@ use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use super::heartbeat::{BrokerLifecycle, LifecycleError, Registration};
-use crate::broker::coordinator_runtime::Coordinators;
 use crate::broker::log_dirs::{self, Background, Cleaner, LogReplacer, Withdrawals};
 use crate::broker::parts::Broker;
 use crate::config::Endpoint;
@@ -159,6 +158,7 @@ impl BrokerRole {
             let _ = heartbeats.await;
         }
         self.broker.log_dir_moves.stop().await;
+        self.broker.replication.fetchers.stop();
         let epoch = self.lifecycle.epoch();
         let closed = loops::run_long(move || self.broker.reconciler.lock().close(epoch)).await;
         if let Ok(Err(error)) = closed {

@@ -16,8 +16,8 @@ use tracing::error;
 
 use super::assignments::DirAssignments;
 use crate::broker::context::BrokerContext;
+use crate::broker::leadership::{LeadershipListeners, ReplicaRole};
 use crate::broker::partition::{Partition, PartitionHandle, Partitions, Syncer};
-use crate::broker::replication::ReplicaFetchers;
 
 /// One log directory that was opened at the start.
 pub struct BrokerDir {
@@ -42,7 +42,7 @@ impl BrokerDir {
 pub struct LogDirs {
     broker: Arc<BrokerContext>,
     partitions: Arc<Partitions>,
-    fetchers: Arc<ReplicaFetchers>,
+    listeners: LeadershipListeners,
     opened: Vec<BrokerDir>,
     /// Directories that could not be opened at the start. They are not part of the broker's registration.
     unopened: Vec<PathBuf>,
@@ -59,7 +59,7 @@ impl LogDirs {
     pub fn new(
         broker: Arc<BrokerContext>,
         partitions: Arc<Partitions>,
-        fetchers: Arc<ReplicaFetchers>,
+        listeners: LeadershipListeners,
         opened: Vec<BrokerDir>,
         unopened: Vec<PathBuf>,
     ) -> Arc<Self> {
@@ -67,7 +67,7 @@ impl LogDirs {
             assignments: DirAssignments::new(Arc::clone(&broker)),
             broker,
             partitions,
-            fetchers,
+            listeners,
             opened,
             unopened,
             failed: Mutex::default(),
@@ -197,7 +197,7 @@ impl LogDirs {
     /// Takes a replica offline. New requests fail at once, and pending ones when the shard runs the task.
     fn retire(&self, lost: &Arc<PartitionHandle>) {
         lost.view().retire();
-        self.fetchers.forget(lost);
+        self.listeners.notify_role(lost, ReplicaRole::Unavailable);
         lost.submit(Partition::lose_storage);
     }
 

@@ -1,7 +1,6 @@
 //! The replica fetchers of this broker, with one connection for each leader and fetcher number.
 //!
-//! Owns the assignment of partitions to fetchers. The metadata image drives it through [`ReplicaFetchers::follow`] and
-//! [`ReplicaFetchers::forget`]. The fetch loop is in `fetcher`.
+//! Owns the assignment of partitions to fetchers, which follows their leadership. The fetch loop is in `fetcher`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,6 +15,7 @@ use super::fetcher_inbox::{Command, Inbox, PartitionKey};
 use super::quota::ReplicationQuotas;
 use super::tiered_topics::TieredTopics;
 use crate::broker::context::BrokerContext;
+use crate::broker::leadership::{LeadershipListener, ReplicaRole};
 use crate::broker::partition::PartitionHandle;
 
 type FetcherKey = (NodeId, u32);
@@ -57,7 +57,7 @@ impl ReplicaFetchers {
 
     /// Starts to replicate a partition from `leader` in `epoch`. The partition must already be a follower. Must also be
     /// called when `num.replica.fetchers` may have changed.
-    pub fn follow(self: &Arc<Self>, partition: &Arc<PartitionHandle>, leader: NodeId, epoch: LeaderEpoch) {
+    fn follow(self: &Arc<Self>, partition: &Arc<PartitionHandle>, leader: NodeId, epoch: LeaderEpoch) {
         let key = (partition.topic_id, partition.name.partition);
         let fetcher = (leader, fetcher_number(&self.broker, partition));
         let mut state = self.state.lock();
@@ -110,7 +110,7 @@ impl ReplicaFetchers {
     }
 
     /// Stops replicating a partition.
-    pub fn forget(&self, partition: &PartitionHandle) {
+    fn forget(&self, partition: &PartitionHandle) {
         let key = (partition.topic_id, partition.name.partition);
         let mut state = self.state.lock();
         if let Some((fetcher, _)) = state.assigned.remove(&key) {
@@ -124,6 +124,15 @@ impl ReplicaFetchers {
         state.assigned.clear();
         for inbox in std::mem::take(&mut state.fetchers).into_values() {
             inbox.stop();
+        }
+    }
+}
+
+impl LeadershipListener for ReplicaFetchers {
+    fn on_role(self: Arc<Self>, partition: &Arc<PartitionHandle>, role: ReplicaRole) {
+        match role {
+            ReplicaRole::Follower(leader, epoch) => self.follow(partition, leader, epoch),
+            ReplicaRole::Leader(_) | ReplicaRole::Lost | ReplicaRole::Unavailable => self.forget(partition),
         }
     }
 }

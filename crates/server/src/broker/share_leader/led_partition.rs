@@ -25,7 +25,7 @@ use super::load;
 use super::persister::Persister;
 use crate::broker::partition::{PartitionHandle, Partitions};
 
-/// The longest sleep of the task. It bounds how long the state of a partition that has moved away stays in memory.
+/// The longest sleep of the task. It bounds how long the state of a deleted or offline partition stays in memory.
 const CHECK_INTERVAL_MS: i64 = 10_000;
 /// The time between attempts to load the state.
 const LOAD_BACKOFF: Duration = Duration::from_millis(100);
@@ -172,6 +172,11 @@ impl LedPartition {
     /// Returns whether the state is gone and no write of it can follow, so that it may be loaded again.
     pub(super) fn is_finished(&self) -> bool {
         self.update(|_, _| ()).is_err() && !self.inner.lock().is_calling
+    }
+
+    /// Wakes the task, which drops the state if this broker is no longer the leader.
+    pub(super) fn check_leadership(&self) {
+        self.changed.notify_one();
     }
 
     pub(super) fn stop(&self) {
