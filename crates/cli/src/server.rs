@@ -145,6 +145,7 @@ fn run_formatted<Stop: Future<Output = &'static str>>(
     let environment = Environment {
         quorum_runtime: Some(quorum_runtime.handle().clone()),
         http_runtime: http_runtime.as_ref().map(|runtime| runtime.handle().clone()),
+        services: Vec::from_iter(crate::console::node::service(&config)),
         ..environment
     };
     let outcome = runtime.block_on(serve(environment, config, ready));
@@ -207,7 +208,6 @@ async fn serve<Stop: Future<Output = &'static str>>(
         node = RunningNode::start_in(environment, config) => node?,
         name = signals.next() => bail!("received {name} during startup"),
     };
-    crate::console::node::mount(&node);
     let stop = ready(&node)?;
     tokio::select! {
         reason = node.failed() => bail!("{reason}"),

@@ -1,4 +1,4 @@
-//! The disk, network and hooks of a node, which tests and the simulator replace.
+//! The disk, network, hooks and hosted services of a node, which tests and the simulator replace.
 //!
 //! The clock and the random source belong to the thread instead: see [`ottla_runtime`]. A node also runs on a
 //! single-threaded tokio runtime, where its loops are tasks; with a paused clock that makes whole clusters repeatable.
@@ -11,6 +11,7 @@ use ottla_transport::{Network, Tcp};
 use tokio::runtime::Handle;
 
 use crate::api::RequestHook;
+use crate::services::Service;
 
 /// The external dependencies of a node. The default uses the real disk and network.
 #[derive(Clone, Debug)]
@@ -20,12 +21,14 @@ pub struct Environment {
     /// The runtime that serves the quorum's connections, so that a slow data disk cannot delay an election. The default
     /// is the runtime that starts the node.
     pub quorum_runtime: Option<Handle>,
-    /// The runtime that serves the HTTP listener. The default is the runtime that starts the node.
+    /// The runtime of the HTTP listener and the hosted services. The default is the runtime that starts the node.
     pub http_runtime: Option<Handle>,
     /// The `-D` options of `KAFKA_OPTS`, which name the JAAS file and the allowed OAuth URLs. The default has none.
     pub system_properties: SystemProperties,
     /// Intercepts requests before they are handled. Set in tests only.
     pub hook: Option<Arc<dyn RequestHook>>,
+    /// The services that the node hosts if it is a broker.
+    pub services: Vec<Service>,
 }
 
 impl Default for Environment {
@@ -37,6 +40,7 @@ impl Default for Environment {
             http_runtime: None,
             system_properties: SystemProperties::default(),
             hook: None,
+            services: Vec::new(),
         }
     }
 }

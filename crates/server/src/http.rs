@@ -1,5 +1,5 @@
-//! The node's HTTP listener: `/metrics`, `/health/live`, `/health/ready`, and a handler for all other paths that the
-//! binary may mount.
+//! The node's HTTP listener: `/metrics`, `/health/live`, `/health/ready`, and a handler for all other paths that a
+//! hosted service may mount.
 //!
 //! The listener is served from the moment the ports are bound until the node has stopped, so that probes get a response
 //! during a long recovery or shutdown.

@@ -1,7 +1,7 @@
 //! The node: broker and controller in one process, their APIs, and the wiring between the pure cores.
 //!
-//! Modules import downwards only, in this order: `development`, `node`, `environment`, `http`, `metrics`, `net`,
-//! `api`, `roles`, `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`,
+//! Modules import downwards only, in this order: `development`, `node`, `environment`, `services`, `http`, `metrics`,
+//! `net`, `api`, `roles`, `broker`, `authorizer`, `quotas`, `controller`, `metadata`, `storage`, `quorum`, `security`,
 //! `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
@@ -21,4 +21,5 @@ pub mod quorum;
 mod quotas;
 mod roles;
 pub mod security;
+pub mod services;
 pub mod storage;

@@ -4,7 +4,7 @@
 //! anything is modified. Controller ports listen from then on and are served as soon as the quorum thread runs, because
 //! other nodes need them for elections. Client ports listen only after the logs are loaded, because an open port is
 //! taken to mean a working broker. They are served last, when the authorizer has the current ACLs. The HTTP listener is
-//! served first and closed last.
+//! served first and closed last. Hosted services start last and stop first.
 //!
 //! Shutdown runs in reverse: move partition leadership away, hand over quorum leadership, stop serving requests, close
 //! the logs, and finally write the clean shutdown marker.
@@ -45,6 +45,7 @@ use crate::net::{
 use crate::quorum::controller_endpoints;
 pub use crate::roles::Node;
 use crate::security::Security;
+use crate::services::RunningServices;
 use crate::storage::{self, Directories};
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::{loops, random};
@@ -84,6 +85,7 @@ pub struct RunningNode {
     fault: watch::Receiver<Option<String>>,
     /// Set if the node has the broker role.
     broker: Option<BrokerRole>,
+    services: RunningServices,
 }
 
 impl RunningNode {
@@ -95,9 +97,17 @@ impl RunningNode {
 
     /// Starts a node like [`Self::start`], with the disk and network of `environment`.
     pub async fn start_in(environment: Environment, config: ServerConfig) -> Result<Self, StartError> {
-        let Environment { disk, network: machine, quorum_runtime, http_runtime, system_properties, hook } =
-            environment;
+        let Environment {
+            disk,
+            network: machine,
+            quorum_runtime,
+            http_runtime,
+            system_properties,
+            hook,
+            services,
+        } = environment;
         let quorum_runtime = quorum_runtime.unwrap_or_else(Handle::current);
+        let http_runtime = http_runtime.unwrap_or_else(Handle::current);
         let began = Instant::now();
         let config = Arc::new(config);
         let security = Security::new(&config, system_properties, &machine);
@@ -111,8 +121,7 @@ impl RunningNode {
         let Ports { mut addresses, controllers, clients } = Ports::take(&network, &*machine, &config).await?;
         let http = match &config.http {
             Some(http) => {
-                let runtime = http_runtime.unwrap_or_else(Handle::current);
-                NodeHttp::start(http, security.https(), http_connections_max, &runtime).await?
+                NodeHttp::start(http, security.https(), http_connections_max, &http_runtime).await?
             }
             None => None,
         };
@@ -202,7 +211,8 @@ impl RunningNode {
             info!("listening on {address} ({listener})");
         }
         http.iter().for_each(|http| http.enter(Phase::Serving));
-        Ok(Self { node, addresses, http, network, fault, broker: broker_role })
+        let services = RunningServices::start(&services, &config, &addresses, http.as_ref(), &http_runtime);
+        Ok(Self { node, addresses, http, network, fault, broker: broker_role, services })
     }
 
     /// Waits for a fatal error and returns its description.
@@ -222,6 +232,7 @@ impl RunningNode {
     /// clean.
     pub async fn stop(mut self) {
         self.http.iter().for_each(|http| http.enter(Phase::Stopping));
+        self.services.stop().await;
         if let Some(broker) = &self.broker {
             broker.leave().await;
         }

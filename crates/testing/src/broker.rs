@@ -13,6 +13,7 @@ use ottla_server::development::{ADMIN, SecurityOptions};
 use ottla_server::environment::Environment;
 use ottla_server::node::Node;
 use ottla_server::node::{self, RunningNode};
+use ottla_server::services::Service;
 use ottla_server::storage::{self, FormatError, FormatOptions, Quorum};
 use tempfile::TempDir;
 use thiserror::Error;
@@ -58,6 +59,7 @@ pub struct TestBrokerBuilder {
     controller_port: u16,
     home: Home,
     overrides: Vec<String>,
+    services: Vec<Service>,
     features: Vec<(String, i16)>,
     cluster_id: Option<String>,
     quorum: Quorum,
@@ -77,6 +79,7 @@ pub struct TestBroker {
     home: Home,
     config: ServerConfig,
     overrides: Vec<String>,
+    services: Vec<Service>,
     security: Security,
     clock: TestClock,
     faults: Arc<Faults>,
@@ -105,6 +108,7 @@ impl Default for TestBrokerBuilder {
             controller_port: 0,
             home: Home::Memory(SimDisk::new()),
             overrides: Vec::new(),
+            services: Vec::new(),
             features: Vec::new(),
             cluster_id: None,
             quorum: Quorum::Standalone,
@@ -162,6 +166,13 @@ impl TestBrokerBuilder {
     /// Requires SASL and enforces ACLs. `admin` is the only super user, and the other users start without rights.
     pub fn authorizer(mut self) -> Self {
         self.security.has_authorizer = true;
+        self
+    }
+
+    /// Hosts a service on the broker's thread, as the `ottla` binary hosts its console. It starts with the
+    /// broker. [`TestBroker::stop`] signals it and waits up to 5 s for it, and [`TestBroker::kill`] cancels it.
+    pub fn service(mut self, service: Service) -> Self {
+        self.services.push(service);
         self
     }
 
@@ -232,6 +243,7 @@ impl TestBrokerBuilder {
             home: self.home,
             config,
             overrides,
+            services: self.services,
             security,
             clock,
             faults: Arc::default(),
@@ -415,8 +427,12 @@ impl TestBroker {
         let (report, started) = oneshot::channel();
         let faults = Arc::clone(&self.faults);
         faults.set_broker(commands.downgrade());
-        let environment =
-            Environment { disk: self.home.disk(), hook: Some(faults), ..Environment::default() };
+        let environment = Environment {
+            disk: self.home.disk(),
+            hook: Some(faults),
+            services: self.services.clone(),
+            ..Environment::default()
+        };
         let (config, wall, listener) = (self.config.clone(), self.clock.clone(), self.security.listener());
         let thread = std::thread::Builder::new()
             .name(format!("broker-{}", self.node_id))

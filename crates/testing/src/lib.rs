@@ -36,3 +36,4 @@ pub use cluster::TestCluster;
 pub use faults::{Armed, Fault, FaultBuilder};
 pub use ottla_model::{ErrorCode, Millis};
 pub use ottla_protocol::ApiKey;
+pub use ottla_server::services::{Service, ServiceContext, StopSignal};

@@ -1,71 +1,56 @@
-//! The console on a node's HTTP listener. It connects to one of the node's Kafka listeners like any other client.
-//!
-//! It takes the listener's trust store, and never a key store or a SASL config of the node. By default it uses the
-//! most protected listener, so that it cannot become a way around a login through an internal plaintext listener.
+//! The console as a hosted service, on a node's HTTP listener.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
-use ottla_auth::SecurityProtocol;
 use ottla_client::ClientConfig;
 use ottla_console::{ConsoleConfig, Identity, MECHANISMS, Mode};
 use ottla_http::Handler;
-use ottla_server::config::security::ListenerConfigs;
-use ottla_server::config::{Endpoint, ServerConfig};
-use ottla_server::node::RunningNode;
-use tracing::{info, warn};
+use ottla_server::config::ServerConfig;
+use ottla_server::services::{ClientAccess, ListenerChoice, Service, advertised_host};
+use tracing::info;
 
 use super::{host_name, warn_of_exposure};
 
 const LISTENER: &str = "http.console.listener";
 
-/// The configs of a listener with which a client verifies it. None is a credential.
-const TRUST_CONFIGS: [&str; 6] = [
-    "ssl.crl.location",
-    "ssl.truststore.type",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.certificates",
-    "ssl.endpoint.identification.algorithm",
-];
-
-/// Serves the console at `/`, if the node is a broker with an HTTP listener.
-pub fn mount(node: &RunningNode) {
-    let config = &node.node.broker().context.config;
-    let Some(http) = node.http.as_ref().filter(|_| config.roles.broker) else { return };
-    match configure(config, &node.addresses, http.address()) {
-        Ok(None) => {}
-        Ok(Some(console)) => {
+/// Returns the service that serves the console at `/`, unless it is off or the node has no HTTP listener.
+pub fn service(config: &ServerConfig) -> Option<Service> {
+    let mode = mode(config).filter(|_| config.http.is_some())?;
+    let service = Service::new("console", move |context| {
+        // The node has already warned if its optional HTTP port is in use.
+        if let Some(http) = context.http {
+            let console = configure(context.config, mode, context.client, http.address())?;
             let console = ConsoleConfig { is_https: http.is_https(), ..console };
             info!("the console is at {}", http.url());
             warn_of_exposure(&console);
             http.mount(Handler::of_service(ottla_console::router(console)));
         }
-        Err(reason) => warn!("the console is off: {reason}"),
+        Ok(context.stop.received())
+    });
+    Some(service.with_listener(listener(config)))
+}
+
+fn mode(config: &ServerConfig) -> Option<Mode> {
+    match config.console.mode.as_str() {
+        "auto" => Some(Mode::Auto),
+        "read-write" => Some(Mode::ReadWrite),
+        "read-only" => Some(Mode::ReadOnly),
+        _ => None,
     }
 }
 
-/// Returns the console's configuration, or `None` if it is off. `bound` has the addresses of the Kafka listeners.
+fn listener(config: &ServerConfig) -> ListenerChoice {
+    let name = config.console.listener.clone().filter(|name| !name.is_empty());
+    name.map_or(ListenerChoice::MostProtected, |name| ListenerChoice::Configured { key: LISTENER, name })
+}
+
 fn configure(
     config: &ServerConfig,
-    bound: &[(String, SocketAddr)],
+    mode: Mode,
+    access: ClientAccess,
     http: SocketAddr,
-) -> Result<Option<ConsoleConfig>, String> {
-    let mode = match config.console.mode.as_str() {
-        "auto" => Mode::Auto,
-        "read-write" => Mode::ReadWrite,
-        "read-only" => Mode::ReadOnly,
-        _ => return Ok(None),
-    };
-    let endpoint = choose(config, config.console.listener.as_deref().unwrap_or_default())?;
-    let own = ListenerConfigs::new(&config.layers(), &endpoint.listener, endpoint.protocol)?;
-    let identity = identity(endpoint, &own)?;
-    let address = bound.iter().find(|(name, _)| *name == endpoint.listener);
-    let (_, address) = address.ok_or_else(|| format!("the listener {} is not open", endpoint.listener))?;
-    let mut client =
-        ClientConfig::builder(&bootstrap(config, endpoint, *address)).security_protocol(endpoint.protocol);
-    for name in TRUST_CONFIGS.into_iter().filter(|_| endpoint.protocol.is_tls()) {
-        client = own.get(name).into_iter().fold(client, |client, value| client.set(name, value));
-    }
+) -> Result<ConsoleConfig, String> {
+    let identity = identity(&access)?;
     let mut hosts = config.console.hosts.clone();
     hosts.extend(config.http.as_ref().and_then(|http| host_name(&http.address.host)));
     if !http.ip().is_loopback() {
@@ -76,60 +61,25 @@ fn configure(
                 .filter_map(|endpoint| host_name(advertised_host(endpoint).as_str())),
         );
     }
-    let client = client.build().map_err(|error| error.to_string())?;
-    Ok(Some(ConsoleConfig { identity, mode, hosts, ..ConsoleConfig::new(client, http.ip()) }))
+    let client = ClientConfig::from_pairs(access.configs).map_err(|error| error.to_string())?;
+    Ok(ConsoleConfig { identity, mode, hosts, ..ConsoleConfig::new(client, http.ip()) })
 }
 
-/// Returns the named listener, or else the one with the strongest protection.
-fn choose<'a>(config: &'a ServerConfig, name: &str) -> Result<&'a Endpoint, String> {
-    let rank = |endpoint: &&Endpoint| {
-        let (protocol, is_internal) = (endpoint.protocol, endpoint.listener == config.inter_broker_listener);
-        // A secured inter-broker listener may know only the nodes. Among plaintext listeners it is the one whose
-        // advertised addresses a node is certain to reach.
-        let is_preferred = is_internal == (protocol == SecurityProtocol::Plaintext);
-        std::cmp::Reverse((protocol.is_sasl(), protocol.is_tls(), is_preferred))
-    };
-    let named =
-        config.broker_listeners().filter(|it| name.is_empty() || it.listener.eq_ignore_ascii_case(name));
-    named.min_by_key(rank).ok_or_else(|| format!("{LISTENER}={name} is not a broker listener of this node"))
-}
-
-fn identity(endpoint: &Endpoint, own: &ListenerConfigs) -> Result<Identity, String> {
+fn identity(access: &ClientAccess) -> Result<Identity, String> {
     let (listener, advice) =
-        (&endpoint.listener, format!("set {LISTENER}, or run `ottla console` with credentials"));
-    if endpoint.protocol.is_tls()
-        && own.get("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"))
-    {
+        (&access.endpoint.listener, format!("set {LISTENER}, or run `ottla console` with credentials"));
+    if access.requires_certificate {
         return Err(format!("the listener {listener} requires a client certificate; {advice}"));
     }
-    if !endpoint.protocol.is_sasl() {
+    if !access.endpoint.protocol.is_sasl() {
         return Ok(Identity::Shared);
     }
-    let enabled = own.get("sasl.enabled.mechanisms").unwrap_or_default();
     let offered: Vec<_> =
-        MECHANISMS.into_iter().filter(|name| enabled.split(',').any(|it| it.trim() == *name)).collect();
+        MECHANISMS.into_iter().filter(|name| access.mechanisms.iter().any(|it| it == name)).collect();
     match offered.is_empty() {
         true => Err(format!("the listener {listener} enables none of {}; {advice}", MECHANISMS.join(", "))),
         false => Ok(Identity::Login(offered)),
     }
-}
-
-fn advertised_host(endpoint: &Endpoint) -> String {
-    if endpoint.is_wildcard() { ottla_server::quorum::host_name() } else { endpoint.host.clone() }
-}
-
-/// Returns the bound address, or with TLS the advertised one, for which the certificate is valid.
-fn bootstrap(config: &ServerConfig, endpoint: &Endpoint, mut bound: SocketAddr) -> String {
-    if !endpoint.protocol.is_tls() {
-        if bound.ip().is_unspecified() {
-            bound.set_ip(Ipv4Addr::LOCALHOST.into());
-        }
-        return bound.to_string();
-    }
-    let advertised =
-        config.advertised_listeners.iter().find(|it| it.listener == endpoint.listener).unwrap_or(endpoint);
-    let port = if advertised.port == 0 { bound.port() } else { advertised.port };
-    Endpoint { host: advertised_host(advertised), port, ..advertised.clone() }.to_string()
 }
 
 #[cfg(test)]
@@ -161,7 +111,8 @@ mod tests {
         overrides.extend(secrets.iter().chain(extra).map(|line| (*line).to_owned()));
         let (config, _) = ottla_server::config::load(None, &overrides).unwrap();
         let bound = [("INNER", 1), ("OUTER", 2)].map(|(name, port)| (name.to_owned(), ([0; 4], port).into()));
-        configure(&config, &bound, http.parse().unwrap())
+        let access = ClientAccess::new(&config, &bound, &listener(&config))?;
+        mode(&config).map(|mode| configure(&config, mode, access, http.parse().unwrap())).transpose()
     }
 
     #[test]

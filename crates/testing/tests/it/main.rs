@@ -3,4 +3,5 @@
 mod cluster;
 mod faults;
 mod one_broker;
+mod services;
 mod wire;

@@ -17,7 +17,11 @@ pub struct Wire(TcpStream);
 
 impl Wire {
     pub fn to(broker: &TestBroker) -> Self {
-        Self(TcpStream::connect(broker.address()).expect("connect"))
+        Self::connect(&broker.bootstrap_servers())
+    }
+
+    pub fn connect(address: &str) -> Self {
+        Self(TcpStream::connect(address).expect("connect"))
     }
 
     /// Returns the response, or the error that ended the connection.

@@ -31,6 +31,7 @@ pub const SERVER_ORDER: &[Order] = &[
             "net",
             "metrics",
             "http",
+            "services",
             "environment",
             "node",
             "development",

@@ -1,0 +1,118 @@
+//! Hosted services: programs that a broker starts and stops, and that reach the cluster only as clients.
+//!
+//! Services start when the node serves clients, and stop while it still does. Their code is outside this crate; the
+//! binary or a test passes them in the node's environment.
+
+mod access;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_runtime::watch;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::warn;
+
+pub use self::access::{ClientAccess, ListenerChoice, advertised_host};
+use crate::config::ServerConfig;
+use crate::http::NodeHttp;
+
+/// The time that services have to finish after the stop signal. They are cancelled then.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Start = dyn Fn(ServiceContext<'_>) -> Result<Task, String> + Send + Sync;
+
+/// A service that a broker runs each time it starts.
+#[derive(Clone)]
+pub struct Service {
+    name: &'static str,
+    listener: ListenerChoice,
+    start: Arc<Start>,
+}
+
+/// The arguments with which a service starts.
+#[non_exhaustive]
+pub struct ServiceContext<'a> {
+    /// The way to the cluster.
+    pub client: ClientAccess,
+    /// Signals that the service must finish.
+    pub stop: StopSignal,
+    /// The node's configs, which include the service's own.
+    pub config: &'a ServerConfig,
+    /// The node's HTTP listener, if it has one. A mounted handler is served until the node has stopped.
+    pub http: Option<&'a NodeHttp>,
+}
+
+/// The signal that a service's node is about to stop.
+pub struct StopSignal(watch::Receiver<bool>);
+
+impl StopSignal {
+    /// Waits for the signal.
+    pub async fn received(mut self) {
+        // An error means that the node was dropped.
+        let _ = self.0.wait_for(|is_stopping| *is_stopping).await;
+    }
+}
+
+impl Service {
+    /// Returns a service whose `start` returns its task, or why it cannot run. The node logs that reason and continues
+    /// without the service. Neither `start` nor the task may block.
+    pub fn new<F: Future<Output = ()> + Send + 'static>(
+        name: &'static str,
+        start: impl Fn(ServiceContext<'_>) -> Result<F, String> + Send + Sync + 'static,
+    ) -> Self {
+        let start: Arc<Start> = Arc::new(move |context| Ok(Box::pin(start(context)?)));
+        Self { name, listener: ListenerChoice::MostProtected, start }
+    }
+
+    /// Sets the listener that the service connects to. The default is the most protected one.
+    pub fn with_listener(self, listener: ListenerChoice) -> Self {
+        Self { listener, ..self }
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+/// The services of a node. Dropping this cancels them.
+pub(crate) struct RunningServices {
+    is_stopping: watch::Sender<bool>,
+    tasks: JoinSet<()>,
+}
+
+impl RunningServices {
+    /// Starts the services on `runtime`, if the node is a broker. `bound` has the addresses of the Kafka listeners.
+    pub fn start(
+        services: &[Service],
+        config: &ServerConfig,
+        bound: &[(String, SocketAddr)],
+        http: Option<&NodeHttp>,
+        runtime: &Handle,
+    ) -> Self {
+        let ((is_stopping, stop), mut tasks) = (watch::channel(false), JoinSet::new());
+        for Service { name, listener, start } in services.iter().filter(|_| config.roles.broker) {
+            let (client, stop) = (ClientAccess::new(config, bound, listener), StopSignal(stop.clone()));
+            match client.and_then(|client| start(ServiceContext { client, stop, config, http })) {
+                Ok(task) => drop(tasks.spawn_on(task, runtime)),
+                Err(reason) => warn!("the {name} is off: {reason}"),
+            }
+        }
+        Self { is_stopping, tasks }
+    }
+
+    /// Sends the stop signal, and waits for the services to finish.
+    pub async fn stop(mut self) {
+        self.is_stopping.send_replace(true);
+        if timeout(STOP_TIMEOUT, async { while self.tasks.join_next().await.is_some() {} }).await.is_err() {
+            warn!(count = self.tasks.len(), "cancelling hosted services that did not stop in time");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The client config of a hosted service, which connects to one of the node's Kafka listeners like any other client.
+//!
+//! It takes the listener's trust store, and never a key store or a SASL config of the node. By default it uses the
+//! most protected listener, so that it cannot become a way around a login through an internal plaintext listener.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use crate::config::security::ListenerConfigs;
+use crate::config::{Endpoint, SecurityProtocol, ServerConfig};
+
+/// The configs of a listener with which a client verifies it. None is a credential.
+const TRUST_CONFIGS: [&str; 6] = [
+    "ssl.crl.location",
+    "ssl.truststore.type",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.certificates",
+    "ssl.endpoint.identification.algorithm",
+];
+
+/// The listener that a service connects to.
+#[derive(Clone, Debug)]
+pub enum ListenerChoice {
+    MostProtected,
+    /// The listener `name`, which is the value of the config `key`.
+    Configured {
+        key: &'static str,
+        name: String,
+    },
+}
+
+/// A service's way to the cluster.
+pub struct ClientAccess {
+    /// The client configs: `bootstrap.servers`, `security.protocol` and the trust store. A login is up to the service.
+    pub configs: Vec<(&'static str, String)>,
+    /// The listener that `bootstrap.servers` names.
+    pub endpoint: Endpoint,
+    /// Whether the listener requires a client certificate.
+    pub requires_certificate: bool,
+    /// The listener's `sasl.enabled.mechanisms`.
+    pub mechanisms: Vec<String>,
+}
+
+impl ClientAccess {
+    /// Returns the access to a listener, or why there is none. `bound` has the addresses of the Kafka listeners.
+    pub fn new(
+        config: &ServerConfig,
+        bound: &[(String, SocketAddr)],
+        choice: &ListenerChoice,
+    ) -> Result<Self, String> {
+        let endpoint @ Endpoint { listener, protocol, .. } = choose(config, choice)?;
+        let own = ListenerConfigs::new(&config.layers(), listener, *protocol)?;
+        let address = bound.iter().find(|(name, _)| name == listener);
+        let (_, address) = address.ok_or_else(|| format!("the listener {listener} is not open"))?;
+        let mut configs = vec![
+            ("bootstrap.servers", bootstrap(config, endpoint, *address)),
+            ("security.protocol", protocol.name().to_owned()),
+        ];
+        let tls = |name| own.get(name).filter(|_| protocol.is_tls());
+        configs.extend(TRUST_CONFIGS.into_iter().filter_map(|name| Some((name, tls(name)?))));
+        let requires_certificate =
+            tls("ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"));
+        let enabled = own.get("sasl.enabled.mechanisms").unwrap_or_default();
+        let mechanisms = enabled.split_terminator(',').map(|name| name.trim().to_owned()).collect();
+        Ok(Self { configs, endpoint: endpoint.clone(), requires_certificate, mechanisms })
+    }
+}
+
+fn choose<'a>(config: &'a ServerConfig, choice: &ListenerChoice) -> Result<&'a Endpoint, String> {
+    if let ListenerChoice::Configured { key, name } = choice {
+        let named = config.broker_listeners().find(|it| it.listener.eq_ignore_ascii_case(name));
+        return named.ok_or_else(|| format!("{key}={name} is not a broker listener of this node"));
+    }
+    let rank = |endpoint: &&Endpoint| {
+        let (protocol, is_internal) = (endpoint.protocol, endpoint.listener == config.inter_broker_listener);
+        // A secured inter-broker listener may know only the nodes. Among plaintext listeners it is the one whose
+        // advertised addresses a node is certain to reach.
+        let is_preferred = is_internal == (protocol == SecurityProtocol::Plaintext);
+        std::cmp::Reverse((protocol.is_sasl(), protocol.is_tls(), is_preferred))
+    };
+    config.broker_listeners().min_by_key(rank).ok_or_else(|| "this node has no broker listener".to_owned())
+}
+
+/// Returns the host under which clients reach an advertised endpoint.
+pub fn advertised_host(endpoint: &Endpoint) -> String {
+    if endpoint.is_wildcard() { crate::quorum::host_name() } else { endpoint.host.clone() }
+}
+
+/// Returns the bound address, or with TLS the advertised one, for which the certificate is valid.
+fn bootstrap(config: &ServerConfig, endpoint: &Endpoint, mut bound: SocketAddr) -> String {
+    if !endpoint.protocol.is_tls() {
+        if bound.ip().is_unspecified() {
+            bound.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        return bound.to_string();
+    }
+    let advertised =
+        config.advertised_listeners.iter().find(|it| it.listener == endpoint.listener).unwrap_or(endpoint);
+    let port = if advertised.port == 0 { bound.port() } else { advertised.port };
+    Endpoint { host: advertised_host(advertised), port, ..advertised.clone() }.to_string()
+}
