@@ -157,6 +157,7 @@ impl ControllerThread {
 
     fn handle(&mut self, now: Millis, message: Message) -> Result<Option<oneshot::Sender<()>>, Fault> {
         match message {
+            Message::Limited(message, _place) => return self.handle(now, *message),
             Message::Decide(decide) => {
                 let raft = self.driver.raft();
                 let leads = |active: &&mut Active| raft.is_leader() && active.epoch == raft.epoch();

@@ -1,4 +1,8 @@
 //! The handle that passes requests to the controller thread and returns their responses.
+//!
+//! Only the requests of clients count against the inbox's limit. The cluster's availability depends on the other
+//! messages: those of the quorum and of this node's threads, and the nodes' registrations, heartbeats, ISR changes,
+//! directory assignments and producer id allocations. Each node has only a few of them in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
@@ -41,14 +45,18 @@ use ottla_protocol::api::unregister_controller::{UnregisterControllerRequest, Un
 use ottla_protocol::api::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_raft::{Failure, Raft, Replicas, Request, RequestId, VoterSet};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::status::QuorumStatus;
+use crate::counters::Usage;
 use crate::metadata::Publisher;
 use crate::quorum::snapshot::SnapshotId;
 use crate::quorum::wire::Reply;
 use ottla_rpc::NodeAddress;
 use ottla_runtime::{clock, watch};
+
+/// The most requests of clients that wait in the inbox. It bounds the work that a heartbeat or a vote queues behind.
+const CLIENT_REQUESTS_MAX: usize = 4_096;
 
 /// The reason why the controller did not handle a request. A request that it rejects gets an ordinary error response
 /// instead.
@@ -63,6 +71,8 @@ pub enum ControllerError {
          then repeat this change."
     )]
     DiskFull,
+    #[error("The controller has {CLIENT_REQUESTS_MAX} waiting requests. Nothing was changed; retry later.")]
+    InboxFull,
     #[error("the node is stopping")]
     Stopping,
 }
@@ -73,6 +83,8 @@ impl ControllerError {
             Self::NotController | Self::Stopping => ErrorCode::NotController,
             // Clients would retry KAFKA_STORAGE_ERROR until their timeout, although an operator must act.
             Self::TooManyRecords | Self::DiskFull => ErrorCode::PolicyViolation,
+            // Apache Kafka returns this retriable error for a request that expires in its controller's queue.
+            Self::InboxFull => ErrorCode::RequestTimedOut,
         }
     }
 }
@@ -138,6 +150,8 @@ pub(super) type Decide =
     Box<dyn FnOnce(Millis, Result<&mut Controller, ControllerError>, &Raft) -> Decision + Send>;
 
 pub(super) enum Message {
+    /// A client's request, which holds its place in the inbox even if the client has disconnected.
+    Limited(Box<Message>, OwnedSemaphorePermit),
     Decide(Decide),
     /// The connection of a broker of this epoch has ended.
     Lost(NodeId, BrokerEpoch),
@@ -162,6 +176,8 @@ pub(super) enum Message {
 #[derive(Clone)]
 pub struct ControllerHandle {
     inbox: mpsc::UnboundedSender<Message>,
+    /// The free places in the inbox for the requests of clients.
+    places: Arc<Semaphore>,
     kraft_version: Arc<AtomicI16>,
     leader: watch::Receiver<QuorumLeader>,
 }
@@ -205,7 +221,12 @@ impl ControllerHandle {
         kraft_version: Arc<AtomicI16>,
         leader: watch::Receiver<QuorumLeader>,
     ) -> Self {
-        Self { inbox, kraft_version, leader }
+        Self { inbox, places: Arc::new(Semaphore::new(CLIENT_REQUESTS_MAX)), kraft_version, leader }
+    }
+
+    /// Returns the number of clients' requests in the inbox, and their limit.
+    pub fn inbox_usage(&self) -> Usage {
+        (CLIENT_REQUESTS_MAX - self.places.available_permits(), CLIENT_REQUESTS_MAX)
     }
 
     /// Returns a watch of the quorum's leader.
@@ -241,7 +262,6 @@ impl ControllerHandle {
         Atomic delete_acls(DeleteAclsRequest) -> DeleteAclsResponse;
         Atomic alter_user_scram_credentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse;
         Splittable unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
-        Atomic register_controller(ControllerRegistrationRequest) -> ControllerRegistrationResponse;
         Atomic unregister_controller(UnregisterControllerRequest) -> UnregisterControllerResponse;
     }
 
@@ -249,6 +269,17 @@ impl ControllerHandle {
         Splittable alter_partition(AlterPartitionRequest) -> AlterPartitionResponse;
         Atomic allocate_producer_ids(AllocateProducerIdsRequest) -> AllocateProducerIdsResponse;
         Splittable assign_replicas_to_dirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse;
+    }
+
+    /// Responds like a client's request, but is exempt from the inbox's limit.
+    pub async fn register_controller(
+        &self,
+        request: ControllerRegistrationRequest,
+    ) -> Result<ControllerRegistrationResponse, ControllerError> {
+        let decide = move |_, controller: &mut Controller| controller.register_controller(&request);
+        let (message, response) = decision(Recipient::Client, Atomicity::Atomic, decide);
+        self.send(message)?;
+        response.await.unwrap_or(Err(ControllerError::Stopping))
     }
 
     pub async fn register_broker(
@@ -326,14 +357,14 @@ impl ControllerHandle {
                 release: release(sender, decided.outcome.response),
             }
         });
-        self.send(Message::Decide(decide))?;
+        self.send_limited(Message::Decide(decide))?;
         receiver.await.unwrap_or(Err(ControllerError::Stopping))
     }
 
     /// The quorum's state now.
     pub async fn describe_quorum(&self) -> Result<QuorumInfo, ControllerError> {
         let (sender, receiver) = oneshot::channel();
-        self.send(Message::DescribeQuorum(sender))?;
+        self.send_limited(Message::DescribeQuorum(sender))?;
         receiver.await.map_err(|_| ControllerError::Stopping)
     }
 
@@ -381,23 +412,41 @@ impl ControllerHandle {
         atomicity: Atomicity,
         decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
     ) -> Result<R, ControllerError> {
-        let (sender, receiver) = oneshot::channel();
-        let decide: Decide = Box::new(move |now, controller, _| {
-            let controller = match controller {
-                Ok(controller) => controller,
-                Err(error) => return failed(sender, error),
-            };
-            let Outcome { records, response } = decide(now, controller);
-            let release = release(sender, response);
-            Decision { recipient, records, atomicity, kraft_version: None, release }
-        });
-        self.send(Message::Decide(decide))?;
-        receiver.await.unwrap_or(Err(ControllerError::Stopping))
+        let (message, response) = decision(recipient, atomicity, decide);
+        match recipient {
+            Recipient::Client => self.send_limited(message)?,
+            Recipient::Broker => self.send(message)?,
+        }
+        response.await.unwrap_or(Err(ControllerError::Stopping))
+    }
+
+    fn send_limited(&self, message: Message) -> Result<(), ControllerError> {
+        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| ControllerError::InboxFull)?;
+        self.send(Message::Limited(Box::new(message), place))
     }
 
     fn send(&self, message: Message) -> Result<(), ControllerError> {
         self.inbox.send(message).map_err(|_| ControllerError::Stopping)
     }
+}
+
+/// Returns the message that runs `decide` on the active controller, and the channel for its response.
+fn decision<R: Send + 'static>(
+    recipient: Recipient,
+    atomicity: Atomicity,
+    decide: impl FnOnce(Millis, &mut Controller) -> Outcome<R> + Send + 'static,
+) -> (Message, oneshot::Receiver<Result<R, ControllerError>>) {
+    let (sender, receiver) = oneshot::channel();
+    let decide: Decide = Box::new(move |now, controller, _| {
+        let controller = match controller {
+            Ok(controller) => controller,
+            Err(error) => return failed(sender, error),
+        };
+        let Outcome { records, response } = decide(now, controller);
+        let release = release(sender, response);
+        Decision { recipient, records, atomicity, kraft_version: None, release }
+    });
+    (Message::Decide(decide), receiver)
 }
 
 /// Builds the callback that sends the response. The response is dropped if the caller is no longer waiting.

@@ -110,7 +110,7 @@ fn take<T>(list: &Mutex<Vec<T>>) -> Vec<T> {
 mod tests {
     use std::path::Path;
     use std::pin::Pin;
-    use std::task::{Context, Waker};
+    use std::task::{Context, Poll, Waker};
 
     use ottla_commit_log::{FileCache, LogContext, SimDisk, TailBudget};
     use ottla_metadata::features::{SUPPORTED, SupportedFeature};
@@ -125,6 +125,7 @@ mod tests {
 
     use super::*;
     use crate::config::{Properties, ServerConfig};
+    use crate::controller::ControllerError;
     use crate::metadata::Publisher;
     use crate::quorum::snapshot::{self, SnapshotId};
     use crate::storage::{self, FormatOptions, Quorum};
@@ -212,6 +213,58 @@ mod tests {
         node.pass(START).unwrap();
         assert!(others.iter_mut().all(is_ready));
         assert!(node.take_sync().is_none());
+    }
+
+    #[test]
+    fn full_inbox_rejects_only_clients_until_it_is_drained() {
+        /// Submits a request and abandons it, like a client that disconnects. Returns its immediate error.
+        fn submit<T>(request: impl Future<Output = Result<T, ControllerError>>) -> Option<ControllerError> {
+            match Box::pin(request).as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(result) => result.err(),
+                Poll::Pending => None,
+            }
+        }
+        let mut node = alone(&SimDisk::new(), "");
+        let controller = node.controller.clone();
+        let mut first = Box::pin(controller.incremental_alter_configs(keep_for(1)));
+        assert!(!is_ready(&mut first));
+        node.pass(START).unwrap();
+        let (_, limit) = controller.inbox_usage();
+        (0..limit).for_each(|_| assert_eq!(submit(controller.describe_quorum()), None));
+        assert_eq!(controller.inbox_usage(), (limit, limit));
+
+        let of_clients = || {
+            [
+                submit(controller.incremental_alter_configs(keep_for(2))),
+                submit(controller.create_topics(Default::default())),
+                submit(controller.update_features(Default::default())),
+                submit(controller.describe_quorum()),
+            ]
+        };
+        assert_eq!(of_clients(), [Some(ControllerError::InboxFull); 4]);
+        assert!(ControllerError::InboxFull.error_code().is_retriable());
+        let stale =
+            BeginQuorumEpoch { epoch: LeaderEpoch(0), leader: NodeId(2), voter: None, endpoints: vec![] };
+        let of_nodes = [
+            submit(controller.call_quorum(Request::BeginQuorumEpoch(stale))),
+            submit(controller.heartbeat(Default::default())),
+            submit(controller.register_broker(Default::default())),
+            submit(controller.register_controller(Default::default())),
+            submit(controller.alter_partition(Default::default())),
+            submit(controller.assign_replicas_to_dirs(Default::default())),
+            submit(controller.allocate_producer_ids(Default::default())),
+            submit(controller.quorum_status()),
+        ];
+        assert_eq!(of_nodes, [None; 8]);
+        let job = node.take_sync().unwrap();
+        node.sync(job);
+
+        while !node.thread.inbox.is_empty() {
+            node.pass(START).unwrap();
+        }
+        assert!(is_ready(&mut first), "the result of the sync has arrived");
+        assert_eq!(controller.inbox_usage(), (0, limit));
+        assert_eq!(of_clients(), [None; 4]);
     }
 
     struct Idle;

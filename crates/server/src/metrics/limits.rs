@@ -90,6 +90,7 @@ impl Limits {
             self.add_in(quota.name(), "quota_meters", Evict, context.quotas.meter_usage(quota));
         }
         if roles.controller {
+            self.add("controller_inbox", Reject, node.controller().inbox_usage());
             self.add(
                 "delegation_tokens",
                 Reject,

@@ -115,8 +115,16 @@ pub mod elect_leaders {
         request: ElectLeadersRequest,
     ) -> ElectLeadersResponse {
         let requested = request.topic_partitions.clone().unwrap_or_default();
-        let decided = within(request.timeout_ms, controller.elect_leaders(request)).await;
-        decided.unwrap_or_else(|failure| failed(requested, context.api_version, failure))
+        let timeout_ms = request.timeout_ms;
+        within(timeout_ms, controller.elect_leaders(request)).await.unwrap_or_else(|mut failure| {
+            // Version 0 can report a full inbox without partitions only as it reports a missing controller.
+            let is_inbox_full =
+                timeout_ms >= 0 && failure.0 == ControllerError::InboxFull.error_code().code();
+            if is_inbox_full && context.api_version == 0 && requested.is_empty() {
+                failure.0 = ErrorCode::NotController.code();
+            }
+            failed(requested, context.api_version, failure)
+        })
     }
 
     /// Returns the response that fails the request and each of its partitions.
