@@ -19,10 +19,7 @@ pub fn expand(parsed: &Struct) -> TokenStream {
     let read_tags = read_tags(&tagged);
     let writes = parsed.fields.iter().map(write);
     let write_tags = write_tags(&tagged);
-    let inspections = parsed.fields.iter().enumerate().map(|(index, field)| {
-        let name = &field.ident;
-        quote!(#index => ::ottla_protocol::wire::Inspect::to_tree(&self.#name, version),)
-    });
+    let inspected = names.clone();
     quote! {
         impl ::ottla_protocol::wire::Wire for #ident {
             const TYPE: ::ottla_protocol::schema::Type =
@@ -49,21 +46,19 @@ pub fn expand(parsed: &Struct) -> TokenStream {
                 Ok(())
             }
 
+            // Few structs need this, and an inline function is compiled only where it is called.
+            #[inline]
             fn is_default(&self) -> bool {
                 *self == Self::default()
             }
         }
 
         impl ::ottla_protocol::wire::Inspect for #ident {
-            #[allow(unused_variables)]
             fn to_tree(&self, version: i16) -> ::ottla_protocol::Tree {
-                ::ottla_protocol::tree::of_struct(
+                ::ottla_protocol::tree::of_fields(
                     <Self as ::ottla_protocol::wire::WireStruct>::FIELDS,
                     version,
-                    |index| match index {
-                        #(#inspections)*
-                        _ => ::ottla_protocol::Tree::Null,
-                    },
+                    &[#(&self.#inspected),*],
                 )
             }
         }

@@ -223,17 +223,26 @@ impl Decoder {
         usize::try_from(len).ok()
     }
 
-    /// Reads `count` elements. Every element takes at least one byte, so a count above the remaining bytes is invalid.
-    pub(crate) fn elements<T: Wire>(&mut self, count: usize, version: i16) -> Result<Vec<T>, DecodeError> {
+    /// Reads the length prefix of an array, and counts its elements against the limits. `None` means null.
+    ///
+    /// Every element takes at least one byte, so a count above the remaining bytes is invalid.
+    pub(crate) fn array_len(&mut self, element_bytes: usize) -> Result<Option<usize>, DecodeError> {
+        let Some(count) = self.len()? else { return Ok(None) };
         if count > self.remaining() {
             return Err(self.error(DecodeErrorKind::Truncated));
         }
-        let enclosing_bytes = self.enclosing_bytes;
-        self.count_entries(count.saturating_mul(1 + enclosing_bytes / STRING_BYTES_PER_ENTRY))?;
-        match self.elements_bytes_left.checked_sub(count.saturating_mul(size_of::<T>())) {
+        self.count_entries(count.saturating_mul(1 + self.enclosing_bytes / STRING_BYTES_PER_ENTRY))?;
+        match self.elements_bytes_left.checked_sub(count.saturating_mul(element_bytes)) {
             Some(left) => self.elements_bytes_left = left,
             None => return Err(self.error(DecodeErrorKind::TooManyElements)),
         }
+        Ok(Some(count))
+    }
+
+    /// Reads the `count` elements that follow [`Self::array_len`].
+    #[inline]
+    pub(crate) fn elements<T: Wire>(&mut self, count: usize, version: i16) -> Result<Vec<T>, DecodeError> {
+        let enclosing_bytes = self.enclosing_bytes;
         let mut elements = Vec::with_capacity(count.min(RESERVED_BYTES_MAX / size_of::<T>().max(1)));
         while elements.len() < count {
             match T::read(self, version) {
@@ -247,7 +256,11 @@ impl Decoder {
 
     #[inline]
     pub fn field<T: Wire>(&mut self, name: &'static str, version: i16) -> Result<T, DecodeError> {
-        T::read(self, version).map_err(|error| error.within(name))
+        // `map_err` and its closure would be compiled for each of several hundred types.
+        match T::read(self, version) {
+            Ok(value) => Ok(value),
+            Err(error) => Err(error.within(name)),
+        }
     }
 
     #[inline]

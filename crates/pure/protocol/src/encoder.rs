@@ -259,7 +259,11 @@ impl Encoder {
 
     #[inline]
     pub fn field<T: Wire>(&mut self, name: &'static str, value: &T, version: i16) -> Result<(), EncodeError> {
-        value.write(self, version).map_err(|error| error.within(name))
+        // `map_err` and its closure would be compiled for each of several hundred types.
+        match value.write(self, version) {
+            Ok(()) => Ok(()),
+            Err(error) => Err(error.within(name)),
+        }
     }
 
     #[inline]
@@ -329,11 +333,16 @@ impl Encoder {
         let copying = std::mem::replace(&mut self.copying, true);
         let result = write(self);
         self.copying = copying;
+        self.insert_size(start).and(result)
+    }
+
+    /// Inserts at `start` the number of bytes that follow it in the buffer.
+    fn insert_size(&mut self, start: usize) -> Result<(), EncodeError> {
         let size = u32::try_from(self.buffer.len() - start)
             .map_err(|_| EncodeError::new(EncodeErrorKind::TooLong))?;
         let (bytes, len) = uvarint_bytes(size);
         self.buffer.splice(start..start, bytes.into_iter().take(len));
-        result
+        Ok(())
     }
 
     pub fn is_flexible(&self) -> bool {
@@ -402,6 +411,7 @@ pub enum EncodeErrorKind {
 }
 
 impl EncodeError {
+    #[cold]
     pub(crate) fn new(kind: EncodeErrorKind) -> Self {
         Self(Box::new(Located { kind, path: Vec::new() }))
     }

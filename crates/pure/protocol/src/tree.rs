@@ -7,6 +7,7 @@ use ottla_model::Uuid;
 
 use crate::Str;
 use crate::schema::StructSchema;
+use crate::wire::Inspect;
 
 /// A dynamically typed value. A struct omits the fields that its version lacks.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,10 +57,23 @@ impl From<f64> for Tree {
     }
 }
 
-/// Builds the tree of a struct, where `field(i)` returns the tree of field number `i`. Called by derived code.
+/// Builds the tree of a struct, where `field(i)` returns the tree of field number `i`.
 pub fn of_struct(schema: &'static StructSchema, version: i16, field: impl Fn(usize) -> Tree) -> Tree {
     let present = schema.fields.iter().enumerate().filter(|(_, field)| field.versions.contains(version));
     Tree::Struct(present.map(|(index, schema)| (schema.name, field(index))).collect())
+}
+
+/// Builds the tree of a struct from all of its fields. Called by derived code, and compiled once for all structs.
+#[doc(hidden)]
+#[inline(never)]
+pub fn of_fields(schema: &'static StructSchema, version: i16, fields: &[&dyn Inspect]) -> Tree {
+    of_struct(schema, version, |index| fields[index].to_tree(version))
+}
+
+/// Builds the tree of an array, where `element(i)` returns the tree of element number `i`.
+#[inline(never)]
+pub(crate) fn of_array(len: usize, element: &dyn Fn(usize) -> Tree) -> Tree {
+    Tree::Array((0..len).map(element).collect())
 }
 
 /// Formats the tree as JSON on one line. Bytes become a string `hex:…`, and ids use Kafka's text form.

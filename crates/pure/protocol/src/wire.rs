@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_model::Uuid;
 
 use crate::schema::{StructSchema, Type};
-use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Records, Str, Tree};
+use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Records, Str, Tree, tree};
 
 /// The type of a field.
 pub trait Wire: Sized + Inspect {
@@ -297,7 +297,10 @@ impl<T: Wire> Wire for Vec<T> {
     const TYPE: Type = Type::Array(&T::TYPE);
 
     fn read(d: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
-        not_null(d, version)
+        match d.array_len(size_of::<T>())? {
+            None => Err(d.error(DecodeErrorKind::UnexpectedNull)),
+            Some(count) => d.elements(count, version),
+        }
     }
 
     fn write(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
@@ -316,7 +319,7 @@ impl<T: Wire> Wire for Vec<T> {
 
 impl<T: Wire> WireNullable for Vec<T> {
     fn read_nullable(d: &mut Decoder, version: i16) -> Result<Option<Self>, DecodeError> {
-        match d.len()? {
+        match d.array_len(size_of::<T>())? {
             None => Ok(None),
             Some(count) => d.elements(count, version).map(Some),
         }
@@ -329,6 +332,6 @@ impl<T: Wire> WireNullable for Vec<T> {
 
 impl<T: Wire> Inspect for Vec<T> {
     fn to_tree(&self, version: i16) -> Tree {
-        Tree::Array(self.iter().map(|element| element.to_tree(version)).collect())
+        tree::of_array(self.len(), &|index| self[index].to_tree(version))
     }
 }
