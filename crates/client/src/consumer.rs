@@ -4,6 +4,8 @@
 //! continue while the application processes records. Everything that involves the application, including rebalance
 //! callbacks, happens inside [`Consumer::poll`]. Records are returned in batches that share the receive buffers.
 
+mod command;
+mod committed;
 mod config;
 mod fetcher;
 mod group;
@@ -29,10 +31,11 @@ use ottla_model::{Millis, Offset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+pub use self::committed::Committed;
 use self::config::{ConsumerConfig, Protocol};
 use self::listener::{Change, Listener};
 pub use self::listener::{Rebalance, RebalanceListener};
-pub use self::offsets::{Committed, OffsetAndTimestamp};
+pub use self::offsets::OffsetAndTimestamp;
 pub use self::records::{Records, RecordsIter};
 pub use self::share::ShareConsumer;
 pub(crate) use self::shared::check_offset;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, Millis, NodeId};
-use ottla_protocol::Str;
 use ottla_protocol::api::leave_group::LeaveGroupRequest;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
+use super::command::Command;
 use super::leave::{self, LEAVE_TIMEOUT};
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{CallOptions, CoordinatorKey, Interest, Lane, Portable, Target};
@@ -25,21 +25,6 @@ pub(super) const COORDINATOR_WAIT: &str = "reaching the group coordinator";
 
 /// A request in flight, if any. Replacing it discards its response, and cancels it if it has not been sent.
 pub(super) type InFlight<T> = Option<Pin<Box<dyn Future<Output = T> + Send>>>;
-
-/// A command to the group task.
-pub(super) enum Command {
-    Subscribe(Vec<Arc<str>>),
-    /// Not sent to the task of the classic protocol.
-    SubscribeRegex(Str),
-    Released,
-    Polled,
-    /// The error that a request of this generation failed with.
-    CoordinatorError(i32, ErrorCode),
-    /// The result of a request, and the error if it has no response.
-    Response(Box<Event>, Option<Error>),
-    /// Leaves the group, then signals the sender.
-    Close(oneshot::Sender<()>),
-}
 
 /// Runs until the consumer is closed.
 pub(super) async fn run(

@@ -12,8 +12,9 @@ use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::api::share_group_heartbeat::{self, ShareGroupHeartbeatRequest};
 use tokio::sync::mpsc;
 
+use super::command::Command;
 use super::config::Protocol;
-use super::group::{COORDINATOR_WAIT, Command, InFlight, code_of, completion};
+use super::group::{COORDINATOR_WAIT, InFlight, code_of, completion};
 use super::leave::{self, LEAVE_TIMEOUT};
 use super::shared::{Identity, Notice, Shared};
 use crate::client::{Client, CoordinatorKey, Interest, Target};

@@ -9,8 +9,8 @@ use ottla_model::{Offset, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::CLOSE_COMMIT_TIMEOUT;
-use super::group::Command;
-use super::offsets::Committed;
+use super::command::Command;
+use super::committed::Committed;
 use super::shared::{Shared, check_assigned, check_offset};
 use crate::error::Result;
 use crate::state::positions::Position;

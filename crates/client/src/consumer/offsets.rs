@@ -22,37 +22,14 @@ use ottla_protocol::api::offset_for_leader_epoch::{
 use tokio::sync::oneshot;
 use tokio::task::unconstrained;
 
+use super::command::Command;
+use super::committed::Committed;
 use super::fetcher::start_fetchers;
-use super::group::Command;
 use super::shared::{Identity, Shared, denial};
 use crate::client::{CallOptions, CoordinatorKey, OFFSETS_BY_NAME_MAX, Portable, Target};
 use crate::error::{Error, Result};
 use crate::state::positions::{Due, Position, PositionError};
 use crate::state::reset_policy::OffsetSpec;
-
-/// A committed offset with its leader epoch and metadata.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Committed {
-    /// The offset of the next record to be consumed.
-    pub offset: Offset,
-    /// The leader epoch of the last consumed record, or [`LeaderEpoch::NONE`] if it is unknown.
-    pub leader_epoch: LeaderEpoch,
-    /// Application-defined metadata, stored with the offset.
-    pub metadata: String,
-}
-
-impl From<Offset> for Committed {
-    /// Creates a commit without a leader epoch or metadata.
-    fn from(offset: Offset) -> Self {
-        Self { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() }
-    }
-}
-
-impl From<Position> for Committed {
-    fn from(position: Position) -> Self {
-        Self { offset: position.offset, leader_epoch: position.epoch, metadata: String::new() }
-    }
-}
 
 /// The result of an offset lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

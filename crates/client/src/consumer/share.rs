@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use self::transport::Transport;
+use super::command::Command;
 use super::config::ConsumerConfig;
-use super::group::Command;
 use super::shared::{Notice, Polling, Shared};
 use super::subscription::{TopicErrors, checked_topics};
 use super::{CLOSE_COMMIT_TIMEOUT, RecordRef, Records, heartbeat};

@@ -10,9 +10,9 @@ use ottla_protocol::Str;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use super::command::Command;
+use super::committed::Committed;
 use super::config::ConsumerConfig;
-use super::group::Command;
-use super::offsets::Committed;
 use crate::client::{Client, Interest, Lane};
 use crate::error::{Error, Result};
 use crate::state::fetched::{FetchBuffer, Fetched};

@@ -9,8 +9,8 @@ use ottla_model::{ErrorCode, TopicPartition};
 use regex::Regex;
 
 use super::Consumer;
+use super::command::Command;
 use super::config::Protocol;
-use super::group::Command;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::state::metadata::Metadata;
