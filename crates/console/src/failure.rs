@@ -8,8 +8,7 @@ use ottla_client::Error;
 use ottla_model::ErrorCode;
 
 use crate::ui::blocks::Empty;
-use crate::ui::page::{Page, Section};
-use crate::visit::Visit;
+use crate::ui::page::Page;
 
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -51,17 +50,6 @@ impl Failure {
         let outcome = if is_change { " The change may or may not have been made." } else { "" };
         let message = format!("The request took longer than {} s.{outcome}", after.as_secs());
         Self::new(StatusCode::GATEWAY_TIMEOUT, "Timed out", message)
-    }
-
-    /// Returns the page that shows only this failure.
-    pub fn page(&self, visit: &Visit) -> Page {
-        let is_anonymous = visit.session.is_none();
-        let page = if is_anonymous {
-            Page::bare(self.title)
-        } else {
-            Page::untitled(Section::of(&visit.path), self.title)
-        };
-        page.with(self.block().link("Go to the overview", "/")).status(self.status)
     }
 
     /// Shows this failure in the place of a page's content.

@@ -21,6 +21,7 @@ use crate::config::Identity;
 use crate::console::Console;
 use crate::failure::Failure;
 use crate::history;
+use crate::ui::page::{Page, Section};
 use crate::ui::url::Url;
 use crate::visit::{Cookies, Outcome, Params, Reply, Visit};
 
@@ -243,12 +244,12 @@ fn to_login(visit: &Visit) -> Reply {
 
 fn respond(visit: &Visit, outcome: Outcome) -> Response {
     let mut cookies = Vec::new();
-    let mut response = match outcome.unwrap_or_else(|failure| failure.page(visit).into()) {
+    let mut response = match outcome.unwrap_or_else(|failure| failure_page(&failure, visit).into()) {
         Reply::Page(page) => {
             cookies.extend(visit.cookies.after_page());
             match visit.console.count_unsent(page.render(visit).into()) {
                 Ok(html) => (page.status, Html(html)).into_response(),
-                Err(busy) => (busy.status, Html(busy.page(visit).render(visit))).into_response(),
+                Err(busy) => (busy.status, Html(failure_page(&busy, visit).render(visit))).into_response(),
             }
         }
         Reply::Redirect { to, notice } => {
@@ -261,4 +262,15 @@ fn respond(visit: &Visit, outcome: Outcome) -> Response {
         response.headers_mut().append(header::SET_COOKIE, cookie);
     }
     response
+}
+
+/// Returns the page that shows only `failure`.
+fn failure_page(failure: &Failure, visit: &Visit) -> Page {
+    let is_anonymous = visit.session.is_none();
+    let page = if is_anonymous {
+        Page::bare(failure.title)
+    } else {
+        Page::untitled(Section::of(&visit.path), failure.title)
+    };
+    page.with(failure.block().link("Go to the overview", "/")).status(failure.status)
 }

@@ -1,12 +1,11 @@
 //! A whole page: the navigation, a heading with buttons and tabs, and the blocks below it.
 
+mod layout;
+
 use askama::Template;
 use axum::http::StatusCode;
 
-use super::blocks::Notice;
 use super::cell::Cell;
-use crate::visit::Visit;
-use crate::{assets, health};
 
 /// An entry of the navigation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,22 +76,6 @@ pub struct Page {
     /// Rendered templates.
     blocks: Vec<String>,
     is_live: bool,
-}
-
-#[derive(Template)]
-#[template(path = "page.html")]
-struct Layout<'a> {
-    page: &'a Page,
-    /// Each section, and whether it is the current one.
-    sections: Vec<(Section, bool)>,
-    buttons: Vec<&'a Link>,
-    version: u64,
-    cluster: String,
-    user: &'a str,
-    token: &'a str,
-    notice: &'a str,
-    warning: Option<Notice>,
-    is_read_only: bool,
 }
 
 impl Page {
@@ -172,25 +155,5 @@ impl Page {
 
     pub fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
-    }
-
-    pub fn render(&self, visit: &Visit) -> String {
-        let (session, is_read_only) = (visit.session.as_deref(), visit.is_read_only());
-        let buttons = self.buttons.iter().filter(|(kind, _)| *kind == Button::View || !is_read_only);
-        let cluster = session.and_then(|session| session.admin.client().metadata().cluster_id.clone());
-        let layout = Layout {
-            page: self,
-            sections: SECTIONS.map(|section| (section, Some(section) == self.section)).into(),
-            buttons: buttons.map(|(_, link)| link).collect(),
-            version: *assets::VERSION,
-            cluster: cluster.as_deref().unwrap_or_default().to_owned(),
-            user: session.and_then(|session| session.user.as_deref()).unwrap_or_default(),
-            token: &visit.token,
-            notice: &visit.cookies.notice,
-            // The overview always shows the status.
-            warning: visit.checked.get().filter(|_| visit.path != OVERVIEW.path).and_then(health::warning),
-            is_read_only,
-        };
-        layout.to_string()
     }
 }
