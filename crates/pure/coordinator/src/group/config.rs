@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use ottla_metadata::configs::{ConfigMap, Layers};
-use ottla_model::{ErrorCode, NodeId};
+use ottla_model::NodeId;
 
 use crate::group::consumer::ConsumerConfig;
 use crate::group::modern::GroupMemory;
-use crate::group::request::Request;
 
 /// The values of the broker's `group.*` and `offsets.*` configs. Times are in milliseconds.
 #[derive(Clone, Debug)]
@@ -38,26 +37,6 @@ pub struct CoordinatorConfig {
 }
 
 impl CoordinatorConfig {
-    /// Runs the checks that do not depend on the group's state, and so come before the coordinator lookup.
-    ///
-    /// Errors: `INVALID_GROUP_ID`, `INVALID_SESSION_TIMEOUT`.
-    pub fn validate(&self, request: &Request) -> Option<ErrorCode> {
-        let group_id = match request {
-            Request::JoinGroup { request, .. } => {
-                let session_timeouts = self.min_session_timeout_ms..=self.max_session_timeout_ms;
-                if !request.group_id.is_empty() && !session_timeouts.contains(&request.session_timeout_ms) {
-                    return Some(ErrorCode::InvalidSessionTimeout);
-                }
-                &request.group_id
-            }
-            Request::SyncGroup(request) => &request.group_id,
-            Request::Heartbeat(request) => &request.group_id,
-            Request::LeaveGroup(request) => &request.group_id,
-            _ => return None,
-        };
-        group_id.is_empty().then_some(ErrorCode::InvalidGroupId)
-    }
-
     /// The time that a new member has to complete its first join. Kafka has no config for it.
     pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 

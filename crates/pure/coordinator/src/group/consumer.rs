@@ -9,24 +9,27 @@
 mod classic_members;
 mod config;
 mod describe;
+mod downgrade;
 mod embedded;
 mod group;
 mod heartbeat;
 mod member;
 mod membership;
-mod migration;
+mod outcome;
 mod re2;
 mod reconcile;
 mod regexes;
+mod resolved_regexes;
 mod target;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 pub(crate) use classic_members::{classic_heartbeat, classic_join, classic_leave, classic_sync};
 pub use config::{Assignor, ConsumerConfig, MigrationPolicy};
 pub(crate) use group::{ConsumerGroup, ConsumerWrite};
-pub use heartbeat::HeartbeatOutcome;
 pub(crate) use heartbeat::{heartbeat, is_routine};
+pub use outcome::HeartbeatOutcome;
 pub use re2::compile as compile_regex;
-pub use regexes::ResolvedRegexes;
 pub(crate) use regexes::store_regexes;
+pub use resolved_regexes::ResolvedRegexes;

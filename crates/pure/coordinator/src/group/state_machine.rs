@@ -85,3 +85,25 @@ impl StateMachine for GroupCoordinator {
         self.earliest_deadline()
     }
 }
+
+impl CoordinatorConfig {
+    /// Runs the checks that do not depend on the group's state, and so come before the coordinator lookup.
+    ///
+    /// Errors: `INVALID_GROUP_ID`, `INVALID_SESSION_TIMEOUT`.
+    pub fn validate(&self, request: &Request) -> Option<ErrorCode> {
+        let group_id = match request {
+            Request::JoinGroup { request, .. } => {
+                let session_timeouts = self.min_session_timeout_ms..=self.max_session_timeout_ms;
+                if !request.group_id.is_empty() && !session_timeouts.contains(&request.session_timeout_ms) {
+                    return Some(ErrorCode::InvalidSessionTimeout);
+                }
+                &request.group_id
+            }
+            Request::SyncGroup(request) => &request.group_id,
+            Request::Heartbeat(request) => &request.group_id,
+            Request::LeaveGroup(request) => &request.group_id,
+            _ => return None,
+        };
+        group_id.is_empty().then_some(ErrorCode::InvalidGroupId)
+    }
+}

@@ -11,9 +11,10 @@ use ottla_protocol::api::leave_group::{LeaveGroupResponse, MemberIdentity, Membe
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::config::MigrationPolicy;
-use super::group::ConsumerWrite;
+use super::downgrade::downgrade;
+use super::group::{ConsumerWrite, session_timeout_ms};
 use super::member::{Member, MemberState, epoch_in, sorted};
-use super::{embedded, membership, migration, reconcile, target};
+use super::{embedded, membership, reconcile, target};
 use crate::group::classic::{CONSUMER_PROTOCOL_TYPE, Join};
 use crate::group::error::GroupError;
 use crate::group::timers::TimerKind;
@@ -69,7 +70,7 @@ pub(crate) fn classic_join(
     let is_outdated = write.group().membership.target_epoch < write.group().membership.epoch;
     if replaces_consumer
         && is_outdated
-        && let Some(protocol) = migration::downgrade(write, &[])
+        && let Some(protocol) = downgrade(write, &[])
     {
         return Ok(joined(member.current.epoch, protocol));
     }
@@ -79,7 +80,7 @@ pub(crate) fn classic_join(
     write.cancel_timer(TimerKind::Join, &member_id);
     write.set_timer(TimerKind::Session, &member_id, join.state.session_timeout_ms);
     write.set_timer(TimerKind::Sync, &member_id, join.state.rebalance_timeout_ms);
-    let selected_protocol = if replaces_consumer { migration::downgrade(write, &[]) } else { None };
+    let selected_protocol = if replaces_consumer { downgrade(write, &[]) } else { None };
     Ok(joined(current.epoch, selected_protocol.unwrap_or_else(|| protocols[0].name.clone())))
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn classic_sync(
         });
     }
     write.cancel_timer(TimerKind::Sync, member_id);
-    write.set_timer(TimerKind::Session, member_id, membership::session_timeout_ms(write, &member.metadata));
+    write.set_timer(TimerKind::Session, member_id, session_timeout_ms(write, &member.metadata));
     Ok(SyncGroupResponse {
         protocol_type: request.protocol_type.clone(),
         protocol_name: request.protocol_name.clone(),
@@ -126,7 +127,7 @@ pub(crate) fn classic_heartbeat(
 ) -> Result<ErrorCode, GroupError> {
     let member_id = &request.member_id;
     let member = validate(write, member_id, request.group_instance_id.as_ref(), request.generation_id)?;
-    write.set_timer(TimerKind::Session, member_id, membership::session_timeout_ms(write, &member.metadata));
+    write.set_timer(TimerKind::Session, member_id, session_timeout_ms(write, &member.metadata));
     // The group may have no member of the consumer protocol whose heartbeats would do this.
     membership::update_epoch(write, &write.snapshot(), false);
     target::update(write);

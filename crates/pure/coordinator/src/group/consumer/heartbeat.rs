@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     ConsumerGroupHeartbeatResponseTopicPartitions as ResponseTopic,
@@ -12,6 +11,7 @@ use super::group::{ConsumerGroup, ConsumerWrite};
 use super::member::{
     CurrentAssignment, Member, MemberMetadata, Partition, Subscription, by_topic, epoch_in, flatten,
 };
+use super::outcome::HeartbeatOutcome;
 use super::{membership, reconcile, regexes, target};
 use crate::group::error::GroupError;
 use crate::group::group_type::{GroupType, Key};
@@ -21,23 +21,6 @@ use crate::machine::ClientContext;
 
 /// The most topics whose metadata hash is quick to compute.
 const FEW_TOPICS_MAX: usize = 500;
-
-/// The coordinator's response to a ConsumerGroupHeartbeat request.
-#[derive(Clone, Debug, PartialEq)]
-pub struct HeartbeatOutcome {
-    pub response: ConsumerGroupHeartbeatResponse,
-    /// The regular expressions that the caller should resolve with this member's rights, and return in a
-    /// [`Request::ResolvedRegexes`](crate::group::Request::ResolvedRegexes). Usually empty.
-    pub unresolved_regexes: Vec<Str>,
-}
-
-impl From<GroupError> for HeartbeatOutcome {
-    fn from(error: GroupError) -> Self {
-        let (error_code, error_message) = (error.code.code(), error.message);
-        let response = ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() };
-        Self { response, unresolved_regexes: Vec::new() }
-    }
-}
 
 /// Handles a valid heartbeat. One that changes nothing writes no record and does not look at other members.
 ///

@@ -6,9 +6,9 @@ use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{ConsumerGroupMetadataValue, GroupRecordValue};
 
-use super::group::{ConsumerGroup, ConsumerWrite};
+use super::downgrade::downgrade;
+use super::group::{ConsumerGroup, ConsumerWrite, session_timeout_ms};
 use super::member::{CurrentAssignment, Member, MemberMetadata, MemberState};
-use super::migration;
 use crate::group::error::GroupError;
 use crate::group::group_type::Key;
 use crate::group::modern::{ModernGroup, STATIC_LEAVE_EPOCH};
@@ -87,7 +87,7 @@ pub(super) fn update_member(
 
 /// Removes members, or downgrades the group if only classic members remain. The ids must be sorted and distinct.
 pub(super) fn remove_members(write: &mut ConsumerWrite<'_>, member_ids: &[Str]) {
-    if member_ids.is_empty() || migration::downgrade(write, member_ids).is_some() {
+    if member_ids.is_empty() || downgrade(write, member_ids).is_some() {
         return;
     }
     let before = write.snapshot();
@@ -135,11 +135,6 @@ pub(super) fn put_epoch(write: &mut ConsumerWrite<'_>, epoch: i32, metadata_hash
         Key::Group,
         GroupRecordValue::ConsumerGroupMetadata(ConsumerGroupMetadataValue { epoch, metadata_hash }),
     );
-}
-
-/// Returns a member's session timeout. A classic member has chosen its own.
-pub(super) fn session_timeout_ms(write: &ConsumerWrite<'_>, metadata: &MemberMetadata) -> i32 {
-    metadata.classic.as_ref().map_or(write.limits.session_timeout_ms, |classic| classic.session_timeout_ms)
 }
 
 /// Returns whether a member is subject to the rebalance timer. A classic member has a join timer instead.

@@ -4,13 +4,13 @@
 //! expressions with a heartbeat response, the caller resolves them outside the coordinator's lock, and the result
 //! arrives as another request.
 
-use ottla_metadata::MetadataImage;
-use ottla_model::{Millis, Offset};
+use ottla_model::Millis;
 use ottla_protocol::Str;
 use ottla_protocol::records::group::{ConsumerGroupRegularExpressionValue, GroupRecordValue};
 
 use super::group::ConsumerWrite;
-use super::{membership, re2};
+use super::membership;
+use super::resolved_regexes::ResolvedRegexes;
 use crate::group::timers::TimerKind;
 
 /// The minimum time between two refreshes of a group's expressions, and the time after which a refresh without a result
@@ -18,55 +18,6 @@ use crate::group::timers::TimerKind;
 const REFRESH_INTERVAL_MS_MIN: i32 = 10_000;
 /// The name of the timer that runs while a refresh is in progress.
 const REFRESH_TIMER: Str = Str::from_static("regex");
-
-/// The topics that a group's regular expressions match.
-#[derive(Debug)]
-pub struct ResolvedRegexes {
-    /// The offset of the image whose topics were matched.
-    version: Offset,
-    /// Each expression with its sorted topics.
-    topics: Vec<(Str, Vec<Str>)>,
-}
-
-impl ResolvedRegexes {
-    /// Matches each expression against the whole name of every topic, and keeps those that the member `may_describe`.
-    /// An invalid expression, which only another broker can have stored, matches nothing.
-    ///
-    /// Gives up and returns `None` as soon as the caller's time limit `is_exceeded`.
-    pub fn new(
-        regexes: Vec<Str>,
-        image: &MetadataImage,
-        may_describe: impl Fn(&str) -> bool,
-        is_exceeded: impl Fn() -> bool,
-    ) -> Option<Self> {
-        let resolve = |regex: Str| {
-            let mut topics = Vec::new();
-            match re2::compile(&regex) {
-                Ok(compiled) => {
-                    for topic in image.topics.iter_by_name("") {
-                        if is_exceeded() {
-                            return None;
-                        }
-                        if compiled.is_match(topic.name.as_bytes()) && may_describe(&topic.name) {
-                            topics.push(Str::from(&*topic.name));
-                        }
-                    }
-                }
-                Err(reason) => {
-                    tracing::warn!(
-                        regex = regex.as_str(),
-                        "ignoring a member's invalid regular expression: {reason}"
-                    )
-                }
-            }
-            Some((regex, topics))
-        };
-        Some(Self {
-            version: image.provenance.offset,
-            topics: regexes.into_iter().map(resolve).collect::<Option<_>>()?,
-        })
-    }
-}
 
 /// Returns the group's expressions if they need a refresh: one is new, a topic was created, or the result is old.
 pub(super) fn start_refresh(write: &mut ConsumerWrite<'_>) -> Vec<Str> {
