@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_metadata::MetadataImage;
 use ottla_model::Uuid;
 
+use crate::answer::Answer;
 use crate::workload::Operation;
-use crate::world::Answer;
 
 #[derive(Debug, Default)]
 struct Topic {

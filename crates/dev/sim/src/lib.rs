@@ -7,7 +7,7 @@
 //! machine, the controller and the metadata loader, over the log engine on a [`ottla_commit_log::SimDisk`].
 //!
 //! The modules are [`net`] (delay, loss, duplication, reordering, cut links), [`node`] (processes that crash, stop and
-//! lose power), [`world`] (time and event order), [`workload`] (client requests), [`nemesis`] (injected faults),
+//! lose power), [`world`] (time, event order and injected faults), [`workload`] (client requests),
 //! [`auditor`] (checks of what clients were promised), [`invariants`] (checks of the quorum after every step) and
 //! [`planted_bug`] (defects that the simulator must find).
 //!
@@ -16,11 +16,11 @@
 //! The seed determines everything: the same seed gives the same trace. This crate must not use threads, sockets or the
 //! real clock.
 
+pub mod answer;
 pub mod auditor;
 pub mod cluster;
 pub mod ensemble;
 pub mod invariants;
-pub mod nemesis;
 pub mod net;
 pub mod node;
 pub mod planted_bug;

@@ -12,8 +12,8 @@ use ottla_server::config::{Properties, ServerConfig};
 use ottla_server::controller::{Options, Stepped};
 use ottla_server::storage::{self, FormatOptions, InitialController, Quorum};
 
+use crate::answer::Answer;
 use crate::planted_bug::{self, PlantedBug};
-use crate::world::Answer;
 
 pub const CLUSTER: &str = "DFF4aVFKT9OXlxhwrJUsDg";
 pub const CONTROLLER_PORT: u16 = 9093;

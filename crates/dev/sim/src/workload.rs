@@ -15,10 +15,10 @@ use ottla_protocol::api::incremental_alter_configs::{
 };
 use ottla_server::controller::ControllerHandle;
 
+use crate::answer::Answer;
 use crate::node::CLUSTER;
 use crate::planted_bug::PlantedBug;
 use crate::random::Random;
-use crate::world::Answer;
 
 const BROKERS: i64 = 3;
 /// Brokers are numbered behind the controllers.

@@ -1,15 +1,18 @@
 //! Simulated time and the order of events, in one thread, for one seed.
 
+mod nemesis;
+
 use std::collections::BTreeMap;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use ottla_commit_log::SyncJob;
 use ottla_commit_log::disk::CrashImage;
-use ottla_model::{Millis, Uuid};
+use ottla_model::Millis;
 use ottla_raft::{Content, Failure as NoAnswer, Outgoing, Request, RequestId, ResponseBody};
 use ottla_server::quorum::wire::Reply;
 
+use crate::answer::Answer;
 use crate::auditor::Auditor;
 use crate::invariants::Invariants;
 use crate::net::{OUTSIDE, SimNet};
@@ -24,36 +27,6 @@ const REQUEST_TIMEOUT_MS: i64 = 2000;
 const HEALING_MS: i64 = 40_000;
 /// Lines of a trace that a failure shows.
 const STORY_LINES: usize = 120;
-
-/// A node's response.
-#[derive(Clone, Debug)]
-pub enum Answer {
-    Quorum(Reply),
-    Created {
-        error: i16,
-        id: Uuid,
-    },
-    Deleted {
-        error: i16,
-    },
-    Configured {
-        error: i16,
-    },
-    Ids {
-        error: i16,
-        start: i64,
-        len: i64,
-    },
-    Registered {
-        error: i16,
-        epoch: i64,
-    },
-    Beat {
-        error: i16,
-    },
-    /// The node is not the active controller, or stops.
-    Refused,
-}
 
 enum Happening {
     /// A quorum request from another node or a tool.
@@ -256,7 +229,7 @@ impl World {
                 if !self.calm {
                     let pause = 200 + self.random.below(4000);
                     self.later(pause, Happening::Fault);
-                    crate::nemesis::strike(self)?;
+                    nemesis::strike(self)?;
                 }
             }
             Happening::Tick { node, life } => {

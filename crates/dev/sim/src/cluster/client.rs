@@ -27,17 +27,11 @@ use ottla_record::{BatchBuilder, Batches, Compression};
 use ottla_rpc::{NodeAddress, NodeClient, RpcNetwork};
 use tokio::time::sleep;
 
-use super::host::{CLIENT_PORT, Layout, Workload};
+use super::layout::{CLIENT_PORT, Layout, Workload};
 use super::ledger::{Ledger, numbers};
+use super::topics::{PARTITIONS, PASSING_TOPIC, TOPIC};
 use crate::random::Random;
 
-pub const TOPIC: &str = "numbers";
-/// Comes and goes.
-pub const PASSING_TOPIC: &str = "passing";
-/// Of both.
-pub const PARTITIONS: i32 = 3;
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-pub const OFFSETS_PARTITIONS: i32 = 2;
 /// The key types of FindCoordinator.
 pub const GROUP_KEY: i8 = 0;
 pub const TRANSACTION_KEY: i8 = 1;

@@ -7,8 +7,10 @@
 use ottla_commit_log::disk::SimFault;
 use ottla_model::NodeId;
 
-use super::client::{OFFSETS_TOPIC, PARTITIONS, TOPIC, lock};
-use super::world::{BROKERS, World};
+use super::client::lock;
+use super::layout::BROKERS;
+use super::topics::{OFFSETS_TOPIC, PARTITIONS, TOPIC};
+use super::world::World;
 
 /// The number of acknowledged records that shows a partition to be writable. It exceeds the records in flight.
 const RECORDS: i64 = 20;

@@ -36,17 +36,15 @@ use self::consumer::{Consumer, Slot};
 pub use self::findings::{Counts, Event};
 use self::state::{Groups, Session};
 pub use self::tamper::GroupTamper;
-use super::client::TOPIC;
-use super::host::Workload;
-use super::run::{self, Run};
+use super::layout::Workload;
+use super::properties::HEARTBEAT_INTERVAL_MS;
+use super::run::Run;
 use super::session::Phase;
+use super::topics::TOPIC;
 use super::world::simulate;
 use crate::planted_bug::PlantedBug;
 use crate::world::Failure;
 
-pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
-pub const SHARE_STATE_PARTITIONS: i32 = 2;
-pub const DEAD_LETTER_TOPIC: &str = "dlq.numbers";
 const EXTRA_TOPIC: &str = "extra-0";
 /// A topic that is created during the faults.
 const LATE_TOPIC: &str = "extra-1";
@@ -72,13 +70,8 @@ const QUEUES: [&str; 2] = [COMMITTED_QUEUE, "uncommitted-queue"];
 /// The number of members of each share group.
 const QUEUE_MEMBERS: usize = 3;
 
-/// The session timeout and the rebalance timeout of every member.
-const TIMEOUT_MS: i32 = 2_000;
 /// The timeout of clients whose requests may wait for a rebalance, or for a paused broker that has their records.
 const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const HEARTBEAT_INTERVAL_MS: i64 = 300;
-const LOCK_MS: i64 = 1_000;
-const DELIVERY_LIMIT: i16 = 3;
 /// The `min.insync.replicas` of the dead-letter topic, by seed. With 3, the topic is unavailable whenever any broker
 /// is. Without a value, no group has dead letters.
 const DEAD_LETTER_MIN_ISR: [Option<usize>; 3] = [Some(3), Some(2), None];
@@ -89,29 +82,6 @@ pub struct Report {
     /// A hash of every byte that arrived anywhere, and of its time.
     pub trace: u64,
     pub counts: Counts,
-}
-
-/// Returns the lines that this workload adds to each node's properties.
-pub(super) fn properties() -> String {
-    let timers = ["consumer", "share"].map(|kind| {
-        format!(
-            "group.{kind}.session.timeout.ms={TIMEOUT_MS}\ngroup.{kind}.min.session.timeout.ms={TIMEOUT_MS}\n\
-             group.{kind}.heartbeat.interval.ms={HEARTBEAT_INTERVAL_MS}\ngroup.{kind}.min.heartbeat.interval.ms=1\n\
-             group.{kind}.assignment.interval.ms={HEARTBEAT_INTERVAL_MS}\n"
-        )
-    });
-    format!(
-        "{}{}group.min.session.timeout.ms={TIMEOUT_MS}\n\
-         group.share.record.lock.duration.ms={LOCK_MS}\ngroup.share.min.record.lock.duration.ms={LOCK_MS}\n\
-         group.share.delivery.count.limit={DELIVERY_LIMIT}\ngroup.share.partition.max.record.locks=100\n\
-         group.share.initialize.retry.interval.ms=3000\n\
-         share.coordinator.state.topic.num.partitions={SHARE_STATE_PARTITIONS}\n\
-         share.coordinator.snapshot.update.records.per.snapshot=20\n\
-         share.coordinator.cold.partition.snapshot.interval.ms=2000\n\
-         share.coordinator.state.topic.prune.interval.ms=2000\ntransaction.state.log.num.partitions=1\n",
-        run::PROPERTIES,
-        timers.concat()
-    )
 }
 
 /// Runs one seed with faults for the given simulated time, then heals all faults and audits the result.

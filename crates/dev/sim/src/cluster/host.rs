@@ -1,10 +1,8 @@
 //! A host: a disk, a clock, and while it is up a runtime with the node that ships.
 
-use std::fmt;
 use std::future::Future;
-use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_commit_log::SimDisk;
@@ -21,17 +19,17 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::client::OFFSETS_PARTITIONS;
-use super::groups::{self, GroupTamper};
+use super::groups::GroupTamper;
+use super::layout::{CLIENT_PORT, Layout, Workload};
+use super::life::{Life, SharedLife, lock, node};
 use super::net::Net;
-use super::scenario::Scenario;
 use super::tamper::Tamper;
-use super::transactions::{self, TransactionTamper};
+use super::topics::OFFSETS_PARTITIONS;
+use super::transactions::TransactionTamper;
 use crate::node::{CLUSTER, CONTROLLER_PORT, directory_id, initial_controller};
 use crate::planted_bug::{self, PlantedBug};
 use crate::random::Random;
 
-pub const CLIENT_PORT: u16 = 9092;
 /// Wall time at the beginning.
 pub const BEGIN_MS: i64 = 1_700_000_000_000;
 
@@ -101,42 +99,6 @@ impl Driven {
     }
 }
 
-/// What became of the node's start.
-#[derive(Default)]
-pub enum Life {
-    #[default]
-    Starting,
-    Running(Arc<Node>),
-    /// The node has stopped on request.
-    Stopped,
-    Ended(String),
-}
-
-impl fmt::Debug for Life {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Starting => "starting",
-            Self::Running(_) => "running",
-            Self::Stopped => "stopped",
-            Self::Ended(_) => "ended",
-        })
-    }
-}
-
-pub type SharedLife = Arc<Mutex<Life>>;
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
-}
-
-/// The node, while it runs.
-pub fn node(life: &SharedLife) -> Option<Arc<Node>> {
-    match &*lock(life) {
-        Life::Running(node) => Some(Arc::clone(node)),
-        _ => None,
-    }
-}
-
 pub struct Host {
     pub id: i32,
     pub disk: SimDisk,
@@ -171,75 +133,6 @@ pub fn replaced_directory_id(id: i32, times: u32) -> Uuid {
 
 fn second_directory_id(id: i32) -> Uuid {
     Uuid::from_u128((2000 + id as u128) << 64 | 7)
-}
-
-/// What a cluster is made of.
-#[derive(Clone, Debug)]
-pub struct Layout {
-    pub brokers: RangeInclusive<i32>,
-    /// The brokers themselves, or hosts of their own.
-    pub controllers: RangeInclusive<i32>,
-    /// The release whose feature levels it begins with; the newest's if none.
-    pub release: Option<&'static str>,
-    /// Whether the voters come from the config (`kraft.version` 0) and not from the metadata log.
-    pub static_voters: bool,
-    pub log_dirs: &'static [&'static str],
-    /// Whether every record is synced before it counts: then no number of power losses may lose one.
-    pub synced: bool,
-    /// How long a sync of the metadata log or of a partition takes at most.
-    pub sync_ms_max: i64,
-    /// Which of them take how long.
-    pub sync_seed: u64,
-    /// Whether what a host has sent arrives though it has crashed.
-    pub sent_arrives: bool,
-    /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
-    pub replaces_controllers: bool,
-    pub workload: Workload,
-}
-
-/// The clients and faults of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workload {
-    /// Idempotent producers, consumers, groups and an operator, under random faults.
-    Mixed,
-    /// Pipelining producers, under scripted faults.
-    Scenario(Scenario),
-    /// The clients of [`transactions`], on a cluster that is formatted with this `transaction.version`.
-    Transactions { version: i16 },
-    /// The clients of [`groups`].
-    Groups,
-}
-
-impl Workload {
-    /// Returns whether the workload has its own clients, short timeouts and dense faults.
-    pub fn has_sessions(self) -> bool {
-        matches!(self, Self::Transactions { .. } | Self::Groups)
-    }
-
-    /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.
-    pub fn speedup(self) -> i64 {
-        if self.has_sessions() { 3 } else { 1 }
-    }
-
-    /// Returns the lines that override each node's properties.
-    fn properties(self) -> String {
-        match self {
-            Self::Mixed => String::new(),
-            Self::Scenario(scenario) => scenario.properties().to_owned(),
-            Self::Transactions { .. } => transactions::properties(),
-            Self::Groups => groups::properties(),
-        }
-    }
-}
-
-impl Layout {
-    pub fn hosts(&self) -> RangeInclusive<i32> {
-        *self.brokers.start()..=*self.brokers.end().max(self.controllers.end())
-    }
-
-    pub fn replaces_controllers(&self) -> bool {
-        self.replaces_controllers && !self.static_voters && self.controllers != self.brokers
-    }
 }
 
 fn config(id: i32, layout: &Layout) -> ServerConfig {

@@ -8,10 +8,11 @@ use ottla_metadata::MetadataImage;
 use ottla_model::{LeaderEpoch, NodeId, Offset, Uuid};
 use ottla_server::node::Node;
 
-use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC, TOPIC};
-use super::groups::{DEAD_LETTER_TOPIC, SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC};
 use super::host::Host;
-use super::transactions::{COMPACTED_TOPIC, STATE_PARTITIONS, STATE_TOPIC};
+use super::topics::{
+    COMPACTED_TOPIC, DEAD_LETTER_TOPIC, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, PASSING_TOPIC,
+    SHARE_STATE_PARTITIONS, SHARE_STATE_TOPIC, STATE_PARTITIONS, STATE_TOPIC, TOPIC,
+};
 
 /// The topics of all workloads, with their partition counts.
 const TOPICS: [(&str, i32); 7] = [

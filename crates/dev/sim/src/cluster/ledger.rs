@@ -13,7 +13,7 @@ use ottla_metadata::features::KRAFT_VERSION;
 use ottla_model::{Offset, Uuid};
 use ottla_record::Batches;
 
-use super::client::OFFSETS_PARTITIONS;
+use super::topics::OFFSETS_PARTITIONS;
 
 /// A partition by its topic's id and its index.
 pub type Place = (Uuid, i32);

@@ -6,13 +6,10 @@ use ottla_rpc::RpcNetwork;
 
 use super::client::Client;
 use super::faults;
+use super::layout::BROKERS;
 use super::session::{Checker, Phase, Session, Shared, State};
-use super::world::{BROKERS, CLIENTS, World};
+use super::world::{CLIENTS, World};
 
-/// The configs that make a cluster recover as fast as the faults come.
-pub const PROPERTIES: &str = "broker.session.timeout.ms=1000\nbroker.heartbeat.interval.ms=250\n\
-                              replica.lag.time.max.ms=1000\nnum.replica.fetchers=1\nlog.roll.ms=3000\n\
-                              log.cleaner.min.cleanable.ratio=0.3\n";
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The initial network delay. It keeps many requests in flight when a fault strikes.
 const DELAY_MS_MAX: i64 = 10;

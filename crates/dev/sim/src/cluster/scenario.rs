@@ -13,8 +13,9 @@ use ottla_commit_log::disk::{CrashImage, read_file};
 use ottla_commit_log::{Disk, OpenMode, SimDisk, names};
 use ottla_record::Batches;
 
-use super::client::{PARTITIONS, TOPIC};
 use super::full_disks;
+use super::layout::Scenario;
+use super::topics::{PARTITIONS, TOPIC};
 use super::world::World;
 
 /// How long a script waits for the cluster to reach a state.
@@ -22,43 +23,7 @@ const WAIT_MS_MAX: u64 = 30_000;
 /// How long a full disk may interrupt writes. It is well below `replica.lag.time.max.ms`.
 const FULL_DISK_MS_MAX: u64 = 10_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scenario {
-    /// The followers die, and the leader shuts down with pipelined batches that wait for them.
-    LeaderStopsWithPendingAcks,
-    /// As above, but the leader is killed after it has written a producer snapshot.
-    LeaderCrashesWithPendingAcks,
-    /// A power failure takes the last batches of an inactive segment from a broker, but not the later segments.
-    SegmentTailIsLost,
-    /// As above, but the directory has no record of the rolls, as when Apache Kafka wrote it.
-    SegmentTailIsLostWithoutMarkers,
-    /// The disk of one broker is full until the others have taken over.
-    OneDiskIsFull,
-    /// All disks are full, and then all but one get space.
-    AllDisksAreFull,
-}
-
 impl Scenario {
-    pub const ALL: [Self; 6] = [
-        Self::LeaderStopsWithPendingAcks,
-        Self::LeaderCrashesWithPendingAcks,
-        Self::SegmentTailIsLost,
-        Self::SegmentTailIsLostWithoutMarkers,
-        Self::OneDiskIsFull,
-        Self::AllDisksAreFull,
-    ];
-
-    /// Returns the lines that the scenario adds to each node's properties.
-    pub fn properties(self) -> &'static str {
-        match self {
-            Self::LeaderCrashesWithPendingAcks => {
-                "log.flush.interval.ms=1\nlog.flush.offset.checkpoint.interval.ms=1\n"
-            }
-            Self::OneDiskIsFull | Self::AllDisksAreFull => "replica.lag.time.max.ms=30000\n",
-            _ => "",
-        }
-    }
-
     /// Injects the scenario's faults into a new cluster.
     pub(super) fn play(self, world: &mut World) -> Result<(), String> {
         world.wait(WAIT_MS_MAX, "every partition has three segments", |world| {

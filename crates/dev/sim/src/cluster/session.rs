@@ -15,10 +15,10 @@ use ottla_protocol::api::metadata::{MetadataRequest, MetadataRequestTopic};
 use ottla_protocol::{ApiKey, Request};
 use tokio::task::JoinHandle;
 
-use super::client::{Client, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
-use super::host::CLIENT_PORT;
+use super::client::Client;
 use super::journal::Journal;
-use super::world::BROKERS;
+use super::layout::{BROKERS, CLIENT_PORT};
+use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 
 /// How often a request is sent before the client gives up.
 pub const ATTEMPTS_MAX: usize = 12;

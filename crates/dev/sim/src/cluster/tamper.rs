@@ -25,8 +25,8 @@ use ottla_protocol::api::sync_group::SyncGroupRequest;
 use ottla_protocol::{ApiKey, Decoder, Encoder, Message, Segment, Str, encode_response};
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
 
-use super::client::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
-use super::host::{SharedLife, node};
+use super::life::{SharedLife, node};
+use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 use crate::planted_bug::PlantedBug;
 
 /// A node with one of the faults.

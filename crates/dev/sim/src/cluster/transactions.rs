@@ -20,23 +20,20 @@ mod producer;
 mod state;
 mod tamper;
 
-pub(super) use self::audit::{read, view};
+pub(super) use self::audit::view;
+pub(super) use self::consumer::read;
 pub(super) use self::consumer::read_committed;
 pub use self::counts::{Counts, Event};
 pub(super) use self::history::Outcome;
 use self::state::{Transactions, transactional_id};
 pub use self::tamper::TransactionTamper;
-use super::client::{OFFSETS_TOPIC, PASSING_TOPIC, TOPIC};
-use super::host::Workload;
-use super::run::{self, Run};
+use super::layout::Workload;
+use super::run::Run;
 use super::session::Partition;
+use super::topics::{COMPACTED_TOPIC, OFFSETS_TOPIC, PASSING_TOPIC, STATE_TOPIC, TOPIC};
 use super::world::simulate;
 use crate::planted_bug::PlantedBug;
 use crate::world::Failure;
-
-pub const STATE_TOPIC: &str = "__transaction_state";
-pub const STATE_PARTITIONS: i32 = 2;
-pub const COMPACTED_TOPIC: &str = "compacted";
 
 const COMPACTED: Partition = Partition::new(COMPACTED_TOPIC, 0);
 /// The only partition of a topic that is deleted while transactions write to it.
@@ -67,15 +64,6 @@ pub struct Report {
     /// A hash of every byte that arrived anywhere, and of its time.
     pub trace: u64,
     pub counts: Counts,
-}
-
-/// Returns the lines that this workload adds to each node's properties.
-pub(super) fn properties() -> String {
-    format!(
-        "{}transaction.state.log.num.partitions={STATE_PARTITIONS}\n\
-         transaction.abort.timed.out.transaction.cleanup.interval.ms=500\n",
-        run::PROPERTIES
-    )
 }
 
 /// Runs one seed with faults for the given simulated time, then heals all faults and audits the result.

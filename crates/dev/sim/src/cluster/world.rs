@@ -12,27 +12,24 @@ use ottla_rpc::RpcNetwork;
 use ottla_runtime::random;
 use ottla_server::node::Node;
 
-use super::client::{self, OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, Shared, TOPIC, lock};
-use super::host::{Driven, Host, Layout, Workload};
+use super::client::{self, Shared, lock};
+use super::host::{Driven, Host};
 use super::invariants::Invariants;
+use super::layout::{BROKERS, Layout, Workload};
 use super::ledger::PartitionState;
 use super::net::Net;
-use super::scenario::Scenario;
-use super::{faults, full_disks};
+use super::topics::{OFFSETS_PARTITIONS, OFFSETS_TOPIC, PARTITIONS, TOPIC};
 use crate::planted_bug::PlantedBug;
 use crate::random::Random;
 use crate::world::Failure;
 
-pub(super) const BROKERS: i32 = 3;
 /// The log directory without the metadata log, on hosts that have two.
 const SECOND_DIR: &str = "/data2";
 /// The host that the clients run on.
 pub(super) const CLIENTS: i32 = 100;
-/// Before anything goes wrong, mostly.
-const QUIET_MS: u64 = 6_000;
 const INVARIANTS_EVERY_MS: u64 = 10;
 /// How long a healed cluster may take until all replicas are in sync and equal.
-const RECOVERY_MS: u64 = 90_000;
+pub(super) const RECOVERY_MS: u64 = 90_000;
 
 /// What a seed came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,25 +77,6 @@ pub struct World {
     /// alone lead to such a loss in only one run of a hundred.
     pub last_in_sync: Option<i32>,
     event_log: Vec<String>,
-}
-
-/// Runs one seed for the given simulated time, then heals all faults, fills one disk and audits the result.
-pub fn run(seed: u64, seconds: u64, planted_bug: Option<PlantedBug>) -> Result<Report, Failure> {
-    simulate(seed, planted_bug, Workload::Mixed, |world| {
-        world.inject_faults(seconds * 1000)?;
-        world.recover()?;
-        full_disks::fill_one(world, RECOVERY_MS)?;
-        world.audit_and_report()
-    })
-}
-
-/// Runs one seed with the faults of a scenario, then audits the result.
-pub fn run_scenario(seed: u64, scenario: Scenario) -> Result<Report, Failure> {
-    simulate(seed, None, Workload::Scenario(scenario), |world| {
-        scenario.play(world)?;
-        world.recover()?;
-        world.audit_and_report()
-    })
 }
 
 /// Builds the world of a seed and runs `script` in it.
@@ -197,18 +175,6 @@ impl World {
         }
     }
 
-    fn inject_faults(&mut self, ms: u64) -> Result<(), String> {
-        let mut next_fault_ms = if self.random.chance(300) { 0 } else { QUIET_MS };
-        while self.now_ms < ms {
-            if self.now_ms >= next_fault_ms {
-                next_fault_ms = self.now_ms + 200 + self.random.below(5000) as u64;
-                faults::inject(self);
-            }
-            self.step()?;
-        }
-        Ok(())
-    }
-
     /// Returns a random duration of a fault in milliseconds: `min + 0..spread`, divided by the speedup.
     pub fn duration(&mut self, min: i64, spread: i64) -> u64 {
         ((min + self.random.below(spread)) / self.speedup) as u64
@@ -223,7 +189,7 @@ impl World {
     }
 
     /// Heals all faults, and waits until all replicas are in sync and accept writes.
-    fn recover(&mut self) -> Result<(), String> {
+    pub(super) fn recover(&mut self) -> Result<(), String> {
         self.heal();
         lock(&self.ledger).winds_down = true;
         let until = self.now_ms + RECOVERY_MS;
@@ -250,7 +216,7 @@ impl World {
         Ok(())
     }
 
-    fn audit_and_report(&mut self) -> Result<Report, String> {
+    pub(super) fn audit_and_report(&mut self) -> Result<Report, String> {
         self.audit()?;
         let ledger = lock(&self.ledger);
         Ok(Report {

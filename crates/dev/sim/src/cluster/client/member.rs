@@ -12,7 +12,8 @@ use ottla_protocol::api::leave_group::{LeaveGroupRequest, MemberIdentity};
 use ottla_protocol::api::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use tokio::time::sleep;
 
-use super::{BACKOFF, Client, Commit, PARTITIONS, lock};
+use super::{BACKOFF, Client, Commit, lock};
+use crate::cluster::topics::PARTITIONS;
 
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "in-turn";

@@ -20,9 +20,9 @@ use ottla_record::Batches;
 use super::consumer::fetch_offset;
 use super::deliveries::{Logged, SharePartition};
 use super::state::{Groups, Session, now};
-use super::{COMMITTED_QUEUE, DEAD_LETTER_TOPIC, MIGRATING_GROUP, MODERN_GROUP, QUEUES, SLOTS, TOPICS};
-use crate::cluster::client::{PARTITIONS, TOPIC};
+use super::{COMMITTED_QUEUE, MIGRATING_GROUP, MODERN_GROUP, QUEUES, SLOTS, TOPICS};
 use crate::cluster::session::{Partition, Phase, State};
+use crate::cluster::topics::{DEAD_LETTER_TOPIC, PARTITIONS, TOPIC};
 use crate::cluster::transactions::{Outcome, read, read_committed, view};
 use crate::cluster::world::World;
 

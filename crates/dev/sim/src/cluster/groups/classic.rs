@@ -18,7 +18,8 @@ use ottla_protocol::{Decoder, Encoder, Message, Str};
 use super::consumer::{Consumer, Exit, SUBSCRIPTIONS};
 use super::findings::Event;
 use super::state::by_topic;
-use super::{SLOW_REQUEST_TIMEOUT, TIMEOUT_MS, TOPICS};
+use super::{SLOW_REQUEST_TIMEOUT, TOPICS};
+use crate::cluster::properties::TIMEOUT_MS;
 use crate::cluster::session::Partition;
 
 const PROTOCOL_TYPE: &str = "consumer";

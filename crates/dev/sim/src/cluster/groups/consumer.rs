@@ -16,9 +16,10 @@ use super::findings::Event;
 use super::operator::is_added;
 use super::ownership::{Grant, MemberName, TenureNumber};
 use super::state::{ConsumerStatus, Receipt, Session, now};
-use super::{EXTRA_TOPIC, HEARTBEAT_INTERVAL_MS, LATE_TOPIC, MIGRATING_GROUP, TIMEOUT_MS, TOPICS};
-use crate::cluster::client::TOPIC;
+use super::{EXTRA_TOPIC, LATE_TOPIC, MIGRATING_GROUP, TOPICS};
+use crate::cluster::properties::{HEARTBEAT_INTERVAL_MS, TIMEOUT_MS};
 use crate::cluster::session::{Partition, Phase};
+use crate::cluster::topics::TOPIC;
 
 pub const SUBSCRIPTIONS: [&[&str]; 4] =
     [&TOPICS, &[TOPIC], &[TOPIC, EXTRA_TOPIC], &[EXTRA_TOPIC, LATE_TOPIC]];

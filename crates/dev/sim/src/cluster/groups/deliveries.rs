@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::DELIVERY_LIMIT;
 use super::findings::{Event, Findings};
+use crate::cluster::properties::DELIVERY_LIMIT;
 use crate::cluster::session::Partition;
 
 /// The acknowledge types, with their numbers on the wire.

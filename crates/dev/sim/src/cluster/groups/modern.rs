@@ -12,7 +12,8 @@ use super::consumer::{Consumer, Exit, SUBSCRIPTIONS};
 use super::findings::Event;
 use super::ownership::TenureNumber;
 use super::state::{by_topic, now};
-use super::{EXTRA_TOPIC, LATE_TOPIC, TIMEOUT_MS};
+use super::{EXTRA_TOPIC, LATE_TOPIC};
+use crate::cluster::properties::TIMEOUT_MS;
 use crate::cluster::session::Partition;
 
 const REGEX: &str = "extra-.*";

@@ -8,9 +8,10 @@ use ottla_protocol::api::incremental_alter_configs::{
 
 use super::producer::TRANSACTION_COORDINATOR;
 use super::state::Session;
-use super::{COMMITTED_QUEUE, DEAD_LETTER_TOPIC, EXTRA_TOPIC, LATE_TOPIC, QUEUES, SHARE_STATE_TOPIC};
-use crate::cluster::client::{GROUP_KEY, OFFSETS_TOPIC, PARTITIONS, TOPIC, TRANSACTION_KEY};
+use super::{COMMITTED_QUEUE, EXTRA_TOPIC, LATE_TOPIC, QUEUES};
+use crate::cluster::client::{GROUP_KEY, TRANSACTION_KEY};
 use crate::cluster::session::{Partition, Phase};
+use crate::cluster::topics::{DEAD_LETTER_TOPIC, OFFSETS_TOPIC, PARTITIONS, SHARE_STATE_TOPIC, TOPIC};
 
 const GROUP_RESOURCE: i8 = 32;
 const INITIAL_PARTITIONS: i32 = 2;

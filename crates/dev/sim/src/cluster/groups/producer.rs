@@ -10,9 +10,8 @@ use ottla_record::{BatchBuilder, Compression};
 use ottla_runtime::clock;
 
 use super::state::{Session, now};
-use crate::cluster::client::TOPIC;
 use crate::cluster::session::Partition;
-use crate::cluster::transactions::STATE_TOPIC;
+use crate::cluster::topics::{STATE_TOPIC, TOPIC};
 
 pub const TRANSACTION_COORDINATOR: Partition = Partition::new(STATE_TOPIC, 0);
 const TRANSACTIONAL_ID: Str = Str::from_static("producer");

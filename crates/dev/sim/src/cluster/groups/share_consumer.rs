@@ -16,9 +16,10 @@ use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use super::deliveries::{Acknowledge, AcknowledgeResult, Sent, SharePartition};
 use super::findings::Event;
 use super::state::{Session, now};
-use super::{COMMITTED_QUEUE, DEAD_LETTER_TOPIC, HEARTBEAT_INTERVAL_MS, LOCK_MS, SLOW_REQUEST_TIMEOUT};
-use crate::cluster::client::TOPIC;
+use super::{COMMITTED_QUEUE, SLOW_REQUEST_TIMEOUT};
+use crate::cluster::properties::{HEARTBEAT_INTERVAL_MS, LOCK_MS};
 use crate::cluster::session::{Partition, Phase, error_code};
+use crate::cluster::topics::{DEAD_LETTER_TOPIC, TOPIC};
 use crate::cluster::transactions::read_committed;
 
 /// The member epoch that leaves a group, and the session epoch that closes a session.

@@ -10,8 +10,8 @@ use super::TOPICS;
 use super::deliveries::{Deliveries, Sent};
 use super::findings::{Event, Findings};
 use super::ownership::Ownership;
-use crate::cluster::host::CLIENT_PORT;
 use crate::cluster::journal::Journal;
+use crate::cluster::layout::CLIENT_PORT;
 use crate::cluster::session::{self, Checker, Partition, Phase, group_coordinator};
 
 pub type Session = session::Session<Groups>;

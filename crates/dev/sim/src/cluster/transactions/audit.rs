@@ -3,18 +3,16 @@
 //! Every transaction must be complete. On every replica, the last stable offset must reach the log end offset, and a
 //! read-committed scan must show the same outcomes.
 
-use bytes::Bytes;
-use ottla_commit_log::{FirstBatch, LogView};
-use ottla_model::Offset;
+use ottla_commit_log::LogView;
 use ottla_protocol::api::describe_transactions::DescribeTransactionsRequest;
-use ottla_protocol::api::fetch::AbortedTransaction;
 
-use super::consumer::{fetch, fetch_offset, read_committed};
+use super::consumer::{fetch, fetch_offset, read, read_committed};
 use super::history::History;
 use super::state::{Session, offset_key, transaction_coordinator};
 use super::{DATA, INTERNAL, PRODUCERS};
+use crate::cluster::layout::BROKERS;
 use crate::cluster::session::Partition;
-use crate::cluster::world::{BROKERS, World};
+use crate::cluster::world::World;
 
 const POLL_MS_MAX: i64 = 400;
 const FETCH_BYTES: i32 = 1 << 20;
@@ -105,24 +103,6 @@ pub fn read_replicas(world: &World, history: &mut History) -> Result<(), String>
         }
     }
     Ok(())
-}
-
-/// Returns the batches of a log from offset `from` and below `bound`, with the aborted transactions that overlap them.
-pub fn read(
-    view: &LogView,
-    from: i64,
-    bound: Offset,
-    max_bytes: i32,
-) -> Result<(Bytes, Vec<AbortedTransaction>), String> {
-    let plan = view.read(Offset(from), bound, max_bytes as usize, FirstBatch::Whole);
-    let plan = plan.map_err(|error| error.to_string())?;
-    let aborted =
-        view.aborted_transactions(Offset(from), plan.upper_bound).map_err(|error| error.to_string())?;
-    let aborted = aborted.iter().map(|transaction| AbortedTransaction {
-        producer_id: transaction.producer_id.0,
-        first_offset: transaction.first_offset.0,
-    });
-    Ok((plan.to_bytes().map_err(|error| error.to_string())?, aborted.collect()))
 }
 
 pub fn view(world: &World, host: i32, partition: Partition) -> Result<LogView, String> {

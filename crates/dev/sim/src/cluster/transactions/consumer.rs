@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ottla_model::ErrorCode;
+use ottla_commit_log::{FirstBatch, LogView};
+use ottla_model::{ErrorCode, Offset};
 use ottla_protocol::api::fetch::{
     AbortedTransaction, FetchPartition, FetchRequest, FetchTopic, PartitionData,
 };
@@ -18,8 +19,8 @@ use ottla_record::control::ControlType;
 use super::history::{Fetched, Outcome};
 use super::state::{Session, offset_key};
 use super::{DATA, PRODUCERS};
-use crate::cluster::client::TOPIC;
 use crate::cluster::session::{Partition, Phase, error_code, group_coordinator};
+use crate::cluster::topics::TOPIC;
 
 pub const READ_COMMITTED: i8 = 1;
 /// The size limits of fetches: less than a batch, a few batches, and more than a segment.
@@ -176,4 +177,22 @@ pub async fn fetch_offset(session: &mut Session, slot: usize) -> Result<(), Erro
     }
     session.back_off(to, error).await;
     Err(error)
+}
+
+/// Returns the batches of a log from offset `from` and below `bound`, with the aborted transactions that overlap them.
+pub fn read(
+    view: &LogView,
+    from: i64,
+    bound: Offset,
+    max_bytes: i32,
+) -> Result<(Bytes, Vec<AbortedTransaction>), String> {
+    let plan = view.read(Offset(from), bound, max_bytes as usize, FirstBatch::Whole);
+    let plan = plan.map_err(|error| error.to_string())?;
+    let aborted =
+        view.aborted_transactions(Offset(from), plan.upper_bound).map_err(|error| error.to_string())?;
+    let aborted = aborted.iter().map(|transaction| AbortedTransaction {
+        producer_id: transaction.producer_id.0,
+        first_offset: transaction.first_offset.0,
+    });
+    Ok((plan.to_bytes().map_err(|error| error.to_string())?, aborted.collect()))
 }

@@ -13,13 +13,13 @@ use ottla_record::{BatchBuilder, Compression};
 use ottla_runtime::clock;
 
 use super::state::{Session, transaction_coordinator, transactional_id};
-use super::{
-    COMPACTED_TOPIC, DATA, EPOCH_MAX, INTERNAL, PASSING, PRODUCERS, STATE_PARTITIONS, STATE_TOPIC,
-    TRANSACTION_TIMEOUT_MS,
-};
-use crate::cluster::client::{GROUP_KEY, PARTITIONS, PASSING_TOPIC, TOPIC, TRANSACTION_KEY};
+use super::{DATA, EPOCH_MAX, INTERNAL, PASSING, PRODUCERS, TRANSACTION_TIMEOUT_MS};
+use crate::cluster::client::{GROUP_KEY, TRANSACTION_KEY};
+use crate::cluster::layout::BROKERS;
 use crate::cluster::session::{Partition, Phase};
-use crate::cluster::world::BROKERS;
+use crate::cluster::topics::{
+    COMPACTED_TOPIC, PARTITIONS, PASSING_TOPIC, STATE_PARTITIONS, STATE_TOPIC, TOPIC,
+};
 
 const BETWEEN_MS_MAX: i64 = 1_000;
 /// Segments of about twenty batches, so that transactions span them.

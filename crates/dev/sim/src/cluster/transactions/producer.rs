@@ -34,8 +34,8 @@ use super::counts::Event;
 use super::history::{Outcome, RecordNumber, TransactionNumber};
 use super::state::{Session, offset_key, transaction_coordinator, transactional_id};
 use super::{COMPACTED, DATA, EPOCH_MAX, PASSING, PRODUCERS, TRANSACTION_TIMEOUT_MS};
-use crate::cluster::client::TOPIC;
 use crate::cluster::session::{ATTEMPTS_MAX, Partition, Phase, Protocol, error_code, group_coordinator};
+use crate::cluster::topics::TOPIC;
 
 const PRODUCE_TIMEOUT_MS: i32 = 1_000;
 /// How long an instance runs at most before its successor starts.

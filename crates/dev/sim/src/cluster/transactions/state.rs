@@ -5,9 +5,9 @@ use ottla_protocol::{Request, Str};
 
 use super::counts::Event;
 use super::history::History;
-use super::{STATE_PARTITIONS, STATE_TOPIC};
 use crate::cluster::journal::Journal;
 use crate::cluster::session::{self, Checker, Partition};
+use crate::cluster::topics::{STATE_PARTITIONS, STATE_TOPIC};
 
 const LATE_MS_MAX: i64 = 300;
 

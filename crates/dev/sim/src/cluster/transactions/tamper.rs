@@ -22,9 +22,8 @@ use ottla_protocol::{ApiKey, Str};
 use ottla_record::Batches;
 use ottla_server::api::{Intervention, RequestContext, RequestHook};
 
-use super::audit::read;
-use super::consumer::READ_COMMITTED;
-use crate::cluster::host::{SharedLife, node};
+use super::consumer::{READ_COMMITTED, read};
+use crate::cluster::life::{SharedLife, node};
 use crate::cluster::session::group_coordinator;
 use crate::cluster::tamper::{answer, decode, replace};
 use crate::planted_bug::PlantedBug;

@@ -1,0 +1,104 @@
+//! The hosts and the workload of a simulated cluster.
+
+use std::ops::RangeInclusive;
+
+pub const CLIENT_PORT: u16 = 9092;
+
+/// What a cluster is made of.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub brokers: RangeInclusive<i32>,
+    /// The brokers themselves, or hosts of their own.
+    pub controllers: RangeInclusive<i32>,
+    /// The release whose feature levels it begins with; the newest's if none.
+    pub release: Option<&'static str>,
+    /// Whether the voters come from the config (`kraft.version` 0) and not from the metadata log.
+    pub static_voters: bool,
+    pub log_dirs: &'static [&'static str],
+    /// Whether every record is synced before it counts: then no number of power losses may lose one.
+    pub synced: bool,
+    /// How long a sync of the metadata log or of a partition takes at most.
+    pub sync_ms_max: i64,
+    /// Which of them take how long.
+    pub sync_seed: u64,
+    /// Whether what a host has sent arrives though it has crashed.
+    pub sent_arrives: bool,
+    /// Whether controllers lose their disks, if these hold nothing but the metadata log, and voters can be changed.
+    pub replaces_controllers: bool,
+    pub workload: Workload,
+}
+
+impl Layout {
+    pub fn hosts(&self) -> RangeInclusive<i32> {
+        *self.brokers.start()..=*self.brokers.end().max(self.controllers.end())
+    }
+
+    pub fn replaces_controllers(&self) -> bool {
+        self.replaces_controllers && !self.static_voters && self.controllers != self.brokers
+    }
+}
+
+/// The clients and faults of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Idempotent producers, consumers, groups and an operator, under random faults.
+    Mixed,
+    /// Pipelining producers, under scripted faults.
+    Scenario(Scenario),
+    /// The clients of [`super::transactions`], on a cluster that is formatted with this `transaction.version`.
+    Transactions { version: i16 },
+    /// The clients of [`super::groups`].
+    Groups,
+}
+
+impl Workload {
+    /// Returns whether the workload has its own clients, short timeouts and dense faults.
+    pub fn has_sessions(self) -> bool {
+        matches!(self, Self::Transactions { .. } | Self::Groups)
+    }
+
+    /// Returns the factor by which timeouts and faults are shorter than those of the mixed workload.
+    pub fn speedup(self) -> i64 {
+        if self.has_sessions() { 3 } else { 1 }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    /// The followers die, and the leader shuts down with pipelined batches that wait for them.
+    LeaderStopsWithPendingAcks,
+    /// As above, but the leader is killed after it has written a producer snapshot.
+    LeaderCrashesWithPendingAcks,
+    /// A power failure takes the last batches of an inactive segment from a broker, but not the later segments.
+    SegmentTailIsLost,
+    /// As above, but the directory has no record of the rolls, as when Apache Kafka wrote it.
+    SegmentTailIsLostWithoutMarkers,
+    /// The disk of one broker is full until the others have taken over.
+    OneDiskIsFull,
+    /// All disks are full, and then all but one get space.
+    AllDisksAreFull,
+}
+
+impl Scenario {
+    pub const ALL: [Self; 6] = [
+        Self::LeaderStopsWithPendingAcks,
+        Self::LeaderCrashesWithPendingAcks,
+        Self::SegmentTailIsLost,
+        Self::SegmentTailIsLostWithoutMarkers,
+        Self::OneDiskIsFull,
+        Self::AllDisksAreFull,
+    ];
+
+    /// Returns the lines that the scenario adds to each node's properties.
+    pub fn properties(self) -> &'static str {
+        match self {
+            Self::LeaderCrashesWithPendingAcks => {
+                "log.flush.interval.ms=1\nlog.flush.offset.checkpoint.interval.ms=1\n"
+            }
+            Self::OneDiskIsFull | Self::AllDisksAreFull => "replica.lag.time.max.ms=30000\n",
+            _ => "",
+        }
+    }
+}
+
+pub(super) const BROKERS: i32 = 3;
