@@ -3,9 +3,6 @@
 use ottla_client::admin::GroupType;
 use ottla_model::{ErrorCode, TopicPartition};
 
-use crate::reassign::Replica;
-use crate::reassign::file::FileError;
-
 /// The result of this crate's functions.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -20,7 +17,7 @@ pub enum Error {
     Partition(TopicPartition, ottla_client::Error),
     /// A broker rejected the move of a replica to another log directory.
     #[error("cannot move {} to another log directory on broker {}: {}", .0.1, .0.0, .1)]
-    LogDirMove(Replica, ottla_client::Error),
+    LogDirMove((i32, TopicPartition), ottla_client::Error),
     /// The named topic does not exist.
     #[error("topic {0} does not exist: {code}", code = ErrorCode::UnknownTopicOrPartition)]
     UnknownTopic(String),
@@ -96,4 +93,21 @@ pub enum Error {
 /// Joins values with commas.
 pub(crate) fn list<T: ToString>(values: &[T]) -> String {
     values.iter().map(T::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// The reason why a reassignment file is invalid. Where Apache Kafka's tool has a message for it, the text is the same.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileError {
+    /// The file is not JSON, or its version is not supported.
+    #[error("{0}")]
+    Format(String),
+    /// A field is missing or has the wrong type.
+    #[error("{0}")]
+    Field(String),
+    /// The file is well formed, but cannot be executed.
+    #[error("{0}")]
+    Content(String),
+    /// The file names a log directory for this partition, which `Dialect::BrokersOnly` does not allow.
+    #[error("{0}: only `ottla kafka-reassign-partitions` can move a replica to log directory {1}")]
+    LogDir(TopicPartition, String),
 }

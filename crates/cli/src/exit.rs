@@ -9,11 +9,7 @@ use ottla_admin::Error as AdminError;
 use ottla_client::{ConfigError, Error};
 
 use crate::print::labelled;
-
-/// A usage error that is found after the arguments were parsed: exit code 2.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Usage(pub String);
+pub use crate::usage_error::{Usage, usage};
 
 /// No broker responds: exit code 3.
 #[derive(Debug, thiserror::Error)]
@@ -64,11 +60,6 @@ impl Failures {
     pub fn or(self, printed: anyhow::Result<()>) -> anyhow::Result<()> {
         self.0.map_or(printed, |code| Err(Reported(code).into()))
     }
-}
-
-/// Returns a usage error.
-pub fn usage<T>(reason: impl Into<String>) -> anyhow::Result<T> {
-    Err(Usage(reason.into()).into())
 }
 
 /// Prints the error, if there is one, and returns the exit code.

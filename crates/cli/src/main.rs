@@ -33,6 +33,7 @@ mod server;
 mod tokens;
 mod topics;
 mod transactions;
+mod usage_error;
 mod users;
 mod zk;
 mod zookeeper;

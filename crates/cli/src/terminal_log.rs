@@ -19,7 +19,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::exit::usage;
+use crate::usage_error::usage;
 use crate::{escape, utc};
 
 /// The format of the log.

@@ -20,6 +20,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::TestClock;
+use crate::command::Command;
 use crate::faults::{Armed, Fault, Faults};
 use crate::security::{Files, Security};
 
@@ -91,13 +92,6 @@ struct Running {
     commands: mpsc::UnboundedSender<Command>,
     ended: oneshot::Receiver<()>,
     thread: JoinHandle<()>,
-}
-
-#[derive(Debug)]
-pub(crate) enum Command {
-    Advance(Duration, oneshot::Sender<()>),
-    Stop,
-    Kill,
 }
 
 impl Default for TestBrokerBuilder {

@@ -13,7 +13,7 @@ use ottla_server::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::broker::Command;
+use crate::command::Command;
 
 /// A failure to apply to matching requests. Build one with [`Fault::on`] and activate it with
 /// [`TestBroker::inject`](crate::TestBroker::inject).

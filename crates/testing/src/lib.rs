@@ -27,6 +27,7 @@
 mod broker;
 mod clock;
 mod cluster;
+mod command;
 mod faults;
 mod security;
 

@@ -7,27 +7,11 @@ use serde_json::{Value, json};
 
 use super::Assignment;
 use super::log_dirs::Placement;
+pub use crate::error::FileError;
 use crate::error::list;
 
 /// The log directory that leaves the choice to the broker.
 const ANY: &str = "any";
-
-/// The reason why a file is invalid. Where Apache Kafka's tool has a message for it, the text is the same.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FileError {
-    /// The file is not JSON, or its version is not supported.
-    #[error("{0}")]
-    Format(String),
-    /// A field is missing or has the wrong type.
-    #[error("{0}")]
-    Field(String),
-    /// The file is well formed, but cannot be executed.
-    #[error("{0}")]
-    Content(String),
-    /// The file names a log directory for this partition, which [`Dialect::BrokersOnly`] does not allow.
-    #[error("{0}: only `ottla kafka-reassign-partitions` can move a replica to log directory {1}")]
-    LogDir(TopicPartition, String),
-}
 
 type Result<T> = std::result::Result<T, FileError>;
 

@@ -14,6 +14,7 @@ use crate::disk::Disk;
 use crate::load::{Load, Login};
 use crate::network::{CLIENTS, Network, run};
 use crate::node::{Implementation, Node, Place, READY_LIMIT, Roles};
+pub use crate::process::pause;
 use crate::security::{ADMIN, Security};
 use crate::wire::{Connection, Metadata, Quorum, Replicas};
 
@@ -556,11 +557,6 @@ impl Cluster {
 /// The directory id that a controller is formatted with: voters name each other by it.
 fn directory_id(id: i32) -> String {
     format!("e2eDirectory{id}AAAAAAAAA")
-}
-
-/// Sleeps between two polls of other processes, which send no notifications (tidy: thread::sleep).
-pub fn pause() {
-    std::thread::sleep(Duration::from_millis(50));
 }
 
 /// Polls until `check` succeeds, and returns its last error after `limit`.

@@ -94,3 +94,8 @@ pub fn wait(child: &mut Child, limit: Duration) -> Result<Option<ExitStatus>> {
         std::thread::sleep(Duration::from_millis(10));
     }
 }
+
+/// Sleeps between two polls of other processes, which send no notifications (tidy: thread::sleep).
+pub fn pause() {
+    std::thread::sleep(Duration::from_millis(50));
+}

@@ -411,7 +411,7 @@ pub fn await_applied_as(access: &Access, bootstrap: &str) -> Result<()> {
         ensure!(Instant::now() < deadline, "no broker reports the high watermark of the metadata log");
         committed = brokers.iter_mut().find_map(|broker| Some(broker.quorum().ok()?.high_watermark));
         if committed.is_none() {
-            crate::cluster::pause();
+            crate::process::pause();
         }
     }
     for broker in &mut brokers {
@@ -445,7 +445,7 @@ pub fn await_coordinators_as(access: &Access, address: SocketAddr) -> Result<()>
                 Instant::now() < deadline,
                 "the group coordinator still returns error {code} for API {key}"
             );
-            crate::cluster::pause();
+            crate::process::pause();
         }
     };
     await_code(10, Body::new().string("any"), 0)?;

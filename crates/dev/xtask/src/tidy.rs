@@ -17,23 +17,7 @@ use anyhow::{Context, Result, bail};
 use self::layers::{Crate, Layer};
 
 /// The crates whose import cycles are tolerated. A crate must leave this list when it has none, and none may join it.
-const CRATES_WITH_CYCLES: &[&str] = &[
-    "admin",
-    "cli",
-    "client",
-    "console",
-    "controller",
-    "coordinator",
-    "e2e",
-    "metadata",
-    "protocol",
-    "raft",
-    "record",
-    "sim",
-    "testing",
-    "tls",
-    "transport",
-];
+const CRATES_WITH_CYCLES: &[&str] = &["protocol", "transport"];
 
 /// Names that say nothing about the concept inside.
 const EMPTY_NAMES: &[&str] = &["utils.rs", "util.rs", "common.rs", "helpers.rs", "types.rs", "misc.rs"];

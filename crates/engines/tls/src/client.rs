@@ -8,10 +8,10 @@ use rustls::{ClientConfig, ClientConnection};
 
 use crate::algorithms::CIPHER_SUITES;
 use crate::credentials::Credentials;
-use crate::error::TlsError;
+use crate::error::{Reload, TlsError};
 use crate::expiry::{self, Expiry};
 use crate::failure::Side;
-use crate::reload::{Reload, Reloadable};
+use crate::reload::Reloadable;
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
 

@@ -3,41 +3,21 @@
 use std::io::{self, Read, Write};
 
 use rustls::{ClientConnection, StreamOwned};
+use ureq::Agent;
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
     TcpConnector, Transport, TransportAdapter,
 };
-use ureq::{Agent, Proxy, ProxyProtocol};
 
 use crate::client::ClientTls;
-use crate::error::TlsError;
+pub use crate::proxy::proxy;
 
 /// Returns an HTTP client. Without `tls`, it cannot use HTTPS.
 pub fn agent(config: Config, tls: Option<ClientTls>) -> Agent {
     let connector = ConnectProxyConnector::default().chain(TcpConnector::default()).chain(TlsConnector(tls));
     Agent::with_parts(config, connector, DefaultResolver::default())
-}
-
-/// Returns the proxy that Java's system properties name for a scheme, such as `https.proxyHost`, `https.proxyPort` and
-/// `http.nonProxyHosts`. It must accept CONNECT requests.
-pub fn proxy<'a>(
-    scheme: &str,
-    property: &dyn Fn(&str) -> Option<&'a str>,
-) -> Result<Option<Proxy>, TlsError> {
-    let (host_option, port_option, default_port) = match scheme {
-        "https" => ("-Dhttps.proxyHost", "-Dhttps.proxyPort", "443"),
-        _ => ("-Dhttp.proxyHost", "-Dhttp.proxyPort", "80"),
-    };
-    let get = |option: &str| property(option.trim_start_matches("-D"));
-    let Some(host) = get(host_option).filter(|host| !host.is_empty()) else { return Ok(None) };
-    let port = get(port_option).unwrap_or(default_port).parse();
-    let port = port.map_err(|_| TlsError::new(port_option, "not a port number"))?;
-    let exempt = property("http.nonProxyHosts").unwrap_or("localhost|127.*|[::1]").split('|');
-    let proxy =
-        exempt.fold(Proxy::builder(ProxyProtocol::Http).host(host).port(port), |p, host| p.no_proxy(host));
-    proxy.build().map(Some).map_err(|_| TlsError::new(host_option, "not a host name"))
 }
 
 /// The step that adds TLS to a connection. It has no settings if the configured URL is not HTTPS.

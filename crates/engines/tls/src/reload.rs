@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use crate::credentials::Credentials;
-use crate::error::TlsError;
+use crate::error::{Reload, TlsError};
 use crate::expiry;
 use crate::failure::Side;
 use crate::settings::{ClientAuth, TlsSettings};
@@ -23,15 +23,6 @@ use crate::verifier::RevocationMode;
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between the warnings about certificates that expire soon.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-
-/// The result of checking the files. Everything but `Unchanged` has been logged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reload {
-    /// Nothing is new. That includes files that are still as unusable as at the previous check.
-    Unchanged,
-    Reloaded,
-    Failed(TlsError),
-}
 
 type Build<C> = fn(&Credentials, RevocationMode) -> Result<C, TlsError>;
 

@@ -21,9 +21,8 @@ use self::file::ListFile;
 pub use self::inspect::{PathReport, inspect_path};
 use self::subject::Subject;
 use crate::certificate::Certificate;
-use crate::error::TlsError;
+use crate::error::{Reload, TlsError};
 use crate::failure::reject;
-use crate::reload::Reload;
 use crate::settings::RevocationConfig;
 use crate::trust::Trust;
 

@@ -7,10 +7,10 @@ use rustls::ServerConfig;
 
 use crate::certificate::CertificateInfo;
 use crate::credentials::Credentials;
-use crate::error::TlsError;
+use crate::error::{Reload, TlsError};
 use crate::expiry::{self, Expiry};
 use crate::failure::Side;
-use crate::reload::{Reload, Reloadable};
+use crate::reload::Reloadable;
 use crate::settings::TlsSettings;
 use crate::update::ListenerUse;
 

@@ -12,7 +12,7 @@ use ureq::Proxy;
 
 use crate::algorithms::{Algorithms, CIPHER_SUITES, ENABLED_PROTOCOLS, PROTOCOL};
 use crate::error::TlsError;
-use crate::https;
+use crate::proxy::proxy;
 use crate::source::{Password, Source};
 
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
@@ -212,7 +212,7 @@ impl TlsSettings {
         if flag("-Dcom.sun.net.ssl.checkRevocation")? {
             let revocation = self.revocation.get_or_insert_default();
             if flag("-Dcom.sun.security.enableCRLDP")? {
-                let (http, https) = (https::proxy("http", property)?, https::proxy("https", property)?);
+                let (http, https) = (proxy("http", property)?, proxy("https", property)?);
                 revocation.downloads = Some(Proxies { http, https });
             }
         }

@@ -46,9 +46,10 @@ pub use placement::{PlacementError, UsableBroker, place};
 pub use producer_ids::BLOCK_LEN as PRODUCER_ID_BLOCK_LEN;
 pub use random::Random;
 pub use state::ControllerConfig;
+pub use state::TokenConfig;
 pub use tokens::{
     REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, TOKENS_MAX, TOKENS_PER_SWEEP,
-    TokenConfig, token_bytes, token_owner,
+    token_bytes, token_owner,
 };
 pub use topic_names::invalid_reason as invalid_topic_name;
 

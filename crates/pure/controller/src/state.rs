@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_auth::Secret;
 use ottla_metadata::configs::{ConfigMap, Layers};
 use ottla_metadata::features::{ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataVersion};
 use ottla_metadata::{BrokerRegistration, ConfigResource, MetadataImage, TopicImage};
@@ -9,7 +10,6 @@ use ottla_model::{ConfigResourceType, NodeId, Uuid};
 use ottla_protocol::Str;
 
 use crate::placement::UsableBroker;
-use crate::tokens::TokenConfig;
 
 /// The node's configs that affect the controller's decisions.
 #[derive(Clone, Debug)]
@@ -138,4 +138,17 @@ impl State<'_> {
         let min_isr = value.and_then(|value| value.as_i64()).unwrap_or(1).max(1);
         replicas.min(min_isr as usize)
     }
+}
+
+/// The `delegation.token.*` configs.
+#[derive(Clone, Debug, Default)]
+pub struct TokenConfig {
+    /// `delegation.token.secret.key`. `None` disables tokens.
+    pub secret: Option<Secret>,
+    /// `delegation.token.max.lifetime.ms`
+    pub lifetime_ms_max: i64,
+    /// `delegation.token.expiry.time.ms`
+    pub renewal_ms: i64,
+    /// `delegation.token.expiry.check.interval.ms`
+    pub sweep_interval_ms: i64,
 }

@@ -29,25 +29,13 @@ use self::usage::TokenUsage;
 pub use self::usage::{
     REQUESTER_TOKEN_BYTES_MAX, REQUESTER_TOKENS_MAX, TOKEN_BYTES_MAX, TOKENS_MAX, token_bytes,
 };
+use crate::state::TokenConfig;
 use crate::{Outcome, Random, State};
 
 /// The most tokens that one sweep removes. After a full sweep there may be more.
 pub const TOKENS_PER_SWEEP: usize = 1000;
 /// The most bytes that the owner, requester and renewers of a token have together. No string of a record may be longer.
 const PRINCIPALS_BYTES_MAX: usize = i16::MAX as usize;
-
-/// The `delegation.token.*` configs.
-#[derive(Clone, Debug, Default)]
-pub struct TokenConfig {
-    /// `delegation.token.secret.key`. `None` disables tokens.
-    pub secret: Option<Secret>,
-    /// `delegation.token.max.lifetime.ms`
-    pub lifetime_ms_max: i64,
-    /// `delegation.token.expiry.time.ms`
-    pub renewal_ms: i64,
-    /// `delegation.token.expiry.check.interval.ms`
-    pub sweep_interval_ms: i64,
-}
 
 /// What the controller derives from the stored tokens.
 #[derive(Default)]

@@ -17,13 +17,14 @@ mod value;
 
 pub use alter::{AlterOperation, edit_list};
 pub use check::{Rejection, check_client_metrics, check_group, check_topic};
-pub use def::{ConfigDef, ConfigType, Support, Synonym, UpdateMode, Valid};
+pub use def::{ConfigDef, Support, Synonym, UpdateMode};
 pub use dynamic::{BrokerTarget, NotDynamic, check_broker_value, ignored, not_dynamic, without_ignored};
 pub use effective::{
     ConfigMap, ConfigSource, Described, Layers, SynonymValue, broker_or_listener, broker_synonyms,
     split_listener_prefix,
 };
 pub use value::{ConfigError, ConfigValue, iso_8601_millis, split_host_port};
+pub use value::{ConfigType, Valid};
 
 use ottla_model::ConfigResourceType;
 

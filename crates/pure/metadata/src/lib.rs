@@ -5,13 +5,15 @@
 //! them.
 
 mod delta;
+mod error;
 mod image;
 
 pub mod configs;
 pub mod features;
 pub mod full_directory;
 
-pub use delta::{MetadataChanges, MetadataDelta, ReplayError, TopicChange, TopicChangeKind};
+pub use delta::{MetadataChanges, MetadataDelta, TopicChange, TopicChangeKind};
+pub use error::ReplayError;
 pub use image::{
     Acl, AclsImage, BrokerRegistration, ClientQuotasImage, ClusterImage, ConfigResource, ConfigsImage,
     ControllerRegistration, DelegationToken, DelegationTokensImage, FeaturesImage, LeaderRecoveryState,

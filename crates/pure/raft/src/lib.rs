@@ -49,7 +49,6 @@
 //! committed.
 
 mod config;
-mod control;
 mod event;
 mod leader;
 mod log;
@@ -62,7 +61,6 @@ mod tests;
 mod voters;
 
 pub use config::{Address, Identity, Part, RaftConfig};
-pub use control::ControlRecord;
 pub use event::{
     Actions, Append, Body, Event, Fault, Outgoing, RequestId, SnapshotPiece, SnapshotProgress, Token,
 };
@@ -75,4 +73,4 @@ pub use message::{
     UpdateVoter, Vote,
 };
 pub use quorum_state::QuorumState;
-pub use voters::{Endpoint, ReplicaKey, VersionRange, Voter, VoterHistory, VoterSet};
+pub use voters::{ControlRecord, Endpoint, ReplicaKey, VersionRange, Voter, VoterHistory, VoterSet};

@@ -1,11 +1,9 @@
-//! Voters: replica keys, voter sets, and their history in the log.
+//! Voters: replica keys, voter sets, the control records that change them, and their history in the log.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_model::{NodeId, Offset, Uuid};
-
-use crate::ControlRecord;
 
 /// A replica of the metadata log: a node and the directory that stores its log. A zero directory means "unknown", which
 /// is the case for voters from static configuration.
@@ -136,6 +134,17 @@ impl FromIterator<Voter> for VoterSet {
     fn from_iter<I: IntoIterator<Item = Voter>>(voters: I) -> Self {
         Self(voters.into_iter().map(|voter| (voter.key.id, voter)).collect())
     }
+}
+
+/// A record of a control batch. Each takes one offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ControlRecord {
+    /// First record of every epoch.
+    LeaderChange { leader: NodeId, voters: Vec<NodeId>, granting: Vec<NodeId> },
+    /// The `kraft.version` feature from here on.
+    KRaftVersion(i16),
+    /// The voters from here on (KIP-853).
+    Voters(VoterSet),
 }
 
 /// The voter sets and `kraft.version`s along the log, uncommitted ones included.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 
 use crate::compression::{self, Codec, Compression};
-use crate::control::ControlType;
+use crate::control_type::ControlType;
 use crate::crc::crc32c;
 use crate::encode::encode_record;
 use crate::header::{BatchHeader, CRC_START, HEADER_BYTES, LOG_OVERHEAD_BYTES, TimestampType};

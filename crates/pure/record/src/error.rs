@@ -3,7 +3,7 @@
 use ottla_model::ErrorCode;
 use thiserror::Error;
 
-use crate::compression::Codec;
+use crate::codec::Codec;
 
 /// A batch that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]

@@ -11,8 +11,10 @@
 
 mod batch;
 mod builder;
+mod codec;
 pub mod compression;
 pub mod control;
+mod control_type;
 pub mod crc;
 mod encode;
 mod error;

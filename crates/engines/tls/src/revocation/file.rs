@@ -7,8 +7,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use super::list::List;
-use crate::error::TlsError;
-use crate::reload::Reload;
+use crate::error::{Reload, TlsError};
 use crate::source::{FileVersion, Source};
 
 #[derive(Debug)]

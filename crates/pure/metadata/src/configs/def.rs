@@ -1,8 +1,6 @@
 //! The definition of a config: one row of the table.
 
-use std::fmt;
-
-use super::value::{ConfigError, ConfigValue};
+use super::value::{ConfigError, ConfigType, ConfigValue, Valid};
 
 /// One config, as a row of the table.
 #[derive(Debug)]
@@ -61,21 +59,6 @@ pub struct Synonym {
     pub factor: i64,
 }
 
-/// A config's type; the numbers are DescribeConfigs' `ConfigType`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(i8)]
-pub enum ConfigType {
-    Boolean = 1,
-    String = 2,
-    Int = 3,
-    Short = 4,
-    Long = 5,
-    Double = 6,
-    List = 7,
-    Class = 8,
-    Password = 9,
-}
-
 /// How a broker's config can be changed while the broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
@@ -84,33 +67,6 @@ pub enum UpdateMode {
     PerBroker,
     /// For one broker, or as the default of all.
     ClusterWide,
-}
-
-/// What values are allowed, beyond the type.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Valid {
-    Any,
-    AtLeast(i64),
-    Between(i64, i64),
-    Ratio(f64, f64),
-    OneOf(&'static [&'static str]),
-    OneOfIgnoringCase(&'static [&'static str]),
-    NonEmptyString,
-    /// No entry may be empty; duplicates are removed.
-    List,
-    NonEmptyList,
-    ListOf(&'static [&'static str]),
-    NonEmptyListOf(&'static [&'static str]),
-    /// -1, or a level of 1 to 9.
-    GzipLevel,
-    /// `*`, or `partition:broker` entries.
-    ThrottledReplicas,
-    /// `latest`, `earliest` or `by_duration:` and an ISO-8601 duration.
-    ShareOffsetReset,
-    /// `id@host:port` entries.
-    QuorumVoters,
-    /// `host:port` entries.
-    BootstrapServers,
 }
 
 impl ConfigDef {
@@ -137,54 +93,6 @@ impl ConfigDef {
     }
 }
 
-impl Valid {
-    fn is_list(&self) -> bool {
-        matches!(self, Valid::List | Valid::NonEmptyList | Valid::ListOf(_) | Valid::NonEmptyListOf(_))
-    }
-}
-
-impl fmt::Display for ConfigType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ConfigType::Boolean => "BOOLEAN",
-            ConfigType::String => "STRING",
-            ConfigType::Int => "INT",
-            ConfigType::Short => "SHORT",
-            ConfigType::Long => "LONG",
-            ConfigType::Double => "DOUBLE",
-            ConfigType::List => "LIST",
-            ConfigType::Class => "CLASS",
-            ConfigType::Password => "PASSWORD",
-        })
-    }
-}
-
-impl fmt::Display for Valid {
-    /// Describes the allowed values for an error message.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Valid::Any => f.write_str("any value"),
-            Valid::AtLeast(min) => write!(f, "at least {min}"),
-            Valid::Between(min, max) => write!(f, "{min} to {max}"),
-            Valid::Ratio(min, max) => write!(f, "{min} to {max}"),
-            Valid::OneOf(allowed) => write!(f, "one of {}", allowed.join(", ")),
-            Valid::OneOfIgnoringCase(allowed) => write!(f, "one of {} in any case", allowed.join(", ")),
-            Valid::NonEmptyString => f.write_str("not empty"),
-            Valid::List => f.write_str("a list"),
-            Valid::NonEmptyList => f.write_str("a list, not empty"),
-            Valid::ListOf(allowed) => write!(f, "a list of {}", allowed.join(", ")),
-            Valid::NonEmptyListOf(allowed) => write!(f, "a list of {}, not empty", allowed.join(", ")),
-            Valid::GzipLevel => f.write_str("1 to 9, or -1"),
-            Valid::ThrottledReplicas => f.write_str("`*`, or partition:broker,partition:broker,..."),
-            Valid::ShareOffsetReset => {
-                f.write_str("latest, earliest, or by_duration: and an ISO-8601 duration")
-            }
-            Valid::QuorumVoters => f.write_str("id@host:port,id@host:port,..."),
-            Valid::BootstrapServers => f.write_str("host:port,host:port,..."),
-        }
-    }
-}
-
 pub(super) const fn same(name: &'static str) -> Synonym {
     Synonym { name, factor: 1 }
 }
@@ -204,7 +112,7 @@ macro_rules! config_table {
         $(#[$doc])*
         pub static $table: [ConfigDef; { [$($name),*].len() }] = {
             #[allow(unused_imports)]
-            use $crate::configs::def::{Support::*, Valid::*};
+            use $crate::configs::{Support::*, Valid::*};
             [$($crate::configs::def::config_row!($kind $name $default ($valid) $mode [] [$($internal)?] ($support) $text)),*]
         };
     };
@@ -213,7 +121,7 @@ macro_rules! config_table {
         $(#[$doc])*
         pub static $table: [ConfigDef; { [$($name),*].len() }] = {
             #[allow(unused_imports)]
-            use $crate::configs::def::{Support::*, Valid::*};
+            use $crate::configs::{Support::*, Valid::*};
             [$($crate::configs::def::config_row!($kind $name $default ($valid) ClusterWide [$($synonym),*] [$($internal)?] ($support) $text)),*]
         };
     };
@@ -223,7 +131,7 @@ macro_rules! config_row {
     ($kind:ident $name:literal $default:tt ($valid:expr) $mode:ident [$($synonym:expr),*] [$($internal:ident)?] ($support:expr) $text:literal) => {
         $crate::configs::def::ConfigDef {
             name: $name,
-            kind: $crate::configs::def::ConfigType::$kind,
+            kind: $crate::configs::value::ConfigType::$kind,
             default: $crate::configs::def::config_row!(@default $default),
             required: $crate::configs::def::config_row!(@required $default),
             valid: $valid,

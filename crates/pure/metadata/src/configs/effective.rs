@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::def::{ConfigDef, ConfigType, UpdateMode};
-use super::value::ConfigValue;
+use super::def::{ConfigDef, UpdateMode};
+use super::value::{ConfigType, ConfigValue};
 use super::{all_broker, all_client_metrics, all_group, all_topic, broker, group, topic};
 
 /// Configs of one resource as text, by name. Persistent: a clone is cheap.
