@@ -71,6 +71,14 @@ impl Group {
         self.uncommitted.is_none() && !self.is_ending()
     }
 
+    fn is_unused(&self) -> bool {
+        self.body.is_none() && self.offsets.is_empty() && self.in_flight == 0
+    }
+
+    fn commit_decided(&mut self) {
+        self.in_flight = self.in_flight.checked_sub(1).expect("invariant: every commit in flight is counted");
+    }
+
     pub fn modern(&self) -> Option<&Modern> {
         match &self.body {
             Some(Body::Modern(group)) => Some(group),
@@ -264,7 +272,7 @@ impl GroupCoordinator {
             soft.retain_timers(&mut self.timers, group_id, |_, _| false);
         }
         group.body = body;
-        if group.body.is_none() && group.offsets.is_empty() && group.in_flight == 0 {
+        if group.is_unused() {
             self.groups.remove(group_id);
         }
     }
@@ -443,8 +451,13 @@ impl GroupCoordinator {
         let error = append_error(cause);
         match effect {
             Effect::Commit { group, .. } => {
-                if let Some(group) = self.groups.get_mut(&group) {
-                    group.in_flight = group.in_flight.saturating_sub(1);
+                let entry = self
+                    .groups
+                    .get_mut(&group)
+                    .expect("invariant: a commit in flight keeps its group's entry");
+                entry.commit_decided();
+                if entry.is_unused() {
+                    self.groups.remove(&group);
                 }
             }
             Effect::Remove(id, removals) => self.tombstones_decided(now, id, removals, Err(cause)),

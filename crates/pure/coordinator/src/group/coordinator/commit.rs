@@ -174,7 +174,7 @@ impl GroupCoordinator {
             self.create_classic(now, &group_id);
         }
         let Some(group) = self.groups.get_mut(&group_id) else { return };
-        group.in_flight = group.in_flight.saturating_sub(1);
+        group.commit_decided();
         for (record_offset, (topic, partition, mut value)) in (base_offset.0..).zip(offsets) {
             value.record_offset = Offset(record_offset);
             match producer {

@@ -1,8 +1,9 @@
-//! Tests of what all types of modern groups have: the memory limit, long steps and the metadata hash.
+//! Tests of what all types of modern groups have: the memory limit, rollback, long steps and the metadata hash.
 
 use ottla_model::{ErrorCode, Uuid};
 use ottla_protocol::Str;
 use ottla_protocol::api::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::api::offset_commit::{OffsetCommitRequest, OffsetCommitRequestTopic};
 use ottla_protocol::api::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::api::streams_group_heartbeat::{
     StreamsGroupHeartbeatRequest, Subtopology, TaskOffset, Topology,
@@ -290,4 +291,28 @@ fn metadata_hash_covers_the_racks_of_replicas_as_in_apache_kafka() {
     fixture.publish(vec![broker(3, Some("a"))]);
     assert_eq!(fixture.result(heartbeat(Consumer, "g", "a", 2, &[])), (OK, 3));
     assert_eq!(hash(&mut fixture), -4_432_038_251_952_968_599);
+}
+
+#[test]
+fn new_group_leaves_no_entry_when_its_creation_and_its_offset_commit_fail() {
+    let mut fixture = limited(LIMIT);
+    fixture.holds_appends = true;
+    fixture.send(1, join(Consumer, "g", "a"));
+    let member = fixture.coordinator.groups["g"].modern().unwrap().committer(&"a".into()).unwrap();
+    let topic = OffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: vec![Default::default()],
+        ..Default::default()
+    };
+    let commit = OffsetCommitRequest {
+        group_id: "g".into(),
+        member_id: "a".into(),
+        generation_id_or_member_epoch: member.epoch,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    fixture.send(9, Request::OffsetCommit(commit));
+    assert_eq!(fixture.undecided.len(), 2);
+    while fixture.decide(Err(ErrorCode::NotEnoughReplicas)) {}
+    assert_eq!(fixture.coordinator.groups.len(), 0);
 }
