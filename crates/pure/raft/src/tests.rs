@@ -2,4 +2,5 @@
 
 mod scenarios;
 mod schedules;
+mod snapshots;
 mod world;

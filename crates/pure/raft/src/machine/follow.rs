@@ -197,13 +197,13 @@ impl Raft {
             {
                 match leaders.offset {
                     Offset::ZERO => self.fault(Fault::SeedIgnored),
-                    _ => follower.snapshot = Some(Snapshot { id: leaders, position: 0 }),
+                    _ => self.start_snapshot(leaders),
                 }
             }
             Content::Diverging(leaders) => self.truncate(self.log.truncation_point(leaders)),
             Content::Snapshot(id) => {
                 if !self.log.snapshots.contains(&id) && (id.offset > self.log.start || has_seed) {
-                    follower.snapshot = Some(Snapshot { id, position: 0 });
+                    self.start_snapshot(id);
                 }
             }
             Content::Batches(batches) => {
@@ -215,6 +215,18 @@ impl Raft {
                 }
             }
             Content::Read { .. } => {}
+        }
+    }
+
+    /// Starts to fetch a snapshot that will replace the log, unless it lacks committed records of that log. A seed
+    /// alone may be replaced by a shorter one.
+    fn start_snapshot(&mut self, id: LogPosition) {
+        if let Some(high_watermark) = self.high_watermark
+            && high_watermark > id.offset.max(self.log.start)
+        {
+            self.fault(Fault::CommittedLost { at: id.offset, high_watermark });
+        } else if let State::Follower(follower) = &mut self.state {
+            follower.snapshot = Some(Snapshot { id, position: 0 });
         }
     }
 
