@@ -15,10 +15,11 @@ const OBSERVERS_MAX: usize = 10_000;
 /// How far a replica has fetched the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
+    /// The offset of its last valid fetch, or -1. A voter has synced everything below. It can decrease.
     pub end_offset: Offset,
     /// When it last fetched; [`Millis::NONE`] if not in this epoch.
     pub last_fetch: Millis,
-    /// Where the leader's log ended then.
+    /// The leader's log end at `last_fetch`; [`Offset::MAX`] before the first.
     pub leaders_end: Offset,
     /// When it last had everything the leader had; [`Millis::NONE`] if not in this epoch.
     pub last_caught_up: Millis,
@@ -61,24 +62,29 @@ pub(crate) enum ChangeStage {
 /// A leader's term.
 #[derive(Debug)]
 pub(crate) struct Leader {
+    /// The offset of this epoch's first record.
     pub epoch_start: Offset,
-    /// Unknown until something of this epoch is committed.
+    /// `None` until a majority has a record of this epoch. It is then above `epoch_start`, and only rises.
     pub high_watermark: Option<Offset>,
+    /// The latest voter set, with directory ids. The leader's own progress is its synced offset.
     voters: BTreeMap<NodeId, (Uuid, Progress)>,
+    /// The other replicas that have fetched. They never count towards the high watermark.
     observers: BTreeMap<ReplicaKey, Progress>,
-    /// Waits for data, in the order of arrival.
+    /// The fetches that wait for records or a new high watermark, in the order of arrival.
     pub parked: Vec<Parked>,
     /// Voters that have fetched since [`Self::check_quorum_at`] was last moved.
     heard: BTreeSet<NodeId>,
     /// When the leader resigns unless enough voters have fetched.
     pub check_quorum_at: Millis,
-    /// Voters that must be notified of this epoch, and when to check for voters that do not fetch.
+    /// The voters that must still be sent BeginQuorumEpoch.
     pub unnotified: BTreeSet<NodeId>,
+    /// When to check for voters that do not fetch, and notify them again.
     pub notify_at: Millis,
+    /// The voter change in progress. Another is rejected until it ends.
     pub change: Option<VoterChange>,
     /// What voters say of themselves while kraft.version is 0.
     pub introduced: BTreeMap<NodeId, Voter>,
-    /// Never, but in tests that show what comes of it.
+    /// A planted bug, set only by tests.
     pub commits_old_epochs: bool,
 }
 

@@ -24,9 +24,11 @@ impl std::fmt::Display for LogPosition {
 /// The log as the driver found it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogShape {
+    /// The first offset that can be fetched. A replica that needs earlier ones gets a snapshot.
     pub start: Offset,
+    /// The offset after the last record, synced or not, and the epoch of that record.
     pub end: LogPosition,
-    /// Everything below is certainly on disk. After a start that did not sync, the log's start.
+    /// Every record below it is durable. It never passes `end`.
     pub flushed: Offset,
     /// Where each epoch begins, ascending.
     pub epochs: Vec<(LeaderEpoch, Offset)>,

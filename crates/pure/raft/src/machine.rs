@@ -89,39 +89,52 @@ struct Ballots {
 #[derive(Debug)]
 pub struct Raft {
     config: RaftConfig,
+    /// The voter sets along `log`, truncated with it. The latest applies even before it is committed.
     history: VoterHistory,
+    /// The log as it is once the driver has performed all actions so far.
     log: LogShape,
+    /// The highest epoch that this node has entered. It never decreases, and a rise clears `voted` and `leader`.
     epoch: LeaderEpoch,
     /// The replica that this node voted for in this epoch.
     voted: Option<ReplicaKey>,
     /// The leader of this epoch, once known. It stays this node after this node has resigned.
     leader: Option<NodeId>,
+    /// The endpoints of `leader`. Empty if unknown.
     leader_endpoints: Arc<[Endpoint]>,
+    /// The role in `epoch`, with its timers. A node leads an epoch at most once, even across restarts.
     state: State,
+    /// The offset below which records are committed, or `None` until one is known. It never passes the log end, and
+    /// decreases only when a shorter seed replaces the log.
     high_watermark: Option<Offset>,
     /// Whether `high_watermark` has ever been that of a leader, and not just the end of a lagging log.
     has_caught_up: bool,
-    /// A snapshot whose bytes have all arrived.
+    /// Whether the driver is installing a complete snapshot. The node neither fetches nor stands for election then.
     installing: bool,
     /// The current fetch. An earlier one may still be in flight, but its response is ignored.
     fetch: Option<RequestId>,
+    /// The requests in flight, and the back-off of each destination.
     peers: Peers,
+    /// Seeded from `config`, so that a run can be repeated.
     random: Random,
+    /// Set by [`Event::Shutdown`], and never cleared.
     stopping: bool,
     /// Voters whose last request failed as unreachable, since this node last led or learned of a leader.
     unreached: BTreeSet<NodeId>,
     /// Whether no other voter stood for election within an election timeout while this node was stopping.
     left_alone: bool,
-    /// What was last ordered to be stored, and how many orders are not done.
+    /// The last state that the driver was asked to store. It is current after each step.
     stored: QuorumState,
+    /// The number of stores that the driver has not confirmed. No message leaves until it is zero.
     storing: usize,
-    /// The messages to send once the pending stores are done.
+    /// The responses that wait for `storing` to reach zero.
     held_responses: Vec<(Token, Response)>,
+    /// The same for requests.
     held_requests: Vec<Outgoing>,
+    /// The earliest timer, or [`Millis::MAX`]. Each step computes it again.
     deadline: Millis,
-    /// Why the machine has stopped for good.
+    /// Why the machine has stopped. Every later step returns only this.
     fault: Option<Fault>,
-    /// What this step has ordered so far.
+    /// The actions of the current step.
     out: Actions,
 }
 
@@ -177,7 +190,9 @@ impl Raft {
         match event {
             Event::Start => self.start(now),
             Event::Tick => {}
-            Event::Stored => self.storing -= 1,
+            Event::Stored => {
+                self.storing = self.storing.checked_sub(1).expect("invariant: a store is pending")
+            }
             Event::Flushed { end } => self.flushed_to(now, end),
             Event::Propose { records } => self.propose(now, records),
             Event::Request { token, request } => self.requested(now, token, request),
@@ -765,8 +780,21 @@ impl Raft {
         if self.fault.is_some() {
             return Actions { fault: self.fault.clone(), ..Actions::default() };
         }
+        if let Some(high_watermark) = self.high_watermark {
+            let end = self.log.end.offset;
+            assert!(
+                high_watermark <= end,
+                "high watermark {high_watermark} is past the log end offset {end}"
+            );
+        }
         let durable = self.durable();
         if durable != self.stored {
+            assert!(
+                self.epoch >= self.stored.epoch,
+                "epoch went back from {} to {}",
+                self.stored.epoch,
+                self.epoch
+            );
             self.stored = durable.clone();
             self.storing += 1;
             self.out.store = Some(durable);

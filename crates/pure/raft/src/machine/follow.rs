@@ -15,14 +15,15 @@ const FETCH_WAIT_MS_MAX: i64 = 500;
 
 #[derive(Debug)]
 pub(super) struct Follower {
-    /// When a voter's fetch timeout expires.
+    /// When the fetch timeout expires: a voter then requests pre-votes, and an observer queries other nodes.
     pub fetch_by: Millis,
     /// Whether this leader has responded to a fetch.
     pub has_fetched: bool,
+    /// The snapshot that is being fetched instead of records. It includes every committed record of the log.
     snapshot: Option<Snapshot>,
     /// When to check whether the leader has this node's current endpoints and versions.
     pub update_at: Millis,
-    /// It does, as far as kraft.version 0 goes.
+    /// Whether this leader needs no further UpdateRaftVoter while `kraft.version` is 0.
     pub has_updated: bool,
 }
 
