@@ -8,10 +8,13 @@ use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 /// One partition that this broker follows, as its fetcher keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerState {
+    /// Constant: a new leader epoch gets a new state. Responses to fetches of other epochs are ignored.
     leader_epoch: LeaderEpoch,
+    /// The offset of the next fetch. Responses to fetches from other offsets are ignored.
     offset: Offset,
     /// The epoch of the record before `offset`; -1 if the log knows none.
     last_epoch: LeaderEpoch,
+    /// Fetches are sent, and responses accepted, only in [`Phase::Fetching`].
     phase: Phase,
     /// The earliest time of the next fetch.
     delayed_until: Millis,

@@ -22,19 +22,29 @@ pub struct LeaderConfig {
 /// The leader of one partition, in one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leader {
+    /// This broker. No ISR change that it requests removes it.
     node: NodeId,
     config: LeaderConfig,
+    /// Constant: a new leader epoch gets a new `Leader`.
     leader_epoch: LeaderEpoch,
+    /// The version of `isr`. It never decreases.
     partition_epoch: PartitionEpoch,
-    /// As the metadata log has it.
+    /// The ISR that the controller has committed, from the metadata or from its response. It excludes `pending`.
     isr: Vec<NodeId>,
+    /// The one ISR change in flight. A newer ISR clears it, and so does an error that proves that it was not applied.
     pending: Option<Pending>,
-    /// Where this epoch begins in the log.
+    /// The log end when this epoch began. A follower joins the ISR only once it has reached this and `high_watermark`.
     epoch_start: Offset,
+    /// The log start offset. It never decreases, and raises `high_watermark` if it passes it.
     log_start: Offset,
+    /// The log end offset. It never decreases, because a leader does not truncate.
     log_end: Offset,
+    /// Every record below it is durable. It never decreases, and limits `high_watermark` if `config.durable` is set.
     synced: Offset,
+    /// The offset below which records are committed, in `log_start..=log_end`. It never decreases, and replication does
+    /// not advance it while `isr` is smaller than `min.insync.replicas`.
     high_watermark: Offset,
+    /// One entry for each assigned replica other than `node`, in the ISR or not.
     followers: Vec<FollowerProgress>,
 }
 
@@ -44,17 +54,18 @@ pub struct FollowerProgress {
     pub replica: NodeId,
     /// The broker epoch in its last fetch, or -1 if it sent none.
     pub broker_epoch: BrokerEpoch,
-    /// -1 before its first fetch in this epoch.
+    /// The log start offset in its last fetch, or -1 before its first fetch in this epoch.
     pub log_start: Offset,
-    /// -1 before its first fetch in this epoch.
+    /// The offset of its last fetch, or -1 before its first in this epoch. It decreases if the follower truncates.
     pub log_end: Offset,
-    /// The last time at which it had all of the leader's records.
+    /// The last time at which it had all of the leader's records. It leaves the ISR if it is behind and this is older
+    /// than `replica.lag.time.max.ms`. [`Leader::sessions_fetched`] can move it back.
     pub last_caught_up: Millis,
-    /// The time of its last fetch that reported this partition.
+    /// The time of its last fetch that reported this partition, or 0 before the first.
     last_fetch: Millis,
-    /// The leader's log end at that fetch.
+    /// The leader's log end at that fetch. A later fetch that reaches it was caught up at `last_fetch`.
     leader_end_at_last_fetch: Offset,
-    /// Whether its broker was eligible for the ISR at its last fetch.
+    /// Whether it may join the ISR. Fencing or removal from the ISR clears this until its next fetch.
     eligible: bool,
 }
 

@@ -43,10 +43,11 @@ use crate::machine::{AppendId, ClientContext, Record, Ticket};
 /// The state stored under one group id.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
-    /// `None` if the group does not exist but offsets are still stored under its id.
+    /// The group, with its uncommitted changes. `None` if it does not exist and the entry remains for its offsets.
     pub body: Option<Body>,
+    /// The offsets whose records are committed, without those of open transactions.
     pub offsets: Offsets,
-    /// The number of offset commits that are appended but not yet committed.
+    /// The number of offset commits that have neither committed nor failed. The entry stays until it is zero.
     pub in_flight: u32,
     /// The timers and cached values of a modern group.
     soft: Option<Box<SoftState>>,
@@ -119,18 +120,27 @@ pub struct GroupCounts {
 #[derive(Debug)]
 pub struct GroupCoordinator {
     pub(crate) config: CoordinatorConfig,
+    /// The groups of all types, which share one namespace.
     pub(crate) groups: HashMap<Str, Group, FixedState>,
+    /// The offsets of open transactions. A commit marker moves them to `groups`, unless those have newer ones.
     pub(crate) transactions: Transactions,
+    /// The timers of all groups, and `expiry_timer`. Each step ends by firing those that are due.
     pub(crate) timers: Timers,
+    /// The next scan for expired offsets and groups.
     pub(crate) expiry_timer: Timer,
+    /// The metadata and configs that modern groups read.
     pub(crate) cluster: Cluster,
     /// Deleted topics, kept until a scan finds no more offsets for them.
     pub(crate) deleted_topics: Vec<(Str, Uuid)>,
     /// During loading: the modern group that the previous record has deleted.
     pub(crate) just_deleted: Option<Str>,
+    /// The actions of the current step, the appends in flight, and the responses that wait for them.
     pub(crate) outbox: Outbox,
+    /// The largest batch that the partition accepts.
     pub(crate) batch_limit: BatchLimit,
+    /// The deletions whose tombstones are not all committed or failed yet.
     deletions: Deletions,
+    /// The time of the previous step. It never decreases.
     last_step: Millis,
 }
 

@@ -101,14 +101,16 @@ pub(crate) struct ReplyId(u64);
 
 #[derive(Debug)]
 pub(crate) struct Outbox {
+    /// The actions of the current step.
     pub actions: Actions,
+    /// The appends that have neither committed nor failed, in ascending order of their ids.
     pub pending: VecDeque<Pending>,
     next_append: u64,
     /// Appends below this id have timed out. Their requests have failed, but the records may still be committed.
     overdue_below: u64,
     /// Pending stable reads, in arrival order.
     pub fetches: VecDeque<WaitingFetch>,
-    /// The last committed append and its base offset.
+    /// The last committed append and its base offset. Both only increase.
     last_committed: Option<(AppendId, Offset)>,
     /// The responses that wait for deletions or for records of modern groups, with their deadlines.
     deferred: BTreeMap<ReplyId, (Millis, Ticket, Response)>,

@@ -35,23 +35,31 @@ const SHARE_PARTITION_BYTES: usize = 256;
 #[derive(Debug)]
 pub struct ShareCoordinator {
     config: ShareConfig,
+    /// The metadata against which requests are checked.
     image: Arc<MetadataImage>,
+    /// The state of each share-partition. Only committed records change it.
     committed: BTreeMap<SharePartitionKey, Stored>,
     /// The memory that `committed` is charged.
     bytes: usize,
-    /// The offset after the last committed record.
+    /// The offset after the last committed record. No append commits below it.
     log_end: Offset,
-    /// Requests that have not run yet, with their deadlines.
+    /// Requests that have not run yet, oldest first, with their deadlines. At most [`QUEUED_MAX`].
     queue: VecDeque<(Millis, Ticket, Request)>,
     /// Share-partitions that are due for a snapshot or, if their topic is deleted, for a tombstone.
     outdated: BTreeSet<SharePartitionKey>,
+    /// The only append in flight. No request runs until it has committed or failed.
     in_flight: Option<Staged>,
+    /// The largest batch that the partition accepts.
     batch_limit: BatchLimit,
+    /// The id of the next append, which is one more than that of `in_flight`.
     next_append: u64,
+    /// When to fill `outdated` next; [`Millis::MAX`] while loading.
     snapshots_due: Millis,
+    /// When to delete the redundant start of the log next; [`Millis::MAX`] while loading.
     prune_due: Millis,
     /// The offset below which the log was redundant one prune interval ago.
     redundant_below: Option<Offset>,
+    /// The actions of the current step.
     actions: Actions,
 }
 

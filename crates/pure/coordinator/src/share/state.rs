@@ -25,6 +25,7 @@ pub struct PartitionState {
     pub batches: Vec<StateBatch>,
     /// The highest `leader_epoch` that the loaded log has. Unlike that, it survives initialization.
     pub(super) leader_epoch_max: i32,
+    /// Rises by one with each snapshot, and may wrap. An update repeats it.
     pub(super) snapshot_epoch: i32,
     /// The time of the last snapshot that changed the state.
     pub(super) created: Millis,

@@ -41,14 +41,16 @@ pub struct TransactionCoordinator {
     image: Arc<MetadataImage>,
     /// The `transaction.version` in `image`.
     feature_level: i16,
+    /// The largest batch that the partition accepts.
     batch_limit: BatchLimit,
 
-    /// The committed state.
+    /// The state of each transactional id. Only committed records change it.
     ids: BTreeMap<Str, TransactionMetadata>,
     /// The sum of [`TransactionMetadata::memory_bytes`] over `ids`.
     memory_bytes: usize,
     /// This partition's share of [`TransactionConfig::memory_bytes_max`].
     memory_bytes_max: usize,
+    /// The earliest time at which reaching the memory limit is logged again.
     next_limit_warning: Millis,
     /// The transactions that have completed since loading.
     committed: u64,
@@ -56,7 +58,7 @@ pub struct TransactionCoordinator {
 
     /// The changes of each append in flight.
     appends: BTreeMap<AppendId, Vec<Change>>,
-    /// The ids in `appends`.
+    /// The ids in `appends`. An id has at most one record in flight.
     pending: BTreeSet<Str>,
     /// The responses that wait for an append, with their deadlines, which ascend.
     responses: BTreeMap<AppendId, (Ticket, Response, Millis)>,
@@ -64,8 +66,10 @@ pub struct TransactionCoordinator {
     waiting: Vec<(PendingRequest, Millis)>,
     /// Requests for a producer id, each with the client's request that needs it. `None` stands for a timeout.
     allocations: BTreeMap<OutboundId, Option<PendingRequest>>,
+    /// An allocated producer id that no record has used yet.
     spare_producer_id: Option<ProducerId>,
 
+    /// The markers of prepared transactions. They are sent only after the prepared state is committed.
     markers: Markers,
     /// When to look for transactions that have timed out and ids that have expired; [`Millis::MAX`] for never.
     next_scan: Millis,

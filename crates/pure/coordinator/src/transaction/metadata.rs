@@ -15,6 +15,7 @@ const PARTITION_BYTES: usize = 160;
 /// The committed state of a transactional id: its last record in `__transaction_state`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct TransactionMetadata {
+    /// The current producer id and epoch, which fence earlier ones.
     pub producer: Producer,
     /// The producer id before the last change. It differs from the current one only after the epoch was exhausted.
     pub previous_producer_id: ProducerId,
@@ -22,12 +23,14 @@ pub(super) struct TransactionMetadata {
     pub next_producer_id: ProducerId,
     /// The epoch with which the producer may repeat its InitProducerId, or -1. It is not stored in the log.
     pub last_epoch: ProducerEpoch,
+    /// How long after `started` an ongoing transaction is aborted.
     pub timeout_ms: i32,
     pub state: TransactionState,
     /// Empty unless the transaction is ongoing or prepared.
     pub partitions: Partitions,
     /// When the last transaction began; -1 in [`TransactionState::Empty`].
     pub started: Millis,
+    /// The time of the last change, from which `transactional.id.expiration.ms` counts.
     pub updated: Millis,
     /// The protocol of the request that last added partitions or ended a transaction.
     pub protocol: Protocol,

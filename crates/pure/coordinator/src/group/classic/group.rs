@@ -95,14 +95,21 @@ impl Member {
 #[derive(Debug)]
 pub(crate) struct ClassicGroup {
     pub id: Str,
+    /// A rebalance reaches `Stable` only from `CompletingRebalance`, and `Empty` only without members.
     pub state: GroupState,
+    /// The state before the last transition. A rebalance that follows `Empty` is an initial one.
     pub previous_state: GroupState,
     /// The time of the last state transition. Records written by old brokers do not have it.
     pub state_since: Option<Millis>,
+    /// Rises by one, and may wrap, whenever a join phase completes, even without members.
     pub generation: i32,
+    /// Set by the first member of an empty group, and required of all others. `None` in a simple group.
     pub protocol_type: Option<Str>,
+    /// The protocol selected for `generation`. `None` if that has no members.
     pub protocol_name: Option<Str>,
+    /// The member that computes the assignment. It is in `members` when a join phase completes with any.
     pub leader: Option<Str>,
+    /// By member id. `static_members`, `joining` and `offers` are derived from it, and change with it.
     pub members: BTreeMap<Str, Member>,
     /// Instance id to member id.
     pub static_members: BTreeMap<Str, Str>,
@@ -110,10 +117,13 @@ pub(crate) struct ClassicGroup {
     pub pending_members: BTreeMap<Str, Timer>,
     /// Members of this generation that have not sent SyncGroup.
     pub pending_sync: BTreeSet<Str>,
+    /// Ends the join phase, or the current initial delay.
     pub join_timer: Timer,
+    /// Removes the members that are still in `pending_sync`.
     pub sync_timer: Timer,
     /// During the initial rebalance: the current delay and the remaining rebalance timeout.
     pub initial_delay: Option<(i64, i64)>,
+    /// Whether a member has joined during the current initial delay, which is then extended.
     pub new_member_added: bool,
     /// `None` if unknown: the members are not consumers, or a subscription cannot be parsed.
     pub subscribed_topics: Option<BTreeSet<Str>>,

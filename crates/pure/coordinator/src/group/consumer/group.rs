@@ -28,13 +28,19 @@ pub(crate) struct ConsumerGroup {
     pub(super) resolved: OrdMap<Str, Arc<ConsumerGroupRegularExpressionValue>>,
     /// Whether the log has the record that Kafka 4.0 wrote instead of a metadata hash.
     pub(super) has_partition_metadata: bool,
+    /// The member id of each instance id.
     pub(super) static_members: StaticMembers,
+    /// The number of members with each distinct subscription.
     subscriptions: Counts<Arc<Subscription>>,
     /// The topics of all subscriptions and resolved regular expressions.
     pub(super) topics: Counts<Str>,
+    /// The number of distinct subscriptions with each regular expression, resolved or not.
     pub(super) regexes: Counts<Str>,
+    /// The number of members that request each assignor.
     assignors: Counts<Str>,
+    /// The number of members that use the classic protocol.
     pub(super) classic_members: usize,
+    /// The number of those that support each protocol.
     pub(super) classic_protocols: Counts<Str>,
     /// The owners of each partition. There is more than one only in the middle of a compacted log.
     pub(super) owners: Counts<Partition>,

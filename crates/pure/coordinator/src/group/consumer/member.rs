@@ -59,10 +59,14 @@ pub(super) struct Subscription {
 /// A member's epoch and partitions. Both lists are sorted.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct CurrentAssignment {
+    /// The member epoch: the epoch of the last target assignment that the member has moved to.
     pub epoch: i32,
+    /// The epoch before the last change. A heartbeat may still carry it after a lost response.
     pub previous_epoch: i32,
     pub state: MemberState,
+    /// The partitions that the member may use.
     pub assigned: Vec<Assigned>,
+    /// The partitions that it must give up. It holds them until it confirms that.
     pub pending_revocation: Vec<Assigned>,
 }
 

@@ -30,10 +30,11 @@ pub(crate) struct Membership<M, A> {
     pub metadata_hash: i64,
     /// Changed only by [`Self::set_member`] and [`Self::remove_member`].
     pub members: OrdMap<Str, M>,
-    /// The group epoch for which `targets` were computed.
+    /// The group epoch for which `targets` were computed. They are outdated while it is below `epoch`.
     pub target_epoch: i32,
     /// The time at which `targets` were computed. Zero if unknown.
     pub target_timestamp: Millis,
+    /// The assignment that each member converges on, by member id. A new member may have none.
     pub targets: OrdMap<Str, A>,
     /// The memory of `members` and `targets`.
     entry_bytes: usize,

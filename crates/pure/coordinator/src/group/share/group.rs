@@ -43,8 +43,11 @@ pub(crate) struct ShareGroup {
 pub(crate) struct Member {
     /// The topic names are sorted and distinct.
     pub(super) metadata: Arc<ShareGroupMemberMetadataValue>,
+    /// The member epoch: the epoch of the last target assignment that the member has moved to.
     pub(super) epoch: i32,
+    /// The epoch before the last change. A heartbeat may still carry it after a lost response.
     pub(super) previous_epoch: i32,
+    /// The partitions that the member may fetch. Other members may have them too.
     pub(super) assigned: Arc<Partitions>,
 }
 

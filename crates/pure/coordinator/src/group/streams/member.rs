@@ -60,10 +60,14 @@ pub(super) enum MemberState {
 /// A member's epoch and tasks.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct CurrentAssignment {
+    /// The member epoch: the epoch of the last target assignment that the member has moved to.
     pub epoch: i32,
+    /// The epoch before the last change. A heartbeat may still carry it after a lost response.
     pub previous_epoch: i32,
     pub state: MemberState,
+    /// The tasks that the member may use.
     pub assigned: Assigned,
+    /// The tasks that it must give up. It holds them until it confirms that.
     pub pending_revocation: Assigned,
 }
 
