@@ -2,7 +2,7 @@
 
 use ottla_model::{LeaderEpoch, Offset};
 
-use crate::{ControlRecord, Destination, Failure, LogPosition, QuorumState, Request, Response};
+use crate::{ControlRecord, Destination, Failure, LogPosition, QuorumState, Request, Response, VersionRange};
 
 /// Identifies an incoming request until its response is sent. The driver chooses a new one for each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,4 +133,13 @@ pub enum Fault {
     MigratedStateLost(Offset),
     #[error("a peer rejected a request as invalid: {0}")]
     Refused(&'static str),
+}
+
+/// Why the machine cannot run with what it found.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StartError {
+    #[error("the log uses kraft.version {found}; this node supports {} to {}", supported.min, supported.max)]
+    KRaftVersion { found: i16, supported: VersionRange },
+    #[error("neither the log nor the configuration names a voter or a bootstrap server")]
+    NoPeers,
 }

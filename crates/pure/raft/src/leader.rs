@@ -208,6 +208,13 @@ impl Leader {
     }
 }
 
+/// All replicas that a leader knows of, and how far they are.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct Replicas {
+    pub voters: Vec<(ReplicaKey, Progress)>,
+    pub observers: Vec<(ReplicaKey, Progress)>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

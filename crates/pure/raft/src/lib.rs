@@ -62,11 +62,12 @@ mod voters;
 
 pub use config::{Address, Identity, Part, RaftConfig};
 pub use event::{
-    Actions, Append, Body, Event, Fault, Outgoing, RequestId, SnapshotPiece, SnapshotProgress, Token,
+    Actions, Append, Body, Event, Fault, Outgoing, RequestId, SnapshotPiece, SnapshotProgress, StartError,
+    Token,
 };
-pub use leader::Progress;
+pub use leader::{Progress, Replicas};
 pub use log::{LogPosition, LogShape};
-pub use machine::{Raft, Replicas, Role, StartError};
+pub use machine::{Raft, Role};
 pub use message::{
     AddVoter, AnswerWhen, Ballot, BeginQuorumEpoch, Content, Destination, EndQuorumEpoch, Failure, Fetch,
     FetchSnapshot, Fetched, FetchedBatch, FetchedSnapshot, Leadership, Request, Response, ResponseBody,

@@ -17,26 +17,10 @@ use crate::leader::Leader;
 use crate::peers::{NotReady, Peers, Purpose};
 use crate::{
     Actions, Append, Body, Destination, Endpoint, Event, Failure, Fault, Identity, Leadership, LogPosition,
-    LogShape, Outgoing, Part, Progress, QuorumState, RaftConfig, ReplicaKey, Request, RequestId, Response,
-    ResponseBody, Token, VersionRange, Voter, VoterHistory, VoterSet,
+    LogShape, Outgoing, Part, Progress, QuorumState, RaftConfig, ReplicaKey, Replicas, Request, RequestId,
+    Response, ResponseBody, StartError, Token, Voter, VoterHistory, VoterSet,
 };
 use follow::Follower;
-
-/// Why the machine cannot run with what it found.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StartError {
-    #[error("the log uses kraft.version {found}; this node supports {} to {}", supported.min, supported.max)]
-    KRaftVersion { found: i16, supported: VersionRange },
-    #[error("neither the log nor the configuration names a voter or a bootstrap server")]
-    NoPeers,
-}
-
-/// All replicas that a leader knows of, and how far they are.
-#[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Replicas {
-    pub voters: Vec<(ReplicaKey, Progress)>,
-    pub observers: Vec<(ReplicaKey, Progress)>,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
