@@ -13,6 +13,7 @@ use ottla_protocol::api::share_fetch::ShareFetchRequest;
 
 use super::limits::INLINE_ENTRIES_MAX;
 use super::listener::ListenerContext;
+use crate::broker::fetch_session::follower_of;
 use crate::broker::share_leader::Member;
 
 /// The weight of an entry that validates all configs of a broker, or writes a replica's directory a second time.
@@ -46,8 +47,8 @@ pub fn extra_entries(request: &AnyMessage) -> usize {
 #[inline]
 pub fn session_entries(listener: &ListenerContext, request: &dyn Any) -> usize {
     match request.downcast_ref::<FetchRequest>() {
-        Some(fetch) if fetch.replica_id < 0 && fetch.replica_state.replica_id < 0 => {
-            listener.node.broker().fetch_sessions.partitions_if_large(fetch.session_id)
+        Some(fetch) if follower_of(fetch).is_none() => {
+            listener.node.broker().consumer_sessions.partitions_if_large(fetch.session_id)
         }
         _ => request.downcast_ref().and_then(|fetch| large_share_session(listener, fetch)).unwrap_or(0),
     }

@@ -1,14 +1,65 @@
-//! The state with which the fetches of one connection wait.
+//! How the fetches of consumers, followers and share groups wait for records.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::Poll;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
-/// A timer and a signal for one fetch at a time.
+use crate::broker::partition::Waiter;
+
+/// The cap on `max_wait_ms`. A peer that vanished without closing its connection is detected only by sending to it.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// The waiting time of one fetch.
+pub struct Wait<'a> {
+    /// `None` for a request without a connection of its own.
+    long_poll: Option<&'a LongPoll>,
+    pub deadline: Instant,
+    now: Instant,
+}
+
+impl<'a> Wait<'a> {
+    pub fn new(long_poll: Option<&'a LongPoll>, max_wait_ms: i32) -> Self {
+        let now = Instant::now();
+        Self {
+            long_poll,
+            now,
+            deadline: now + Duration::from_millis(max_wait_ms.max(0) as u64).min(WAIT_MAX),
+        }
+    }
+
+    /// Returns the time at which the fetch began or last woke up.
+    pub fn now(&self) -> Instant {
+        self.now
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.now >= self.deadline
+    }
+
+    /// Waits for a change or the deadline, after which the caller reads again. Returns `false` at once if the time was
+    /// already over. A follower ends its time by sending another request.
+    pub async fn for_change(&mut self, waiter: &Waiter) -> bool {
+        let (deadline, changed) = (self.deadline, waiter.changed(1));
+        match self.long_poll {
+            _ if self.is_over() => return false,
+            None => _ = Box::pin(timeout_at(deadline, changed)).await,
+            Some(long_poll) => tokio::select! {
+                biased;
+                _ = long_poll.until(deadline, changed) => {}
+                () = long_poll.more_received.notified(), if waiter.follower().is_some() => self.deadline = self.now,
+            },
+        }
+        self.now = Instant::now();
+        true
+    }
+}
+
+/// A connection's timer and signal, for one fetch at a time.
 #[derive(Debug, Default)]
 pub struct LongPoll {
     /// Notified when the peer has sent another request, so that a fetch can stop waiting.
@@ -20,7 +71,7 @@ pub struct LongPoll {
 
 impl LongPoll {
     /// Waits for `event`. Returns `None` if it has not happened by `deadline`.
-    pub async fn until<T>(&self, deadline: Instant, event: impl Future<Output = T>) -> Option<T> {
+    async fn until<T>(&self, deadline: Instant, event: impl Future<Output = T>) -> Option<T> {
         let mut event = pin!(event);
         poll_fn(|cx| {
             if let Poll::Ready(output) = event.as_mut().poll(cx) {
@@ -40,7 +91,6 @@ impl LongPoll {
 #[cfg(test)]
 mod tests {
     use std::future::pending;
-    use std::time::Duration;
 
     use super::*;
 

@@ -1,33 +1,36 @@
 //! Incremental fetch sessions (KIP-227). The broker caches the partitions that a client fetches, so that requests and
 //! responses contain only changes.
 //!
-//! Owns the sessions of this broker, bounded by `max.incremental.fetch.session.cache.slots` and by a memory budget for
-//! their partitions. A fetch that does not fit is served without a session. This module does not access logs: it turns
-//! a request into a list of partitions to read, and filters the results.
-//!
-//! Every fetch locks the table of sessions, so no session is built, dropped or waited for while the table is locked.
+//! Consumers and followers have a cache each, bounded by a number of sessions and by a memory budget for their
+//! partitions. A fetch that does not fit is served without a session. Only opening and closing a session lock the
+//! cache.
 
 mod session;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
-use foldhash::fast::RandomState;
-use hashbrown::HashMap;
-use ottla_model::{ErrorCode, Millis};
-use ottla_protocol::api::fetch::{FetchRequest, FetchableTopicResponse, PartitionData};
+use arc_swap::ArcSwap;
+use imbl::OrdMap;
+use ottla_model::{ErrorCode, NodeId};
+use ottla_protocol::api::fetch::FetchRequest;
 use ottla_runtime::random;
 use ottla_transport::{Budget, Charge};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::time::Instant;
 
-use super::partition::ChangeList;
-use session::Session;
-pub use session::{FetchTarget, TopicKey};
+use super::partition::Waiter;
+pub use session::{Reread, Session, SessionPartition, TopicKey};
 
-/// The idle time after which a session may be evicted for a new one.
-const IDLE_BEFORE_EVICTION_MS: i64 = 120_000;
 /// The first Fetch version that identifies topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
+pub const TOPIC_ID_VERSION: i16 = 13;
+/// The idle time after which a consumer's session may be evicted for a new one, and a follower's is removed.
+const IDLE_BEFORE_EVICTION: Duration = Duration::from_secs(120);
+/// The idle time after which a consumer's session ends its subscriptions, so that it costs producers nothing.
+const IDLE_BEFORE_UNSUBSCRIBING: Duration = Duration::from_secs(5);
 /// The estimated memory of a partition in a session. An empty session costs as much as two partitions.
 const PARTITION_BYTES: usize = 512;
 /// The longest valid topic name. The estimate does not cover longer names, so a session cannot have them.
@@ -35,125 +38,77 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The most partitions of a session that a network thread reads.
 const SMALL_SESSION_PARTITIONS_MAX: usize = 2_000;
 
-/// The partitions to read for one request, and the session that the response belongs to.
-#[derive(Debug)]
-pub struct FetchPlan {
-    /// In reading order. The unchanged partitions of a session may be missing.
-    pub targets: Vec<FetchTarget>,
-    /// The list with which the targets must be registered before they are read, if the fetch has a session or may wait.
-    pub changes: Arc<ChangeList>,
-    kind: Kind,
-}
-
-#[derive(Debug)]
-enum Kind {
-    Sessionless,
-    Created(SessionId, Turn),
-    Incremental(SessionId, Turn),
-}
-
-/// A fetch in progress in a session.
-#[derive(Debug)]
-struct Turn {
-    session: Arc<Mutex<Session>>,
-    /// The result of [`Session::begin_fetch`].
-    version: u64,
-}
-
-type SessionId = i32;
-type CachedSession = (Arc<Mutex<Session>>, SessionMemory);
-
-impl FetchPlan {
-    fn sessionless(targets: Vec<FetchTarget>) -> Self {
-        Self { targets, changes: Arc::default(), kind: Kind::Sessionless }
-    }
-
-    pub fn has_session(&self) -> bool {
-        !matches!(self.kind, Kind::Sessionless)
-    }
-
-    /// Adds the partitions that have changed since they were registered to the targets.
-    pub fn add_changed(&mut self) {
-        let mut positions = Vec::new();
-        self.changes.take(&mut positions);
-        if let Kind::Incremental(_, turn) = &self.kind {
-            positions.extend(self.targets.iter().map(|target| target.position));
-            self.targets = turn.session.lock().targets_at(positions);
-        }
-    }
-
-    /// Adds all other partitions of the session to the targets. Returns whether there were any.
-    pub fn add_all(&mut self, now: Millis) -> bool {
-        let Kind::Incremental(_, turn) = &self.kind else { return false };
-        let mut session = turn.session.lock();
-        let is_partial = self.targets.len() < session.len();
-        if is_partial {
-            (self.targets, self.changes) = session.all_targets(now);
-        }
-        is_partial
-    }
-}
-
-/// The charge for a session of a consumer or a follower. It never shrinks, because the session's tables do not.
-#[derive(Debug)]
-pub struct SessionMemory {
-    charge: Charge,
-    partitions: usize,
-}
-
-impl SessionMemory {
-    /// Returns a charge for a new session, or `None` if the budget does not have that much left.
-    pub fn reserve(budget: &Arc<Budget>, partitions: usize) -> Option<Self> {
-        let mut memory = Self { charge: budget.empty_charge(), partitions: 0 };
-        memory.grow_to(partitions).then_some(memory)
-    }
-
-    /// Raises the charge to this many partitions. Returns whether the budget allows it.
-    pub fn grow_to(&mut self, partitions: usize) -> bool {
-        self.partitions = self.partitions.max(partitions);
-        self.charge.try_grow_to((partitions + 2) * PARTITION_BYTES)
-    }
-
-    /// Returns whether the charge per partition covers the topic names of a request.
-    pub fn covers_names(request: &FetchRequest) -> bool {
-        request.topics.iter().all(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX)
-    }
-}
-
-/// The sessions of all consumers of a broker.
-#[derive(Debug)]
+/// The sessions of all consumers, or of all followers, of a broker.
 pub struct FetchSessions {
     slots_max: usize,
     budget: Arc<Budget>,
-    sessions: Mutex<HashMap<SessionId, CachedSession>>,
+    sessions: ArcSwap<OrdMap<i32, Arc<Cached>>>,
+    /// Locked while `sessions` is being replaced.
+    ids: Mutex<SessionIds>,
     /// Whether any session has ever been large. Until then, a fetch does not look up the size of its session.
     has_large: AtomicBool,
-    next_id: AtomicU64,
-    has_random_ids: bool,
+}
+
+/// The source of session ids. Those from before a restart must not be accepted.
+pub enum SessionIds {
+    From(u64),
+    /// Any client that knows the id of a session can read its topic names and end it.
+    Random,
+}
+
+struct Cached {
+    /// The partitions that are charged to the budget. It never shrinks, because the session's tables do not.
+    partitions: AtomicUsize,
+    state: Mutex<CachedState>,
+}
+
+struct CachedState {
+    session: Session,
+    by_topic_id: bool,
+    /// The epoch of the latest fetch.
+    epoch: i32,
+    last_used: Instant,
+    is_subscribed: bool,
+    /// `None` for a fetch without a session.
+    memory: Option<Charge>,
+}
+
+/// One fetch's access to its session.
+pub struct SessionFetch {
+    /// The session id for the response. If it is 0, the session ends with the fetch.
+    pub id: i32,
+    pub waiter: Arc<Waiter>,
+    epoch: i32,
+    cached: Arc<Cached>,
+}
+
+impl SessionFetch {
+    /// Errors: as in Kafka, INVALID_FETCH_SESSION_EPOCH if another connection has continued the session meanwhile.
+    pub fn lock(&self) -> Result<MappedMutexGuard<'_, Session>, ErrorCode> {
+        let state = self.cached.state.lock();
+        if state.epoch != self.epoch {
+            // This fetch may have received the other one's wake-up.
+            self.waiter.wake();
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        Ok(MutexGuard::map(state, |state| &mut state.session))
+    }
+}
+
+/// Returns the follower that has sent a request, or `None` for a consumer.
+pub fn follower_of(request: &FetchRequest) -> Option<NodeId> {
+    Some(NodeId(request.replica_id.max(request.replica_state.replica_id))).filter(|id| id.0 >= 0)
 }
 
 impl FetchSessions {
-    /// Returns an empty cache. Session ids start at a value derived from `seed`, so that ids from before a restart are
-    /// not accepted.
-    pub fn new(slots_max: usize, bytes_max: u64, seed: u64) -> Self {
-        Self {
-            slots_max,
-            budget: Budget::new(bytes_max),
-            sessions: Mutex::default(),
-            has_large: AtomicBool::new(false),
-            next_id: AtomicU64::new(seed),
-            has_random_ids: false,
-        }
-    }
-
-    /// Makes session ids unpredictable. Any client that knows the id of a session can read its topic names and end it.
-    pub fn with_random_ids(self) -> Self {
-        Self { has_random_ids: true, ..self }
+    pub fn new(slots_max: usize, bytes_max: u64, ids: SessionIds) -> Arc<Self> {
+        let (budget, ids) = (Budget::new(bytes_max), Mutex::new(ids));
+        Arc::new(Self { slots_max, budget, sessions: ArcSwap::default(), ids, has_large: false.into() })
     }
 
     /// Returns the number of sessions, and their limit.
     pub fn slot_usage(&self) -> (usize, usize) {
-        (self.sessions.lock().len(), self.slots_max)
+        (self.sessions.load().len(), self.slots_max)
     }
 
     /// Returns the memory budget of all sessions.
@@ -162,455 +117,175 @@ impl FetchSessions {
     }
 
     /// Returns the most partitions that a session has had if they are too many for a network thread, and otherwise 0.
-    pub fn partitions_if_large(&self, id: SessionId) -> usize {
+    pub fn partitions_if_large(&self, id: i32) -> usize {
         if !self.has_large.load(Ordering::Relaxed) {
             return 0;
         }
-        let partitions = self.sessions.lock().get(&id).map(|(_, memory)| memory.partitions);
+        let partitions = self.sessions.load().get(&id).map(|it| it.partitions.load(Ordering::Relaxed));
         partitions.filter(|count| *count > SMALL_SESSION_PARTITIONS_MAX).unwrap_or(0)
     }
 
-    fn note_size(&self, partitions: usize) {
-        if partitions > SMALL_SESSION_PARTITIONS_MAX {
-            self.has_large.store(true, Ordering::Relaxed);
-        }
-    }
-
-    fn get(&self, id: SessionId) -> Option<Arc<Mutex<Session>>> {
-        self.sessions.lock().get(&id).map(|(session, _)| Arc::clone(session))
-    }
-
-    fn remove(&self, id: SessionId) {
-        let removed = self.sessions.lock().remove(&id);
-        drop(removed);
-    }
-
-    /// Returns the partitions to read for a request.
+    /// Opens, continues or closes the session of a request, and [applies](Session::apply) its partitions.
     ///
     /// Errors: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH, FETCH_SESSION_TOPIC_ID_ERROR. The response then
     /// contains only the error code. A session that outgrows the budget ends with the first of these.
-    pub fn plan(&self, request: FetchRequest, version: i16, now: Millis) -> Result<FetchPlan, ErrorCode> {
-        let by_topic_id = version >= TOPIC_ID_VERSION;
-        match (request.session_id, request.session_epoch) {
-            (id, epoch @ (-1 | 0)) => {
-                if id != 0 {
-                    self.remove(id);
-                }
-                let wants_session = epoch == 0 && SessionMemory::covers_names(&request);
-                let targets = targets_of(request);
-                let has_session = wants_session && !targets.is_empty();
-                let created = has_session.then(|| self.create(by_topic_id, &targets, now)).flatten();
-                Ok(FetchPlan {
-                    kind: created.unwrap_or(Kind::Sessionless),
-                    ..FetchPlan::sessionless(targets)
-                })
-            }
-            (id, epoch) => self.continue_session(id, epoch, by_topic_id, request, now),
-        }
-    }
-
-    fn continue_session(
+    pub fn begin(
         &self,
-        id: SessionId,
-        epoch: i32,
-        by_topic_id: bool,
         request: FetchRequest,
-        now: Millis,
-    ) -> Result<FetchPlan, ErrorCode> {
-        let session = self.get(id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let mut state = session.lock();
-        if epoch != state.next_epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        version: i16,
+        now: Instant,
+        named: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> Reread,
+    ) -> Result<SessionFetch, ErrorCode> {
+        let (mut id, epoch, follower) = (request.session_id, request.session_epoch, follower_of(&request));
+        let (by_topic_id, is_full) = (version >= TOPIC_ID_VERSION, matches!(epoch, -1 | 0));
+        let has_short_names = request.topics.iter().all(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
+        let entries: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let cached = if is_full {
+            self.remove(id);
+            let session = Session::new(follower, now);
+            let state = CachedState {
+                session,
+                by_topic_id,
+                epoch,
+                last_used: now,
+                is_subscribed: true,
+                memory: None,
+            };
+            Arc::new(Cached { partitions: 0.into(), state: Mutex::new(state) })
+        } else {
+            self.sessions.load().get(&id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?
+        };
+        let mut state = cached.state.lock();
+        if !is_full {
+            state.advance(follower, epoch, by_topic_id, now)?;
         }
-        if by_topic_id != state.by_topic_id {
-            return Err(ErrorCode::FetchSessionTopicIdError);
-        }
-        state.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
-        state.last_used = now;
-        let (before, covers_names) = (state.len(), SessionMemory::covers_names(&request));
-        for forgotten in &request.forgotten_topics_data {
-            for partition in &forgotten.partitions {
-                state.forget(&(
-                    TopicKey { id: forgotten.topic_id, name: forgotten.topic.clone() },
-                    *partition,
-                ));
-            }
-        }
-        for target in targets_of(request) {
-            state.update(target);
-        }
-        let after = state.len();
-        if !covers_names || (after > before && !self.grow(id, after)) {
+        state.session.apply(request, by_topic_id, named);
+        // A follower drops partitions from its session while it syncs them, and soon adds them again.
+        let is_kept = epoch != -1 && (!state.session.is_empty() || follower.is_some() && !is_full);
+        let slots = state.session.slot_count();
+        if is_full {
+            let is_cached = is_kept && has_short_names && self.make_room(&cached, &mut state, entries, now);
+            id = if is_cached { self.insert(&cached) } else { 0 };
+        } else if !has_short_names || !self.charge(&cached, &mut state, slots) {
             self.remove(id);
             return Err(ErrorCode::FetchSessionIdNotFound);
+        } else if !is_kept {
+            self.remove(std::mem::take(&mut id));
         }
-        if after == 0 {
-            self.remove(id);
-            return Ok(FetchPlan::sessionless(Vec::new()));
-        }
-        let version = state.begin_fetch();
-        let (targets, changes) = state.first_targets(now);
+        let waiter = state.session.waiter.clone();
         drop(state);
-        Ok(FetchPlan { targets, changes, kind: Kind::Incremental(id, Turn { session, version }) })
-    }
-
-    fn grow(&self, id: SessionId, partitions: usize) -> bool {
-        self.note_size(partitions);
-        self.sessions.lock().get_mut(&id).is_some_and(|(_, memory)| memory.grow_to(partitions))
-    }
-
-    /// Evicts idle sessions, the oldest first, until there are a slot and memory for a new one.
-    fn make_room(&self, partitions: usize, now: Millis) -> Option<SessionMemory> {
-        loop {
-            let sessions = self.sessions.lock();
-            if sessions.len() < self.slots_max
-                && let Some(memory) = SessionMemory::reserve(&self.budget, partitions)
-            {
-                return Some(memory);
-            }
-            // A locked session is in use.
-            let unused =
-                sessions.iter().filter_map(|(id, (session, _))| Some((session.try_lock()?.last_used, *id)));
-            let (_, idle) =
-                unused.min().filter(|(last_used, _)| now - *last_used > IDLE_BEFORE_EVICTION_MS)?;
-            drop(sessions);
-            self.remove(idle);
-        }
-    }
-
-    fn create(&self, by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Option<Kind> {
-        let memory = self.make_room(targets.len(), now)?;
-        self.note_size(targets.len());
-        let mut session = Session::new(by_topic_id, targets, now);
-        let turn = Turn { version: session.begin_fetch(), session: Arc::new(Mutex::new(session)) };
-        let mut sessions = self.sessions.lock();
-        // Another thread may have taken the slot.
-        if sessions.len() >= self.slots_max {
-            return None;
-        }
-        let id = loop {
-            let next = if self.has_random_ids {
-                random::u64()
-            } else {
-                self.next_id.fetch_add(1, Ordering::Relaxed)
-            };
-            let id = (next & 0x7fff_ffff) as SessionId;
-            if id != 0 && !sessions.contains_key(&id) {
-                break id;
-            }
-        };
-        sessions.insert(id, (Arc::clone(&turn.session), memory));
-        Some(Kind::Created(id, turn))
+        Ok(SessionFetch { id, waiter, epoch, cached })
     }
 
     /// Returns the session id for a response without partitions. The consumer does not learn of a new session.
-    pub fn abandon(&self, plan: FetchPlan) -> SessionId {
-        match plan.kind {
-            Kind::Sessionless => 0,
-            Kind::Created(id, _) => {
-                self.remove(id);
-                0
+    pub fn abandon(&self, fetch: &SessionFetch) -> i32 {
+        if fetch.epoch > 0 {
+            return fetch.id;
+        }
+        self.remove(fetch.id);
+        0
+    }
+
+    /// Releases what the sessions of clients that have stopped fetching hold. Called periodically.
+    pub fn expire(&self, now: Instant) {
+        for (id, cached) in &*self.sessions.load_full() {
+            // A fetch in progress has a reference of its own.
+            let Some(mut state) = cached.state.try_lock().filter(|_| Arc::strong_count(cached) == 1) else {
+                continue;
+            };
+            let idle = now.saturating_duration_since(state.last_used);
+            match state.session.waiter.follower() {
+                Some(_) if idle > IDLE_BEFORE_EVICTION => self.remove(*id),
+                None if idle > IDLE_BEFORE_UNSUBSCRIBING && state.is_subscribed => {
+                    state.is_subscribed = false;
+                    state.session.unsubscribe();
+                }
+                _ => {}
             }
-            Kind::Incremental(id, _) => id,
         }
     }
 
-    /// Returns the session id and the topics for the response. An incremental response omits unchanged partitions.
-    pub fn finish(
-        &self,
-        plan: FetchPlan,
-        read: Vec<PartitionData>,
-    ) -> (SessionId, Vec<FetchableTopicResponse>) {
-        let FetchPlan { targets, changes, kind } = plan;
-        let read = targets.into_iter().zip(read);
-        let (id, turn, is_full) = match kind {
-            Kind::Sessionless => return (0, by_topic(read.map(|(target, data)| (target.topic, data)))),
-            Kind::Created(id, turn) => (id, turn, true),
-            Kind::Incremental(id, turn) => (id, turn, false),
+    /// Raises a session's charge to this many partitions. Returns whether the budget allows it.
+    fn charge(&self, cached: &Cached, state: &mut CachedState, partitions: usize) -> bool {
+        if partitions > cached.partitions.load(Ordering::Relaxed) {
+            let memory = state.memory.get_or_insert_with(|| self.budget.empty_charge());
+            if !memory.try_grow_to((partitions + 2) * PARTITION_BYTES) {
+                return false;
+            }
+            cached.partitions.store(partitions, Ordering::Relaxed);
+            self.has_large.fetch_or(partitions > SMALL_SESSION_PARTITIONS_MAX, Ordering::Relaxed);
+        }
+        true
+    }
+
+    /// Evicts idle sessions, the oldest first, until there are a slot and memory for a new one.
+    fn make_room(&self, new: &Cached, state: &mut CachedState, partitions: usize, now: Instant) -> bool {
+        while self.sessions.load().len() >= self.slots_max || !self.charge(new, state, partitions) {
+            // A locked session is in use.
+            let last_use = |(id, it): (&i32, &Arc<Cached>)| Some((it.state.try_lock()?.last_used, *id));
+            let oldest = self.sessions.load().iter().filter_map(last_use).min();
+            match oldest {
+                Some((last_used, id)) if now > last_used + IDLE_BEFORE_EVICTION => self.remove(id),
+                _ => return false,
+            }
+        }
+        true
+    }
+
+    /// Returns the id of the new session, or 0 if another thread has taken the last slot.
+    fn insert(&self, cached: &Arc<Cached>) -> i32 {
+        let mut ids = self.ids.lock();
+        let sessions = self.sessions.load_full();
+        while sessions.len() < self.slots_max {
+            let id = ids.next();
+            if id != 0 && !sessions.contains_key(&id) {
+                self.sessions.store(Arc::new(sessions.update(id, cached.clone())));
+                return id;
+            }
+        }
+        0
+    }
+
+    fn remove(&self, id: i32) {
+        if id != 0 {
+            let ids = self.ids.lock();
+            // Dropping a large session takes long, so that happens after unlocking.
+            let _earlier = self.sessions.swap(Arc::new(self.sessions.load().without(&id)));
+            drop(ids);
+        }
+    }
+}
+
+impl CachedState {
+    /// Accepts the next incremental fetch.
+    fn advance(
+        &mut self,
+        follower: Option<NodeId>,
+        epoch: i32,
+        by_topic_id: bool,
+        now: Instant,
+    ) -> Result<(), ErrorCode> {
+        if follower != self.session.waiter.follower() {
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        } else if epoch != self.epoch.checked_add(1).unwrap_or(1) {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        } else if by_topic_id != self.by_topic_id {
+            return Err(ErrorCode::FetchSessionTopicIdError);
+        }
+        (self.epoch, self.last_used) = (epoch, now);
+        if !std::mem::replace(&mut self.is_subscribed, true) {
+            self.session.recheck(now);
+        }
+        Ok(())
+    }
+}
+
+impl SessionIds {
+    fn next(&mut self) -> i32 {
+        let next = match self {
+            Self::From(next) => std::mem::replace(next, next.wrapping_add(1)),
+            Self::Random => random::u64(),
         };
-        let mut session = turn.session.lock();
-        let topics = by_topic(read.filter_map(|(target, data)| {
-            (session.remember(&target, &data) || is_full).then_some((target.topic, data))
-        }));
-        session.end_fetch(turn.version, changes);
-        (id, topics)
-    }
-}
-
-/// Returns the partitions that a request names, detached from the request buffer because sessions retain them. If a
-/// partition is listed twice, the last entry wins.
-pub fn targets_of(request: FetchRequest) -> Vec<FetchTarget> {
-    let mut targets: Vec<FetchTarget> = Vec::new();
-    for topic in request.topics {
-        let key = TopicKey { id: topic.topic_id, name: topic.topic.detached() };
-        for partition in topic.partitions {
-            targets.push(FetchTarget {
-                topic: key.clone(),
-                request: partition,
-                position: targets.len() as u64,
-            });
-        }
-    }
-    if targets.len() > 1 {
-        let mut last = HashMap::with_capacity_and_hasher(targets.len(), RandomState::default());
-        last.extend(
-            targets.iter().map(|target| ((&target.topic, target.request.partition), target.position)),
-        );
-        if last.len() < targets.len() {
-            let mut kept: Vec<u64> = last.into_values().collect();
-            kept.sort_unstable();
-            return kept.into_iter().map(|position| targets[position as usize].clone()).collect();
-        }
-    }
-    targets
-}
-
-/// Groups consecutive partitions of the same topic, as a response lists them.
-pub fn by_topic(partitions: impl Iterator<Item = (TopicKey, PartitionData)>) -> Vec<FetchableTopicResponse> {
-    let mut topics: Vec<FetchableTopicResponse> = Vec::new();
-    for (key, data) in partitions {
-        match topics.last_mut() {
-            Some(last) if last.topic_id == key.id && last.topic == key.name => last.partitions.push(data),
-            _ => topics.push(FetchableTopicResponse {
-                topic_id: key.id,
-                topic: key.name,
-                partitions: vec![data],
-            }),
-        }
-    }
-    topics
-}
-
-#[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use ottla_model::Uuid;
-    use ottla_protocol::api::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
-    use ottla_protocol::{Records, Str};
-
-    use super::*;
-    use crate::broker::partition::Waiters;
-
-    const VERSION: i16 = 18;
-    const BYTES_MAX: u64 = 16 << 20;
-    const TOPIC: Uuid = Uuid::from_u128(7 << 100);
-
-    fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> FetchRequest {
-        let topic = FetchTopic {
-            topic_id: TOPIC,
-            partitions: partitions
-                .iter()
-                .map(|index| FetchPartition { partition: *index, ..Default::default() })
-                .collect(),
-            ..Default::default()
-        };
-        FetchRequest { session_id, session_epoch, topics: vec![topic], ..Default::default() }
-    }
-
-    fn data(index: i32, high_watermark: i64, records: &'static [u8], error: ErrorCode) -> PartitionData {
-        PartitionData {
-            partition_index: index,
-            error_code: error.code(),
-            high_watermark,
-            records: Some(Records::Bytes(Bytes::from_static(records))),
-            ..Default::default()
-        }
-    }
-
-    fn planned(plan: &FetchPlan) -> Vec<i32> {
-        plan.targets.iter().map(|target| target.request.partition).collect()
-    }
-
-    fn returned(topics: &[FetchableTopicResponse]) -> Vec<i32> {
-        topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition_index).collect()
-    }
-
-    /// Opens a session for partitions 0 and 1, whose high watermarks are 5 and 6.
-    fn open(sessions: &FetchSessions) -> SessionId {
-        let plan = sessions.plan(request(0, 0, &[0, 1]), VERSION, Millis(0)).unwrap();
-        let read = vec![data(0, 5, b"", ErrorCode::None), data(1, 6, b"", ErrorCode::None)];
-        let (id, topics) = sessions.finish(plan, read);
-        assert_eq!(returned(&topics), [0, 1], "a full fetch returns all partitions");
-        id
-    }
-
-    #[test]
-    fn incremental_fetch_returns_changes_and_reads_partitions_with_records_last() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let id = open(&sessions);
-        let plan = sessions.plan(request(id, 1, &[]), VERSION, Millis(0)).unwrap();
-        assert_eq!(planned(&plan), [0, 1]);
-        let read = vec![data(0, 5, b"batch", ErrorCode::None), data(1, 6, b"", ErrorCode::None)];
-        assert_eq!(returned(&sessions.finish(plan, read).1), [0]);
-
-        let plan = sessions.plan(request(id, 2, &[]), VERSION, Millis(0)).unwrap();
-        assert_eq!(planned(&plan), [1, 0]);
-        let read = vec![data(1, -1, b"", ErrorCode::NotLeaderOrFollower), data(0, 5, b"", ErrorCode::None)];
-        assert_eq!(returned(&sessions.finish(plan, read).1), [1]);
-
-        let plan = sessions.plan(request(id, 3, &[]), VERSION, Millis(0)).unwrap();
-        let read = vec![data(1, 6, b"", ErrorCode::None), data(0, 5, b"", ErrorCode::None)];
-        assert_eq!(returned(&sessions.finish(plan, read).1), [1], "recovery from an error is a change");
-    }
-
-    /// Opens a session for three empty partitions, and registers it with their waiters.
-    fn open_idle(sessions: &FetchSessions) -> (SessionId, [Waiters; 3]) {
-        let waiters: [Waiters; 3] = Default::default();
-        let plan = sessions.plan(request(0, 0, &[0, 1, 2]), VERSION, Millis(0)).unwrap();
-        (read_nothing(sessions, plan, &waiters), waiters)
-    }
-
-    fn read_nothing(sessions: &FetchSessions, plan: FetchPlan, waiters: &[Waiters]) -> SessionId {
-        let read = plan.targets.iter().map(|target| {
-            waiters[target.request.partition as usize].register_fetch(&plan.changes, target.position);
-            data(target.request.partition, 0, b"", ErrorCode::None)
-        });
-        let read = read.collect();
-        sessions.finish(plan, read).0
-    }
-
-    #[test]
-    fn idle_partition_is_read_only_when_it_is_named_or_has_changed() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let (id, waiters) = open_idle(&sessions);
-        waiters[2].wake();
-        let mut plan = sessions.plan(request(id, 1, &[1]), VERSION, Millis(1)).unwrap();
-        assert_eq!(planned(&plan), [1, 2]);
-        waiters[0].wake();
-        plan.add_changed();
-        assert_eq!(planned(&plan), [0, 1, 2]);
-        read_nothing(&sessions, plan, &waiters);
-
-        let mut plan = sessions.plan(request(id, 2, &[]), VERSION, Millis(2)).unwrap();
-        assert_eq!(planned(&plan), [0; 0]);
-        assert!(plan.add_all(Millis(2)) && !plan.add_all(Millis(2)));
-        read_nothing(&sessions, plan, &waiters);
-        let plan = sessions.plan(request(id, 3, &[]), VERSION, Millis(2 + session::READ_ALL_MS)).unwrap();
-        assert_eq!(planned(&plan), [0, 1, 2], "all partitions are read periodically");
-    }
-
-    #[test]
-    fn all_partitions_are_read_after_an_abandoned_or_overlapping_fetch() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let (id, waiters) = open_idle(&sessions);
-        let plan = |epoch| sessions.plan(request(id, epoch, &[]), VERSION, Millis(1)).unwrap();
-        waiters[1].wake();
-        sessions.abandon(plan(1));
-        let (first, second) = (plan(2), plan(3));
-        assert_eq!(planned(&first), [0, 1, 2]);
-        assert_eq!(planned(&second), [0, 1, 2]);
-        read_nothing(&sessions, first, &waiters);
-        read_nothing(&sessions, second, &waiters);
-        assert_eq!(planned(&plan(4)), [0, 1, 2]);
-    }
-
-    #[test]
-    fn partitions_are_added_and_forgotten_and_an_empty_session_ends() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let id = open(&sessions);
-        let mut change = request(id, 1, &[4]);
-        change.forgotten_topics_data =
-            vec![ForgottenTopic { topic_id: TOPIC, partitions: vec![0], ..Default::default() }];
-        assert_eq!(planned(&sessions.plan(change, VERSION, Millis(0)).unwrap()), [1, 4]);
-        let mut rest = request(id, 2, &[]);
-        rest.forgotten_topics_data =
-            vec![ForgottenTopic { topic_id: TOPIC, partitions: vec![1, 4], ..Default::default() }];
-        assert!(sessions.plan(rest, VERSION, Millis(0)).unwrap().targets.is_empty());
-        assert_eq!(sessions.sessions.lock().len(), 0);
-    }
-
-    #[test]
-    fn session_requires_matching_id_epoch_and_topic_id_usage() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let id = open(&sessions);
-        let error_of = |id, epoch, version| sessions.plan(request(id, epoch, &[]), version, Millis(0)).err();
-        assert_eq!(error_of(id + 1, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(error_of(0, 1, VERSION), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(error_of(id, 2, VERSION), Some(ErrorCode::InvalidFetchSessionEpoch));
-        assert_eq!(error_of(id, 1, 12), Some(ErrorCode::FetchSessionTopicIdError));
-        assert_eq!(error_of(id, -1, VERSION), None);
-        assert_eq!(sessions.sessions.lock().len(), 0, "epoch -1 closes the session");
-    }
-
-    #[test]
-    fn session_does_not_retain_the_request_buffer() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
-        let frame = Bytes::from(b"orders".to_vec());
-        let mut named = request(0, 0, &[0]);
-        named.topics[0].topic = Str::from_utf8(frame.clone()).unwrap();
-        sessions.plan(named, 12, Millis(0)).unwrap();
-        assert_eq!(sessions.sessions.lock().len(), 1);
-        assert!(frame.is_unique());
-    }
-
-    #[test]
-    fn full_cache_evicts_only_idle_sessions() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
-        let first = open(&sessions);
-        let plan = sessions.plan(request(0, 0, &[0]), VERSION, Millis(1)).unwrap();
-        assert_eq!(sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]).0, 0, "the cache is full");
-        let later = Millis(IDLE_BEFORE_EVICTION_MS + 1);
-        let plan = sessions.plan(request(0, 0, &[0]), VERSION, later).unwrap();
-        let (second, _) = sessions.finish(plan, vec![data(0, 0, b"", ErrorCode::None)]);
-        assert!(second != 0 && second != first);
-    }
-
-    /// Sends a full fetch and returns its session id. The response must have all partitions, with or without a session.
-    fn fetch_fully(sessions: &FetchSessions, request: FetchRequest, now: i64) -> SessionId {
-        let partitions: Vec<i32> = request.topics[0].partitions.iter().map(|p| p.partition).collect();
-        let plan = sessions.plan(request, VERSION, Millis(now)).unwrap();
-        let read = partitions.iter().map(|index| data(*index, 0, b"", ErrorCode::None)).collect();
-        let (id, topics) = sessions.finish(plan, read);
-        assert_eq!(returned(&topics), partitions);
-        id
-    }
-
-    #[test]
-    fn fetch_beyond_the_budget_has_no_session_until_others_are_idle() {
-        let sessions = FetchSessions::new(10, 10 * PARTITION_BYTES as u64, 1);
-        let large = || request(0, 0, &[0, 1, 2, 3, 4, 5]);
-        open(&sessions);
-        open(&sessions);
-        assert_eq!(fetch_fully(&sessions, large(), 1), 0);
-        assert_ne!(fetch_fully(&sessions, large(), IDLE_BEFORE_EVICTION_MS + 1), 0);
-        assert_eq!(sessions.sessions.lock().len(), 1);
-    }
-
-    #[test]
-    fn session_that_outgrows_the_budget_ends_and_releases_its_memory() {
-        let sessions = FetchSessions::new(10, 6 * PARTITION_BYTES as u64, 1);
-        let id = open(&sessions);
-        let add = |epoch, partitions| sessions.plan(request(id, epoch, partitions), VERSION, Millis(0)).err();
-        assert_eq!(add(1, &[2, 3]), None);
-        assert_eq!(add(2, &[4]), Some(ErrorCode::FetchSessionIdNotFound));
-        assert_eq!(sessions.budget.used_bytes(), 0);
-    }
-
-    #[test]
-    fn fetch_with_an_overlong_topic_name_has_no_session() {
-        let mut named = request(0, 0, &[0]);
-        named.topics[0].topic = "t".repeat(250).into();
-        assert_eq!(fetch_fully(&FetchSessions::new(10, BYTES_MAX, 1), named, 0), 0);
-    }
-
-    #[test]
-    fn session_that_grows_in_small_steps_becomes_large() {
-        let sessions = FetchSessions::new(10, BYTES_MAX, 1);
-        let (id, small) = (open(&sessions), open(&sessions));
-        for (epoch, expected) in [(1, 0), (2, 2_002)] {
-            let added: Vec<i32> = (epoch * 1_000..).take(1_000).collect();
-            sessions.plan(request(id, epoch, &added), VERSION, Millis(0)).unwrap();
-            assert_eq!([id, small].map(|id| sessions.partitions_if_large(id)), [expected, 0]);
-        }
-    }
-
-    #[test]
-    fn last_entry_wins_for_a_duplicate_partition() {
-        let sessions = FetchSessions::new(1, BYTES_MAX, 1);
-        let mut twice = request(0, -1, &[3, 2, 3]);
-        twice.topics[0].partitions[2].fetch_offset = 9;
-        let plan = sessions.plan(twice, VERSION, Millis(0)).unwrap();
-        assert_eq!(planned(&plan), [2, 3]);
-        assert_eq!(plan.targets[1].request.fetch_offset, 9);
+        (next & 0x7fff_ffff) as i32
     }
 }

@@ -7,6 +7,8 @@ mod append;
 mod follower;
 mod leadership;
 mod log_wait;
+mod read;
+mod read_gate;
 mod registry;
 mod replica;
 mod settings;
@@ -24,6 +26,7 @@ pub use append::{Acks, AppendOutcome, Completion, Durability, ProduceTicket};
 pub use follower::{Correction, FollowError, FollowerLog, Replicated};
 pub use leadership::{Served, id_list};
 pub use log_wait::LogWait;
+pub use read::{Read, ReadBudget, Subscription};
 pub use registry::{Partitions, TopicRef};
 #[cfg(test)]
 pub(crate) use replica::tests;
@@ -34,7 +37,5 @@ pub use settings::{Side, TopicSettings};
 pub use shard::Slot;
 pub use table::{PartitionTable, TopicPartitions};
 pub use verification::{TransactionalRequest, Verification, VerificationMode, VerificationSink};
-#[cfg(test)]
-pub use waiters::Waiters;
-pub use waiters::{ChangeList, ReadyList, Subscription};
+pub use waiters::Waiter;
 pub use write::ShardSet;

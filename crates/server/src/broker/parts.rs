@@ -8,17 +8,15 @@ use ottla_metadata::MetadataImage;
 use ottla_model::Uuid;
 use ottla_rpc::RpcNetwork;
 use ottla_runtime::clock;
-use ottla_transport::Stalls;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use super::auto_topics::AutoTopics;
 use super::context::BrokerContext;
-use super::fetch_session::FetchSessions;
+use super::fetch_session::{FetchSessions, SessionIds};
 use super::groups::{self, GroupCoordinators};
 use super::leadership::LeadershipListeners;
 use super::log_dirs::{BrokerDir, LogDirMoves, LogDirs};
-use super::partition::{PartitionHandle, Partitions};
+use super::partition::{PartitionHandle, Partitions, ReadBudget};
 use super::producer_ids::ProducerIds;
 use super::reconcile::Reconciler;
 use super::replication::Replication;
@@ -28,9 +26,7 @@ use super::share_leader::ShareLeader;
 use super::share_state::ShareState;
 use super::transactions::Transactions;
 use super::verification::Verifier;
-use crate::counters::Usage;
-
-const CONSUMER_READS_MAX: usize = 128;
+use crate::quotas::Client;
 
 /// The parts of a broker that request handlers work with. A node that is only a controller has them too, but empty.
 pub struct Broker {
@@ -51,16 +47,12 @@ pub struct Broker {
     /// Verifies transactional writes with their coordinators.
     pub verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
-    /// The fetch sessions of consumers.
-    pub fetch_sessions: FetchSessions,
+    pub consumer_sessions: Arc<FetchSessions>,
+    pub follower_sessions: Arc<FetchSessions>,
     pub producer_ids: Arc<ProducerIds>,
     pub auto_topics: AutoTopics,
     /// The session with the controller.
     pub session: Arc<Session>,
-    /// Detects slow disk reads of fetches on systems that cannot tell what is in the page cache.
-    pub reads: Stalls,
-    /// Limits the consumer fetches that read at the same time. Each one that waits for the disk occupies a thread.
-    pub consumer_reads: Semaphore,
 }
 
 impl Broker {
@@ -74,7 +66,7 @@ impl Broker {
         // Fetch session ids must differ from those of an earlier run.
         let seed = clock::now().0 as u64;
         let partitions = Partitions::new(context.node_id, context.shared_image());
-        let replication = Replication::new(context.clone(), network.clone(), seed);
+        let replication = Replication::new(context.clone(), network.clone());
         let groups = groups::runtime(&context);
         let producer_ids = ProducerIds::new(context.clone());
         let transactions = Transactions::new(
@@ -111,7 +103,8 @@ impl Broker {
             listeners,
         );
         let slots_max = context.config.fetch.session_cache_slots_max.max(0) as usize;
-        let sessions = FetchSessions::new(slots_max, context.config.resources.budgets().fetch_sessions, seed);
+        let bytes_max = context.config.resources.budgets().fetch_sessions;
+        let ids = if context.authorizer.is_some() { SessionIds::Random } else { SessionIds::From(seed) };
         Arc::new(Self {
             partitions,
             replication,
@@ -124,12 +117,11 @@ impl Broker {
             share_leader,
             verifier,
             reconciler: Arc::new(Mutex::new(reconciler)),
-            fetch_sessions: if context.authorizer.is_some() { sessions.with_random_ids() } else { sessions },
+            consumer_sessions: FetchSessions::new(slots_max, bytes_max, ids),
+            follower_sessions: FetchSessions::new(usize::MAX, bytes_max, SessionIds::From(seed)),
             producer_ids,
             auto_topics,
             session: Session::new(&context.config),
-            reads: Stalls::default(),
-            consumer_reads: Semaphore::new(CONSUMER_READS_MAX),
             context,
         })
     }
@@ -139,9 +131,16 @@ impl Broker {
         self.context.image()
     }
 
-    /// Returns the number of consumer fetches that are reading, and their limit.
-    pub fn consumer_read_usage(&self) -> Usage {
-        (CONSUMER_READS_MAX - self.consumer_reads.available_permits(), CONSUMER_READS_MAX)
+    /// Returns the size limits of a fetch: those of its request, capped by `fetch.max.bytes` and a client's quota.
+    pub(crate) fn read_budget(
+        &self,
+        min_bytes: i32,
+        max_bytes: i32,
+        client: Option<Client<'_>>,
+    ) -> ReadBudget {
+        let max_bytes = max_bytes.min(self.context.config.fetch.bytes_max).max(0) as u64;
+        let quota = client.map_or(u64::MAX, |client| self.context.quotas.fetch_bytes_max(client));
+        ReadBudget::new(min_bytes.max(0) as usize, max_bytes.min(quota) as usize)
     }
 
     /// Starts to move a partition to the log directory `to`.

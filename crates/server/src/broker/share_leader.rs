@@ -34,7 +34,7 @@ use dead_letters::DeadLetterWriter;
 use group::Group;
 pub use group::PartitionKey;
 use led_partition::Services;
-pub use led_partition::{LedPartition, PendingAcknowledgement, WaitingFetch};
+pub use led_partition::{LedPartition, PendingAcknowledgement};
 use persister::Persister;
 use session::PartitionBudget;
 pub use session::{FINAL_EPOCH, INITIAL_EPOCH, ShareSession};

@@ -102,15 +102,10 @@ impl Limits {
     }
 
     pub fn add_broker(&mut self, broker: &Broker) {
-        self.add("consumer_reads", Wait, broker.consumer_read_usage());
-        self.add("fetch_sessions", Evict, broker.fetch_sessions.slot_usage());
-        self.add_in("consumers", "fetch_session_bytes", Evict, bytes_of(broker.fetch_sessions.budget()));
-        self.add_in(
-            "followers",
-            "fetch_session_bytes",
-            Evict,
-            bytes_of(broker.replication.sessions.budget()),
-        );
+        self.add("consumer_reads", Wait, broker.partitions.reads.usage());
+        self.add("fetch_sessions", Evict, broker.consumer_sessions.slot_usage());
+        self.add_in("consumers", "fetch_session_bytes", Evict, bytes_of(broker.consumer_sessions.budget()));
+        self.add_in("followers", "fetch_session_bytes", Evict, bytes_of(broker.follower_sessions.budget()));
         self.add("pending_verifications", Reject, broker.verifier.usage());
         let [sessions, session_partitions, partitions] = broker.share_leader.usage();
         self.add("share_sessions", Reject, sessions);

@@ -6,4 +6,3 @@ pub mod fetch;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 pub mod produce;
-mod replica_fetch;

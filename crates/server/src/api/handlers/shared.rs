@@ -1,9 +1,9 @@
 //! The steps that several handlers share. No module here serves an API key.
 
 pub mod config_access;
-pub mod fetch_reads;
 pub mod groups;
 pub mod high_watermarks;
 pub mod leaders;
+pub mod record_files;
 pub mod repeats;
 pub mod transactions;

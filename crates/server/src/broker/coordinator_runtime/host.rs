@@ -27,7 +27,7 @@ use tracing::{debug, error, warn};
 use super::config::RuntimeConfig;
 use super::load::{LoadError, replay_log, result_of};
 use crate::broker::context::SharedImage;
-use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle};
+use crate::broker::partition::{Acks, AppendOutcome, Completion, PartitionHandle, Subscription};
 
 /// Partitions that load at the same time. Each occupies a thread.
 const LOADS_MAX: usize = 2;
@@ -78,7 +78,7 @@ pub struct Host<M: StateMachine> {
     epoch: AtomicI32,
     state: Mutex<State<M>>,
     /// Notified when the next deadline has moved forward or, during loading, when the high watermark has advanced.
-    wake_up: Arc<Notify>,
+    wake_up: Notify,
 }
 
 enum State<M: StateMachine> {
@@ -131,7 +131,7 @@ impl<M: StateMachine> MarkerTarget<M> {
 impl<M: StateMachine> Host<M> {
     pub fn new(shared: Arc<Shared<M>>, partition: Arc<PartitionHandle>, epoch: LeaderEpoch) -> Arc<Self> {
         let state = Mutex::new(State::Loading { committed: None, deleted_topics: Vec::new() });
-        Arc::new(Self { shared, partition, epoch: AtomicI32::new(epoch.0), state, wake_up: Arc::default() })
+        Arc::new(Self { shared, partition, epoch: AtomicI32::new(epoch.0), state, wake_up: Notify::new() })
     }
 
     /// Loads the partition in the background, or activates the coordinator at once if the partition is new.
@@ -207,7 +207,7 @@ impl<M: StateMachine> Host<M> {
     fn replay(&self, end: Offset) -> Result<M, LoadError> {
         let mut machine = self.empty_machine();
         let bytes_max = self.shared.config.load_buffer_bytes;
-        replay_log(self.partition.view(), end, bytes_max, &mut machine, || self.is_loading())?;
+        replay_log(&self.partition, end, bytes_max, &mut machine, || self.is_loading())?;
         Ok(machine)
     }
 
@@ -217,12 +217,13 @@ impl<M: StateMachine> Host<M> {
 
     /// Waits for the high watermark, because records past it may still be truncated and must not reach a client.
     async fn wait_until_committed(&self, end: Offset) {
-        loop {
-            self.partition.waiters.register(&self.wake_up);
-            if self.partition.view().high_watermark() >= end || !self.is_loading() {
-                return;
+        let subscription = Subscription::single(&self.partition);
+        while self.partition.view().high_watermark() < end && self.is_loading() {
+            tokio::select! {
+                biased;
+                () = subscription.changed() => {}
+                () = self.wake_up.notified() => {}
             }
-            self.wake_up.notified().await;
         }
     }
 

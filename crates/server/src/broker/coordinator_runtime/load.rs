@@ -2,7 +2,7 @@
 //! would serve older offsets as if they were current.
 
 use bytes::Bytes;
-use ottla_commit_log::{CheckedReader, LogView, StorageError};
+use ottla_commit_log::StorageError;
 use ottla_coordinator::{Replayed, StateMachine, TransactionResult};
 use ottla_model::Offset;
 use ottla_record::control::{self, EndTxnMarker};
@@ -10,6 +10,8 @@ use ottla_record::legacy::LegacyEntry;
 use ottla_record::{Batch, BatchError, Record};
 use thiserror::Error;
 use tracing::warn;
+
+use crate::broker::partition::PartitionHandle;
 
 /// Why a partition cannot be loaded.
 #[derive(Debug, Error)]
@@ -47,25 +49,25 @@ pub fn result_of(result: control::TransactionResult) -> TransactionResult {
 /// Replays the log up to `end`, in chunks of about `bytes_max`, for as long as `is_loading` returns true. After an
 /// error the coordinator's state is incomplete and must not be used.
 pub fn replay_log<M: StateMachine>(
-    view: &LogView,
+    partition: &PartitionHandle,
     end: Offset,
     bytes_max: usize,
     coordinator: &mut M,
     is_loading: impl Fn() -> bool,
 ) -> Result<(), LoadError> {
-    let start = view.log_start_offset();
-    let mut reader = CheckedReader::new(view.clone(), start, end);
+    let start = partition.log_start_offset();
+    let mut reader = partition.read_checked(start..end);
     while is_loading()
         && let Some(batches) = reader.read(bytes_max)?
     {
-        replay_batches(view, start, batches, coordinator)?;
+        replay_batches(partition, start, batches, coordinator)?;
     }
     Ok(())
 }
 
 /// Replays complete batches whose checksums have been verified. `start` is the log start offset.
 fn replay_batches<M: StateMachine>(
-    view: &LogView,
+    partition: &PartitionHandle,
     start: Offset,
     mut rest: Bytes,
     coordinator: &mut M,
@@ -76,10 +78,10 @@ fn replay_batches<M: StateMachine>(
         match coordinator.replay(offset, producer, key, record.value.as_ref()) {
             Ok(Replayed::Applied) => {}
             Ok(Replayed::UnknownType(record_type)) => {
-                warn!(partition = %view.partition(), %offset, "skipping a record of unknown type {record_type}");
+                warn!(partition = %partition.name, %offset, "skipping a record of unknown type {record_type}");
             }
             Ok(Replayed::UnknownVersion(version)) => {
-                warn!(partition = %view.partition(), %offset, "skipping a record of unknown version {version}");
+                warn!(partition = %partition.name, %offset, "skipping a record of unknown version {version}");
             }
             Err(source) => return Err(LoadError::Record { offset, source }),
         }

@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use super::load::replay_log;
 use super::{CoordinatorRuntime, RuntimeConfig};
 use crate::broker::leadership::{LeadershipListener, ReplicaRole};
+use crate::broker::partition::tests::handle_of;
 use crate::broker::partition::tests::replica_context;
 use crate::broker::partition::{Partition, PartitionHandle, Shard, Syncer};
 
@@ -223,8 +224,8 @@ async fn groups_are_listed_though_the_last_records_are_not_committed() {
 }
 
 /// The record uses message format 1, like an offset that was committed in 2016 and never updated.
-#[test]
-fn legacy_message_format_is_loaded() {
+#[tokio::test]
+async fn legacy_message_format_is_loaded() {
     let string = |text: &str| [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat();
     let key = [&1i16.to_be_bytes()[..], &string("g"), &string("t"), &0i32.to_be_bytes()].concat();
     let times = [1i64.to_be_bytes(), i64::MAX.to_be_bytes()].concat();
@@ -245,12 +246,12 @@ fn legacy_message_format_is_loaded() {
     dir.unlock().unwrap();
     let path = "/data/__consumer_offsets-0/00000000000000000000.log";
     disk.open(path.as_ref(), OpenMode::ReadWrite).unwrap().write_all_at(&message, 0).unwrap();
-    let loaded = open().load_all(1, &|_, _| Disposition::Load(LogConfig::default()), Millis(1)).unwrap();
-    let view = loaded.logs[0].view();
+    let mut loaded = open().load_all(1, &|_, _| Disposition::Load(LogConfig::default()), Millis(1)).unwrap();
+    let partition = handle_of(loaded.logs.remove(0)).await;
 
     let mut coordinator = GroupCoordinator::new(CoordinatorConfig::default(), 0);
-    let end = view.log_end_offset();
-    replay_log(&view, end, 1000, &mut coordinator, || true).unwrap();
+    let end = partition.view().log_end_offset();
+    replay_log(&partition, end, 1000, &mut coordinator, || true).unwrap();
     assert_eq!((end, coordinator.counts().offsets), (Offset(1), 1));
 }
 

@@ -1,181 +1,357 @@
-//! One consumer's fetch session: its partitions, their reading order, and which of them the next fetch must read.
+//! The partitions of one fetch session, their reading order, and which of them a fetch must read.
 //!
-//! A fetch registers every partition that it reads with the session's [`ChangeList`]. A partition whose consumer is at
-//! the high watermark is not read again until it appears on that list, so idle partitions cost a fetch nothing.
+//! Each partition has a slot, which holds its handle and its subscription. A *pass* reads only the slots that are due:
+//! those that the request names, that have changed, or that have something to report. Idle partitions cost nothing.
+//!
+//! Some changes are not listed with the waiter. A periodic *recheck* finds them. For a consumer it reads all
+//! partitions, because of ACLs and log start offsets. For a follower it reads those whose high watermark may have
+//! advanced without records to carry it.
 
-use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashMap;
-use ottla_model::{ErrorCode, Millis, Uuid};
+use hashbrown::HashTable;
+use ottla_model::{ErrorCode, LeaderEpoch, NodeId, Uuid};
 use ottla_protocol::Str;
-use ottla_protocol::api::fetch::{FetchPartition, PartitionData};
+use ottla_protocol::api::fetch::{FetchPartition, FetchRequest, FetchableTopicResponse, PartitionData};
+use tokio::time::Instant;
 
-use crate::broker::partition::ChangeList;
+use crate::broker::partition::{PartitionHandle, Partitions, Slot, Subscription, TopicRef, Waiter};
 
-/// The interval at which a busy session reads all partitions, to find the changes that are not listed. With the default
-/// `fetch.max.wait.ms`, an idle consumer learns of them as late.
-pub(super) const READ_ALL_MS: i64 = 500;
+/// The interval of a busy consumer's rechecks. With the default `fetch.max.wait.ms`, an idle one has the same.
+pub(super) const CONSUMER_RECHECK: Duration = Duration::from_millis(500);
+const FOLLOWER_RECHECK: Duration = Duration::from_millis(100);
+/// The high watermark and log start offset of a partition that the next response must include.
+const NOT_SENT: (i64, i64) = (-1, -1);
 
-/// A topic as the request named it: by id (v13 and later, name empty) or by name (id zero).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TopicKey {
-    pub id: Uuid,
-    pub name: Str,
+/// The state of a fetch session. A fetch without a session has one of its own.
+pub struct Session {
+    pub waiter: Arc<Waiter>,
+    /// Whether a follower's last response was large and had all available records.
+    pub collects: bool,
+    slots: Vec<Option<SessionPartition>>,
+    /// The indexes of the occupied slots, by [`SessionPartition::hash`].
+    occupied: HashTable<u32>,
+    hasher: RandomState,
+    free: Vec<u32>,
+    /// Higher than the rank of every slot.
+    next_rank: u64,
+    /// The slots that the next pass reads besides those listed with the waiter. It may have duplicates and free slots.
+    due: Vec<u32>,
+    /// The slots of the last pass in reading order, and whether its result includes them.
+    last_pass: Vec<(u32, bool)>,
+    /// The slots for a follower's next recheck.
+    unsettled: Vec<u32>,
+    recheck_at: Instant,
 }
 
-/// One partition to read.
-#[derive(Clone, Debug)]
-pub struct FetchTarget {
-    pub topic: TopicKey,
+/// A topic as the request names it.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub enum TopicKey {
+    Id(Uuid),
+    Name(Str),
+}
+
+/// One partition of a session.
+pub struct SessionPartition {
+    pub topic: Arc<TopicKey>,
     pub request: FetchPartition,
-    /// The place in the reading order of the request or the session.
-    pub position: u64,
+    /// The shard slot and the epoch of the leader that has recorded a follower's position in `request`.
+    pub noted_by: Option<(Slot, LeaderEpoch)>,
+    index: u32,
+    hash: u64,
+    /// The place in the reading order. A partition that returns records moves to the end, so that none starves.
+    rank: u64,
+    /// The high watermark and log start offset that the client knows.
+    sent: (i64, i64),
+    /// Whether the slot is in [`Session::unsettled`].
+    is_unsettled: bool,
+    subscription: Option<Subscription>,
 }
 
-type PartitionKey = (TopicKey, i32);
-
-#[derive(Debug)]
-pub(super) struct Session {
-    pub by_topic_id: bool,
-    pub next_epoch: i32,
-    pub last_used: Millis,
-    positions: HashMap<PartitionKey, u64, RandomState>,
-    /// In reading order. Partitions that returned records move to the end, so that no partition starves.
-    partitions: BTreeMap<u64, SessionPartition>,
-    next_position: u64,
-    /// The positions that the next fetch must read even if they are not on the change list.
-    unread: Vec<u64>,
-    /// The list with which all other partitions are registered. `None` during a fetch, and after one that did not end
-    /// normally.
-    changes: Option<Arc<ChangeList>>,
-    last_read_all: Millis,
-    /// Counts the beginnings and ends of fetches, to detect those that overlap.
-    version: u64,
+/// When a partition that does not change is read again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reread {
+    Never,
+    AtRecheck,
+    InNextPass,
 }
 
-#[derive(Debug)]
-struct SessionPartition {
-    topic: TopicKey,
-    request: FetchPartition,
-    high_watermark: i64,
-    log_start_offset: i64,
+impl TopicKey {
+    fn to_ref(&self) -> TopicRef<'_> {
+        match self {
+            Self::Id(id) => TopicRef::Id(*id),
+            Self::Name(name) => TopicRef::Name(name),
+        }
+    }
+
+    /// Returns a copy that does not retain the request's buffer.
+    fn detached(&self) -> Arc<Self> {
+        Arc::new(match self {
+            Self::Id(id) => Self::Id(*id),
+            Self::Name(name) => Self::Name(name.detached()),
+        })
+    }
+
+    fn response(&self, partitions: Vec<PartitionData>) -> FetchableTopicResponse {
+        match self {
+            Self::Id(id) => FetchableTopicResponse { topic: Str::EMPTY, topic_id: *id, partitions },
+            Self::Name(name) => {
+                FetchableTopicResponse { topic: name.clone(), topic_id: Uuid::ZERO, partitions }
+            }
+        }
+    }
+}
+
+impl SessionPartition {
+    /// Returns the partition that the slot has subscribed to.
+    pub fn handle(&self) -> Option<&Arc<PartitionHandle>> {
+        self.subscription.as_ref().map(Subscription::handle)
+    }
+
+    /// Returns the partition and the request for it. Looks it up and subscribes to it, unless the slot's handle is
+    /// still in service.
+    ///
+    /// Errors: those of [`Partitions::find`].
+    #[inline]
+    pub fn resolve(
+        &mut self,
+        partitions: &Partitions,
+        waiter: &Arc<Waiter>,
+    ) -> Result<(&PartitionHandle, &FetchPartition), ErrorCode> {
+        if !self.handle().is_some_and(|it| it.leadership().epoch.is_some() && !it.view().is_offline()) {
+            self.subscription = None;
+            self.subscribe(partitions.find(self.topic.to_ref(), self.request.partition)?, waiter);
+        }
+        Ok((self.handle().expect("the slot has just subscribed"), &self.request))
+    }
+
+    pub(super) fn subscribe(&mut self, handle: Arc<PartitionHandle>, waiter: &Arc<Waiter>) {
+        self.subscription = Some(Subscription::new(handle, waiter, self.index));
+    }
+
+    fn schedule(&mut self, reread: Reread, due: &mut Vec<u32>, unsettled: &mut Vec<u32>) {
+        match reread {
+            Reread::InNextPass => due.push(self.index),
+            Reread::AtRecheck if !mem::replace(&mut self.is_unsettled, true) => unsettled.push(self.index),
+            Reread::AtRecheck | Reread::Never => {}
+        }
+    }
+
+    /// Returns whether a response must include `data`.
+    fn is_news(&self, data: &PartitionData) -> bool {
+        has_records(data)
+            || self.sent != (data.high_watermark, data.log_start_offset)
+            || data.error_code != ErrorCode::None.code()
+            || data.preferred_read_replica >= 0
+            || data.diverging_epoch.end_offset >= 0
+    }
+}
+
+fn has_records(data: &PartitionData) -> bool {
+    data.records.as_ref().is_some_and(|records| !records.is_empty())
 }
 
 impl Session {
-    /// Returns the session of a full fetch, whose targets are in ascending positions.
-    pub fn new(by_topic_id: bool, targets: &[FetchTarget], now: Millis) -> Self {
-        let mut session = Self {
-            by_topic_id,
-            next_epoch: 1,
-            last_used: now,
-            positions: HashMap::with_capacity_and_hasher(targets.len(), RandomState::default()),
-            partitions: BTreeMap::new(),
-            next_position: 0,
-            unread: Vec::new(),
-            changes: None,
-            last_read_all: now,
-            version: 0,
-        };
-        for target in targets {
-            session.next_position = target.position;
-            session.update(target.clone());
-        }
-        session.unread.clear();
-        session
-    }
-
-    pub fn len(&self) -> usize {
-        self.partitions.len()
-    }
-
-    /// Adds a partition that a request names, or replaces its fetch position.
-    pub fn update(&mut self, target: FetchTarget) {
-        let FetchTarget { topic, request, .. } = target;
-        let position =
-            *self.positions.entry((topic.clone(), request.partition)).or_insert(self.next_position);
-        match self.partitions.get_mut(&position) {
-            Some(known) => known.request = request,
-            None => self.push(SessionPartition { topic, request, high_watermark: -1, log_start_offset: -1 }),
-        }
-        self.unread.push(position);
-    }
-
-    fn push(&mut self, partition: SessionPartition) {
-        self.partitions.insert(self.next_position, partition);
-        self.next_position += 1;
-    }
-
-    pub fn forget(&mut self, key: &PartitionKey) {
-        if let Some(position) = self.positions.remove(key) {
-            self.partitions.remove(&position);
+    pub fn new(follower: Option<NodeId>, now: Instant) -> Self {
+        Self {
+            waiter: Waiter::new(follower),
+            collects: false,
+            slots: Vec::new(),
+            occupied: HashTable::new(),
+            hasher: RandomState::default(),
+            free: Vec::new(),
+            next_rank: 0,
+            due: Vec::new(),
+            last_pass: Vec::new(),
+            unsettled: Vec::new(),
+            recheck_at: now,
         }
     }
 
-    /// Returns the version that identifies a new fetch.
-    pub fn begin_fetch(&mut self) -> u64 {
-        self.version += 1;
-        self.version
+    pub(super) fn is_empty(&self) -> bool {
+        self.occupied.is_empty()
     }
 
-    /// Keeps the change list of a fetch for the next one, unless another fetch has begun or ended meanwhile.
-    pub fn end_fetch(&mut self, version: u64, changes: Arc<ChangeList>) {
-        self.changes = (version == self.version).then_some(changes);
-        self.version += 1;
+    /// Returns the most partitions that the session has had.
+    pub(super) fn slot_count(&self) -> usize {
+        self.slots.len()
     }
 
-    /// Returns the partitions that a new fetch reads first, and its change list.
-    pub fn first_targets(&mut self, now: Millis) -> (Vec<FetchTarget>, Arc<ChangeList>) {
-        let is_recent = (0..READ_ALL_MS).contains(&(now - self.last_read_all));
-        let Some(changes) = self.changes.take().filter(|_| is_recent) else { return self.all_targets(now) };
-        let mut positions = std::mem::take(&mut self.unread);
-        changes.take(&mut positions);
-        (self.targets_at(positions), changes)
-    }
-
-    /// Returns all partitions, and a new change list. That ends the registrations of forgotten partitions.
-    pub fn all_targets(&mut self, now: Millis) -> (Vec<FetchTarget>, Arc<ChangeList>) {
-        self.unread.clear();
-        self.last_read_all = now;
-        (self.partitions.iter().map(target).collect(), Arc::default())
-    }
-
-    /// Returns the partitions at `positions` in reading order. Positions that are no longer in use are skipped.
-    pub fn targets_at(&self, mut positions: Vec<u64>) -> Vec<FetchTarget> {
-        positions.sort_unstable();
-        positions.dedup();
-        positions.iter().filter_map(|position| self.partitions.get_key_value(position)).map(target).collect()
-    }
-
-    /// Records the offsets that are sent to the client. Returns whether the response must include the partition.
-    pub fn remember(&mut self, target: &FetchTarget, data: &PartitionData) -> bool {
-        let mut position = target.position;
-        let Some(partition) = self.partitions.get_mut(&position) else { return true };
-        let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
-        let failed = data.error_code != ErrorCode::None.code();
-        let is_due = has_records
-            || failed
-            || data.preferred_read_replica >= 0
-            || data.diverging_epoch != Default::default();
-        let moved = partition.high_watermark != data.high_watermark
-            || partition.log_start_offset != data.log_start_offset;
-        // Reset the high watermark on an error, so that the recovery is also reported as a change.
-        partition.high_watermark = if failed { -1 } else { data.high_watermark };
-        partition.log_start_offset = data.log_start_offset;
-        if has_records && let Some(partition) = self.partitions.remove(&position) {
-            position = self.next_position;
-            self.positions.insert((target.topic.clone(), target.request.partition), position);
-            self.push(partition);
+    /// Removes, adds and updates the partitions that a request names. If one is listed twice, the last entry wins.
+    /// `named` decides when each of them is read.
+    pub fn apply(
+        &mut self,
+        request: FetchRequest,
+        by_topic_id: bool,
+        mut named: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> Reread,
+    ) {
+        let key = |id, name| if by_topic_id { TopicKey::Id(id) } else { TopicKey::Name(name) };
+        let is_full = self.slots.is_empty();
+        if is_full {
+            let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+            (self.slots, self.occupied) = (Vec::with_capacity(count), HashTable::with_capacity(count));
+            self.due.reserve(count);
         }
-        // A size limit or an open transaction may have held back records.
-        if is_due || target.request.fetch_offset < data.high_watermark {
-            self.unread.push(position);
+        for topic in request.forgotten_topics_data {
+            let key = key(topic.topic_id, topic.topic);
+            topic.partitions.iter().for_each(|partition| self.forget(&key, *partition));
         }
-        is_due || moved
+        for topic in request.topics {
+            let (key, mut detached) = (key(topic.topic_id, topic.topic), None);
+            for request in topic.partitions {
+                let hash = self.hasher.hash_one((&key, request.partition));
+                let found = self.occupied.find(hash, holds(&self.slots, &key, request.partition)).copied();
+                let index =
+                    found.unwrap_or_else(|| self.add(detached.get_or_insert_with(|| key.detached()), hash));
+                let partition = self.slots[index as usize].as_mut().expect("invariant: the slot is occupied");
+                partition.request = request;
+                if is_full || found.is_none() {
+                    partition.rank = self.next_rank;
+                    self.next_rank += 1;
+                }
+                if self.waiter.follower().is_some() {
+                    // The follower may have discarded earlier responses, so the offsets must be sent again.
+                    (partition.noted_by, partition.sent) = (None, NOT_SENT);
+                }
+                let reread = named(partition, &self.waiter);
+                let reread = if found.is_some() { reread } else { Reread::InNextPass };
+                partition.schedule(reread, &mut self.due, &mut self.unsettled);
+            }
+        }
+    }
+
+    fn add(&mut self, topic: &Arc<TopicKey>, hash: u64) -> u32 {
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() as u32 - 1
+        });
+        self.slots[index as usize] = Some(SessionPartition {
+            topic: topic.clone(),
+            request: FetchPartition::default(),
+            noted_by: None,
+            index,
+            hash,
+            rank: 0,
+            sent: NOT_SENT,
+            is_unsettled: false,
+            subscription: None,
+        });
+        self.occupied
+            .insert_unique(hash, index, |at| self.slots[*at as usize].as_ref().map_or(0, |it| it.hash));
+        index
+    }
+
+    fn forget(&mut self, topic: &TopicKey, partition: i32) {
+        let hash = self.hasher.hash_one((topic, partition));
+        if let Ok(entry) = self.occupied.find_entry(hash, holds(&self.slots, topic, partition)) {
+            let (index, _) = entry.remove();
+            self.slots[index as usize] = None;
+            self.free.push(index);
+        }
+    }
+
+    /// Makes the changed partitions due, and those of a recheck if it is time for one. Returns whether a change is
+    /// urgent.
+    pub fn take_changes(&mut self, now: Instant) -> bool {
+        if now >= self.recheck_at {
+            self.recheck(now);
+        }
+        self.waiter.take(|listed| self.due.extend_from_slice(listed))
+    }
+
+    /// Returns whether the last pass has read every partition.
+    pub fn has_read_all(&self) -> bool {
+        self.last_pass.len() == self.occupied.len()
+    }
+
+    /// Makes the partitions of a recheck due.
+    pub fn recheck(&mut self, now: Instant) {
+        if self.waiter.follower().is_none() {
+            self.recheck_at = now + CONSUMER_RECHECK;
+            self.due.clear();
+            return self.due.extend(0..self.slots.len() as u32);
+        }
+        self.recheck_at = now + FOLLOWER_RECHECK;
+        for index in &self.unsettled {
+            self.slots[*index as usize].iter_mut().for_each(|partition| partition.is_unsettled = false);
+        }
+        self.due.append(&mut self.unsettled);
+    }
+
+    /// Ends the subscriptions of a consumer that has stopped fetching. Its next recheck renews them.
+    pub(super) fn unsubscribe(&mut self) {
+        self.slots.iter_mut().flatten().for_each(|partition| partition.subscription = None);
+    }
+
+    /// Reads the partitions that are due, and returns those with something to report. They stay due until
+    /// [`Self::sent`].
+    pub fn pass(
+        &mut self,
+        mut read: impl FnMut(&mut SessionPartition, &Arc<Waiter>) -> (PartitionData, Reread),
+    ) -> Vec<FetchableTopicResponse> {
+        self.begin_pass();
+        let (mut topics, mut last_reported) = (Vec::<FetchableTopicResponse>::new(), None);
+        for at in 0..self.last_pass.len() {
+            let index = self.last_pass[at].0;
+            let Some(partition) = &mut self.slots[index as usize] else { continue };
+            let (data, reread) = read(partition, &self.waiter);
+            partition.schedule(reread, &mut self.due, &mut self.unsettled);
+            self.last_pass[at].1 = partition.is_news(&data);
+            if !self.last_pass[at].1 {
+                continue;
+            }
+            let topic_at = |index: u32| self.slots[index as usize].as_ref().map(|it| &it.topic);
+            let topic = topic_at(index);
+            if last_reported.replace(index).and_then(topic_at) != topic {
+                let same_topic = self.last_pass[at..].iter().take_while(|(next, _)| topic_at(*next) == topic);
+                topics.extend(topic.map(|it| it.response(Vec::with_capacity(same_topic.count()))));
+            }
+            topics.last_mut().expect("the topic has been added").partitions.push(data);
+        }
+        topics
+    }
+
+    fn begin_pass(&mut self) {
+        let rank = |index: &u32| self.slots[*index as usize].as_ref().map(|it| it.rank);
+        self.last_pass.retain(|(index, is_reported)| *is_reported && rank(index).is_some());
+        self.last_pass.reserve(self.due.len());
+        self.last_pass.extend(self.due.drain(..).filter(|it| rank(it).is_some()).map(|index| (index, false)));
+        self.last_pass.sort_unstable_by_key(|(index, _)| rank(index));
+        self.last_pass.dedup_by_key(|(index, _)| *index);
+    }
+
+    /// Records that the client receives `topics`, the result of the last pass. Calls `each` for every partition that
+    /// the pass has read, with its part of the response.
+    pub fn sent(
+        &mut self,
+        topics: &[FetchableTopicResponse],
+        mut each: impl FnMut(&SessionPartition, Option<&PartitionData>),
+    ) {
+        let mut reported = topics.iter().flat_map(|topic| &topic.partitions);
+        for (index, is_reported) in self.last_pass.drain(..) {
+            let Some(partition) = &mut self.slots[index as usize] else { continue };
+            let data = if is_reported { reported.next() } else { None };
+            each(partition, data);
+            let Some(data) = data else { continue };
+            // An error has no offsets, so the recovery from it is reported too.
+            partition.sent = (data.high_watermark, data.log_start_offset);
+            if has_records(data) {
+                partition.rank = self.next_rank;
+                self.next_rank += 1;
+            }
+        }
     }
 }
 
-fn target((position, partition): (&u64, &SessionPartition)) -> FetchTarget {
-    FetchTarget { topic: partition.topic.clone(), request: partition.request.clone(), position: *position }
+/// Returns a test for whether a slot holds the partition.
+fn holds(slots: &[Option<SessionPartition>], topic: &TopicKey, partition: i32) -> impl Fn(&u32) -> bool {
+    move |index| {
+        slots[*index as usize]
+            .as_ref()
+            .is_some_and(|it| it.request.partition == partition && *it.topic == *topic)
+    }
 }

@@ -180,17 +180,18 @@ fn start_background(broker: &Arc<Broker>) -> (mpsc::UnboundedSender<()>, Loop) {
     let (stop, stopped) = mpsc::unbounded_channel();
     let (stop_cleaner, cleaner_stopped) = mpsc::unbounded_channel();
     let (stop_watch, watch_stopped) = mpsc::unbounded_channel();
-    let Broker { context, partitions, log_dirs, log_dir_moves, replication, .. } = &**broker;
-    let background =
-        Background::new(&context.config, partitions.clone(), log_dirs.clone(), replication.sessions.clone());
+    let Broker { context, partitions, log_dirs, log_dir_moves, .. } = &**broker;
+    let background = Background::new(&context.config, partitions.clone(), log_dirs.clone());
     let reconciler = broker.reconciler.clone();
-    let create_postponed = move || {
+    let sessions = [broker.consumer_sessions.clone(), broker.follower_sessions.clone()];
+    let after_tick = move || {
+        sessions.iter().for_each(|sessions| sessions.expire(tokio::time::Instant::now()));
         if let Some(mut reconciler) = reconciler.try_lock() {
             reconciler.create_postponed();
         }
     };
     let running = loops::spawn("ottla-background", async move {
-        background.run(stopped, create_postponed).await;
+        background.run(stopped, after_tick).await;
         drop((stop_cleaner, stop_watch));
     });
     let cleaner = Cleaner::new(context.clone(), partitions.clone(), log_dirs.clone(), log_dir_moves.clone());

@@ -18,7 +18,6 @@ use super::states::LogDirs;
 use super::withdrawals::Withdrawals;
 use crate::broker::partition::PartitionHandle;
 use crate::broker::partition::Partitions;
-use crate::broker::replication::ReplicaSessions;
 use crate::config::ServerConfig;
 use ottla_runtime::clock;
 use ottla_runtime::loops;
@@ -33,7 +32,6 @@ const DIRTY_BYTES_MAX: u64 = 1 << 30;
 pub struct Background {
     partitions: Arc<Partitions>,
     log_dirs: Arc<LogDirs>,
-    replica_sessions: Arc<ReplicaSessions>,
     retention: Schedule,
     recovery_points: Schedule,
     log_starts: Schedule,
@@ -62,16 +60,10 @@ impl Schedule {
 }
 
 impl Background {
-    pub fn new(
-        config: &ServerConfig,
-        partitions: Arc<Partitions>,
-        log_dirs: Arc<LogDirs>,
-        replica_sessions: Arc<ReplicaSessions>,
-    ) -> Self {
+    pub fn new(config: &ServerConfig, partitions: Arc<Partitions>, log_dirs: Arc<LogDirs>) -> Self {
         Self {
             partitions,
             log_dirs,
-            replica_sessions,
             retention: Schedule::every_ms(config.log_manager.retention_check_interval_ms),
             recovery_points: Schedule::every_ms(
                 config.log_manager.recovery_point_checkpoint_interval_ms.into(),
@@ -92,7 +84,6 @@ impl Background {
 
     fn tick(&mut self, now: Instant) {
         let retention = self.retention.is_due(now);
-        self.replica_sessions.forget_idle(clock::steady());
         // Dirty data is the data that recovery must scan after a crash.
         let dirty_bytes: u64 =
             self.partitions.table().partitions().map(|handle| handle.view().dirty_bytes()).sum();

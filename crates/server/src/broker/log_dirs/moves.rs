@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_commit_log::{AppendError, Log, LogView, ReadError, StorageError, SyncKind};
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::{BatchError, Batches};
@@ -342,7 +341,7 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
         }
         truncate_diverged(view, future, now)?;
         let from = future.log_end_offset();
-        let read = read(view, from);
+        let read = handle.read_bytes(from, CHUNK_BYTES);
         // A read that overlaps a truncation may return a mix of old and new data.
         if generation() == known && from >= view.log_start_offset() {
             break (from, read?);
@@ -362,10 +361,6 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
     future.set_high_watermark(view.high_watermark());
     future.increment_log_start(view.log_start_offset());
     Ok(copied)
-}
-
-fn read(view: &LogView, from: Offset) -> Result<Bytes, MoveError> {
-    Ok(view.read_bytes(from, view.log_end_offset(), CHUNK_BYTES)?)
 }
 
 /// Truncates the future log to where it diverges from the current log, as a follower would. The current log may have
@@ -398,7 +393,7 @@ fn truncate_diverged(view: &LogView, future: &mut Log, now: Millis) -> Result<()
 mod tests {
     use std::ops::Range;
 
-    use ottla_commit_log::{FirstBatch, LogConfig, SimDisk};
+    use ottla_commit_log::{LogConfig, SimDisk};
     use ottla_model::NodeId;
     use ottla_replication::Registration;
 
@@ -415,11 +410,6 @@ mod tests {
             log_start: Offset::ZERO,
         };
         partition.replicate(replicated, Millis(1)).unwrap();
-    }
-
-    fn bytes_of(view: &LogView) -> Bytes {
-        let plan = view.read(Offset::ZERO, view.log_end_offset(), usize::MAX, FirstBatch::Whole).unwrap();
-        plan.to_bytes().unwrap()
     }
 
     /// During a follower's move, a new leader makes it truncate records that were already copied. Their replacements
@@ -455,6 +445,7 @@ mod tests {
             .await;
         while copy(&handle, &mut future).unwrap() > 0 {}
         assert_eq!(future.log_end_offset(), Offset(150));
-        assert!(bytes_of(&future.view()) == bytes_of(handle.view()));
+        let copied = future.view().read_bytes(Offset::ZERO, Offset::MAX, usize::MAX).unwrap();
+        assert!(copied == handle.read_bytes(Offset::ZERO, usize::MAX).unwrap());
     }
 }

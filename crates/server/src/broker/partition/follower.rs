@@ -11,6 +11,7 @@ use tracing::{info, warn};
 
 use super::append::Durability;
 use super::replica::Partition;
+use super::waiters::Change;
 
 /// The end position of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +90,7 @@ impl Partition {
         let high_watermark = replicated.high_watermark.min(self.log.log_end_offset());
         if high_watermark > self.log.high_watermark() {
             self.log.set_high_watermark(high_watermark);
-            self.handle.waiters.wake();
+            self.handle.consumers.notify(Change::Visible);
         }
         self.log.increment_log_start(replicated.log_start);
         if is_full { Err(FollowError::DiskFull(self.follower_log())) } else { Ok(self.follower_log()) }

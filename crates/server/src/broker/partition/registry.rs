@@ -7,6 +7,7 @@ use ottla_metadata::TopicImage;
 use ottla_model::{ErrorCode, NodeId, TopicPartition, Uuid};
 use tokio::sync::Notify;
 
+use super::read_gate::ReadGate;
 use super::replica::{PartitionHandle, Shard, ShardState};
 use super::table::PartitionTable;
 use crate::broker::context::SharedImage;
@@ -16,6 +17,7 @@ const SHARDS_PER_CORE: usize = 4;
 
 /// All partitions of this broker.
 pub struct Partitions {
+    pub reads: ReadGate,
     node_id: NodeId,
     image: SharedImage,
     shards: Vec<Arc<Shard>>,
@@ -36,7 +38,14 @@ impl Partitions {
     pub fn new(node_id: NodeId, image: SharedImage) -> Arc<Self> {
         let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get());
         let shards = (0..cores * SHARDS_PER_CORE).map(|_| Shard::new()).collect();
-        Arc::new(Self { node_id, image, shards, table: ArcSwap::default(), published: Notify::new() })
+        Arc::new(Self {
+            reads: ReadGate::new(),
+            node_id,
+            image,
+            shards,
+            table: ArcSwap::default(),
+            published: Notify::new(),
+        })
     }
 
     /// Errors: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER.

@@ -31,7 +31,7 @@ use super::leadership::{LeadershipState, ReplicaSets, Served};
 use super::settings::{Side, TopicSettings};
 use super::shard::{self, ShardedPartition, Slot};
 use super::syncer::{self, Syncable};
-use super::waiters::{Followers, Urgency, Waiters};
+use super::waiters::{Change, Subscribers};
 use crate::counters::{Counters, Traffic};
 
 /// The error message for a producer whose partition is on a full disk.
@@ -58,9 +58,10 @@ pub struct PartitionHandle {
     pub slot: Slot,
     /// The validation rules for produced batches, derived from the topic's configs.
     pub rules: ArcSwap<ProduceRules>,
-    pub waiters: Waiters,
+    /// The fetches and tasks that wait for the high watermark.
+    pub(super) consumers: Subscribers,
     /// The fetch sessions of the followers that replicate from this replica.
-    pub followers: Followers,
+    pub(super) followers: Subscribers,
     /// The followers that consumers may read from. Maintained only if fetching from followers is enabled.
     pub readable: Mutex<Vec<FollowerProgress>>,
     /// The replicas and the ISR, according to the leader state or the metadata log.
@@ -79,7 +80,7 @@ pub struct PartitionHandle {
     is_high_watermark_confirmed: AtomicBool,
     is_withdrawn: AtomicBool,
     pub(super) is_starved: AtomicBool,
-    view: LogView,
+    pub(super) view: LogView,
 }
 
 impl PartitionHandle {
@@ -198,8 +199,8 @@ impl PartitionHandle {
 
     fn set_leadership(&self, leadership: LeadershipState) {
         self.leadership.store(leadership.pack(), Ordering::Release);
-        self.waiters.wake();
-        self.followers.notify(Urgency::AtOnce);
+        self.consumers.notify(Change::Visible);
+        self.followers.notify(Change::Urgent);
     }
 }
 
@@ -297,8 +298,8 @@ impl Partition {
             shard,
             slot,
             rules: ArcSwap::from_pointee(rules),
-            waiters: Waiters::default(),
-            followers: Followers::default(),
+            consumers: Subscribers::default(),
+            followers: Subscribers::default(),
             readable: Mutex::default(),
             replicas: ArcSwap::default(),
             traffic: context.counters.as_ref().map(|it| it.traffic.of(topic_id, log.partition().partition)),
@@ -406,7 +407,7 @@ impl Partition {
             counters.isr_shrinks.add((in_sync.len() < before).into());
             counters.isr_expands.add((in_sync.len() > before).into());
         }
-        self.handle.followers.notify(Urgency::WithNextFetch);
+        self.handle.followers.notify(Change::Minor);
     }
 
     fn become_leader(&mut self, registration: &Registration, now: Millis) -> LeaderActions {
@@ -561,7 +562,7 @@ impl Partition {
         let (is_online, log_end) = (!self.log.is_offline(), self.log.log_end_offset());
         if is_online && let Role::Leads(leader) = &mut self.role {
             let high_watermark = leader.appended(log_end, now);
-            self.handle.followers.notify(Urgency::Records(written_bytes));
+            self.handle.followers.notify(Change::Appended(written_bytes));
             self.follow_up(LeaderActions { high_watermark, ..LeaderActions::default() });
         }
         // `flush.messages` is a guarantee about acknowledged records: a value of 1 syncs every append.
@@ -702,15 +703,15 @@ impl Partition {
         }
         if let Some(high_watermark) = moved.high_watermark {
             self.log.set_high_watermark(high_watermark);
-            self.handle.waiters.wake();
+            self.handle.consumers.notify(Change::Visible);
             if self.context.followers_are_read {
-                self.handle.followers.notify(Urgency::AtOnce);
+                self.handle.followers.notify(Change::Urgent);
             }
             while let Some(written) = self.replicating.pop_reached(high_watermark) {
                 self.acknowledge(written);
             }
         } else if moved.log_starts {
-            self.handle.waiters.wake();
+            self.handle.consumers.notify(Change::Visible);
         }
     }
 
@@ -720,7 +721,7 @@ impl Partition {
         if let Role::Leads(leader) = &mut self.role {
             leader.log_started(self.log.log_start_offset());
         }
-        self.handle.followers.notify(Urgency::AtOnce);
+        self.handle.followers.notify(Change::Urgent);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_commit_log::{LogView, ReadError};
+use ottla_commit_log::ReadError;
 use ottla_delivery::{Cause, DeadLetters};
 use ottla_metadata::MetadataImage;
 use ottla_model::{ErrorCode, NodeId, Offset, Uuid};
@@ -132,7 +132,7 @@ impl DeadLetterWriter {
             return Err(self.create(topic).await.into());
         };
         let originals =
-            group.config().copies_dead_letters.then(|| Originals { view: source.view(), batch: None });
+            group.config().copies_dead_letters.then(|| Originals { source: &source, batch: None });
         let batch = loops::run_long_here(|| {
             build_batch(&group.id, source, letters, originals, destination.bytes_max)
         })?;
@@ -285,7 +285,7 @@ fn build_batch(
 
 /// Reads the original records at ascending offsets.
 struct Originals<'a> {
-    view: &'a LogView,
+    source: &'a PartitionHandle,
     /// The offset after the current batch, and its remaining records if they can be decoded.
     batch: Option<(Offset, Option<Peekable<RecordIter>>)>,
 }
@@ -296,7 +296,7 @@ impl Originals<'_> {
     /// Errors: KAFKA_STORAGE_ERROR.
     fn record_at(&mut self, offset: Offset) -> Result<Option<Record>, ErrorCode> {
         if self.batch.as_ref().is_none_or(|(end, _)| offset >= *end) {
-            let bytes = match self.view.read_bytes(offset, self.view.log_end_offset(), 1) {
+            let bytes = match self.source.read_bytes(offset, 1) {
                 Err(ReadError::Storage(error)) if error.error_code() == ErrorCode::KafkaStorageError => {
                     return Err(ErrorCode::KafkaStorageError);
                 }

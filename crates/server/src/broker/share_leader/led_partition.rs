@@ -24,6 +24,7 @@ use super::group::{Group, GroupConfig, PartitionKey};
 use super::load;
 use super::persister::Persister;
 use crate::broker::partition::{PartitionHandle, Partitions};
+use crate::broker::partition::{Subscription, Waiter};
 
 /// The longest sleep of the task. It bounds how long the state of a deleted or offline partition stays in memory.
 const CHECK_INTERVAL_MS: i64 = 10_000;
@@ -50,7 +51,7 @@ pub struct LedPartition {
 pub(super) struct Inner {
     phase: Phase,
     /// The waiting fetches in arrival order, which is the order in which they get records.
-    pub fetches: VecDeque<Arc<WaitingFetch>>,
+    pub fetches: VecDeque<WaitingFetch>,
     /// The requests whose acknowledgements are in the next write.
     acknowledgers: Vec<oneshot::Sender<ErrorCode>>,
     /// Whether a call to the share coordinator is in flight.
@@ -73,9 +74,11 @@ pub(super) struct Moment {
     pub handle: Arc<PartitionHandle>,
 }
 
-/// A ShareFetch in the queues of its partitions.
-pub struct WaitingFetch {
-    pub wake: Arc<Notify>,
+/// A ShareFetch in the queue of one partition.
+pub(super) struct WaitingFetch {
+    pub waiter: Arc<Waiter>,
+    /// Set once it is the fetch's turn, so that new records wake no other fetch.
+    pub subscription: Option<Subscription>,
     /// Whether it waits for more than one byte. It may then leave records where they are, and later fetches pass it.
     pub has_min_bytes: bool,
 }
@@ -107,20 +110,25 @@ impl Inner {
         }
     }
 
-    /// Returns the fetches that may acquire records now: those up to the first that takes any record.
-    pub fn next_fetches(&self) -> impl Iterator<Item = &Arc<WaitingFetch>> {
+    /// Returns the fetches that may acquire records now, subscribed to the log: those up to the first that takes any
+    /// record.
+    pub fn next_fetches(&mut self, handle: &Arc<PartitionHandle>) -> impl Iterator<Item = &Arc<Waiter>> {
         let first_taker = self.fetches.iter().position(|fetch| !fetch.has_min_bytes);
-        self.fetches.iter().take(first_taker.map_or(usize::MAX, |at| at + 1))
+        self.fetches.iter_mut().take(first_taker.map_or(usize::MAX, |at| at + 1)).map(move |fetch| {
+            if !fetch.subscription.as_ref().is_some_and(|it| Arc::ptr_eq(it.handle(), handle)) {
+                fetch.subscription = Some(Subscription::new(handle.clone(), &fetch.waiter, 0));
+            }
+            &fetch.waiter
+        })
     }
 
     /// Wakes the next fetches if there are records for them, and otherwise when the log grows.
-    pub fn wake_fetches(&self, Moment { config, handle, .. }: &Moment) {
-        let Phase::Active(state) = &self.phase else { return };
-        for fetch in self.next_fetches() {
-            handle.waiters.register(&fetch.wake);
-            let wanted = state.next_fetch(1, &config.delivery);
-            if wanted.is_some_and(|wanted| wanted.start < handle.view().limit(config.isolation)) {
-                fetch.wake.notify_one();
+    pub fn wake_fetches(&mut self, Moment { config, handle, .. }: &Moment) {
+        let (Phase::Active(state), false) = (&self.phase, self.fetches.is_empty()) else { return };
+        let wanted = state.next_fetch(1, &config.delivery);
+        for waiter in self.next_fetches(handle) {
+            if wanted.as_ref().is_some_and(|wanted| wanted.start < handle.view().limit(config.isolation)) {
+                waiter.wake();
             }
         }
     }
@@ -218,7 +226,7 @@ impl LedPartition {
         if !matches!(inner.phase, Phase::Closed(_)) {
             inner.phase = Phase::Closed(error);
             inner.acknowledgers.clear();
-            inner.fetches.drain(..).for_each(|fetch| fetch.wake.notify_one());
+            inner.fetches.drain(..).for_each(|fetch| fetch.waiter.wake());
             self.changed.notify_one();
         }
     }

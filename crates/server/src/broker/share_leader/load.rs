@@ -40,15 +40,15 @@ pub async fn load(
 
 async fn reset_offset(handle: Arc<PartitionHandle>, reset: OffsetReset) -> Result<Offset, ErrorCode> {
     let is_current = handle.is_high_watermark_current();
-    let (view, latest) = (handle.view().clone(), handle.view().high_watermark());
+    let latest = handle.view().high_watermark();
     match reset {
-        OffsetReset::Earliest => Ok(view.log_start_offset()),
+        OffsetReset::Earliest => Ok(handle.log_start_offset()),
         // A newly elected leader does not yet know how far the previous leader had committed.
         _ if !is_current => Err(ErrorCode::OffsetNotAvailable),
         OffsetReset::Latest => Ok(latest),
         OffsetReset::ByDuration { ms } => {
             let timestamp = Millis(clock::now().0.saturating_sub(ms).max(0));
-            let found = loops::run_long(move || view.offset_for_timestamp(timestamp)).await;
+            let found = loops::run_long(move || handle.find_timestamp(Some(timestamp))).await;
             let found =
                 found.map_err(|_| ErrorCode::NotLeaderOrFollower)?.map_err(|error| error.error_code())?;
             Ok(found.map_or(latest, |(_, offset)| offset.min(latest)))

@@ -6,12 +6,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_commit_log::{FirstBatch, ReadError, ReadLimit, ReadPlan};
+use ottla_commit_log::{ReadError, ReadLimit, ReadPlan};
 use ottla_delivery::{Acquired, Acquisition, Read};
 use ottla_model::{ErrorCode, Offset};
 
 use super::led_partition::{LedPartition, WaitingFetch};
-use crate::broker::partition::PartitionHandle;
+use crate::broker::partition::{PartitionHandle, ReadBudget, Waiter};
 
 /// How often one acquisition reads again after finding only aborted records, before it lets other tasks run.
 const READS_MAX: usize = 16;
@@ -19,7 +19,8 @@ const READS_MAX: usize = 16;
 /// One fetch's access to one share-partition. It joins the queue on first use, and leaves it when dropped.
 pub struct Turn {
     partition: Arc<LedPartition>,
-    fetch: Arc<WaitingFetch>,
+    waiter: Arc<Waiter>,
+    min_bytes: usize,
     is_queued: bool,
 }
 
@@ -37,44 +38,41 @@ struct Wanted {
 }
 
 impl Turn {
-    pub fn new(partition: Arc<LedPartition>, fetch: Arc<WaitingFetch>) -> Self {
-        Self { partition, fetch, is_queued: false }
+    pub fn new(partition: Arc<LedPartition>, waiter: Arc<Waiter>, min_bytes: usize) -> Self {
+        Self { partition, waiter, min_bytes, is_queued: false }
     }
 
-    /// Returns the size of the batches from the next available record on, up to `enough`. It may read from the disk.
+    /// Returns the size of the batches from the next available record on, up to `min_bytes`. It may read the disk.
     ///
     /// Errors: those of [`Self::acquire`].
-    pub fn available_bytes(&mut self, enough: usize) -> Result<usize, ErrorCode> {
+    pub fn available_bytes(&mut self) -> Result<usize, ErrorCode> {
         let Some(Wanted { handle, offsets, isolation }) = self.wanted(1)? else { return Ok(0) };
-        let (view, bound) = (handle.view(), handle.view().limit(isolation));
-        if view.has_segment_between(offsets.start, bound) {
-            return Ok(enough);
-        }
-        match view.read(offsets.start, bound, enough, FirstBatch::Whole) {
-            Ok(plan) => Ok(plan.found_bytes),
+        let mut budget = ReadBudget::new(self.min_bytes, self.min_bytes);
+        match handle.read(offsets.start, isolation, usize::MAX, &mut budget) {
+            Ok(_) if budget.is_ready() => Ok(self.min_bytes),
+            Ok(_) => Ok(budget.found_bytes),
             Err(ReadError::OffsetOutOfRange { .. }) => Ok(0),
             Err(error) => Err(error.error_code()),
         }
     }
 
-    /// Acquires records in batches of at most `max_bytes`. Without a result, the fetch is woken when it should try
+    /// Acquires records and charges their batches to `budget`. Without a result, the fetch is woken when it should try
     /// again. It may read from the disk.
     ///
     /// Errors: the cause for which the share-partition is closed, KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
     pub fn acquire(
         &mut self,
         request: &Acquisition,
-        max_bytes: usize,
-        first_batch: FirstBatch,
+        budget: &mut ReadBudget,
     ) -> Result<Option<Delivery>, ErrorCode> {
         for _ in 0..READS_MAX {
             let Some(Wanted { handle, offsets, isolation }) = self.wanted(request.records_max)? else {
                 return Ok(None);
             };
             let from = offsets.start;
-            let run = match handle.view().read_run(offsets, isolation, max_bytes) {
-                Ok(Some(run)) if run.plan.size_bytes <= max_bytes || first_batch == FirstBatch::Whole => run,
-                Ok(_) => return Ok(None),
+            let run = match handle.read_run(offsets, isolation, budget) {
+                Ok(Some(run)) => run,
+                Ok(None) => return Ok(None),
                 // The log start offset has just moved.
                 Err(ReadError::OffsetOutOfRange { .. }) => continue,
                 Err(error) => return Err(error.error_code()),
@@ -84,11 +82,12 @@ impl Turn {
                 inner.state().map(|state| state.acquire(moment.now, request, &read, &moment.config.delivery))
             })?;
             if let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) {
+                budget.found_bytes += run.plan.size_bytes;
                 handle.traffic.iter().for_each(|traffic| traffic.fetched(run.plan.size_bytes));
                 return Ok(Some(Delivery { plan: run.plan, acquired }));
             }
         }
-        self.fetch.wake.notify_one();
+        self.waiter.wake();
         Ok(None)
     }
 
@@ -96,11 +95,10 @@ impl Turn {
     fn wanted(&mut self, records_max: i64) -> Result<Option<Wanted>, ErrorCode> {
         self.partition.update(|inner, moment| {
             if !std::mem::replace(&mut self.is_queued, true) {
-                inner.fetches.push_back(self.fetch.clone());
+                let (waiter, has_min_bytes) = (self.waiter.clone(), self.min_bytes > 1);
+                inner.fetches.push_back(WaitingFetch { waiter, subscription: None, has_min_bytes });
             }
-            inner.next_fetches().find(|next| Arc::ptr_eq(next, &self.fetch))?;
-            // Register before reading, so that an append in between is not missed.
-            moment.handle.waiters.register(&self.fetch.wake);
+            inner.next_fetches(&moment.handle).find(|next| Arc::ptr_eq(next, &self.waiter))?;
             let (state, log_start) = (inner.state()?, moment.handle.log_start_offset());
             state.skip_deleted(moment.now, log_start);
             let offsets = state.next_fetch(records_max, &moment.config.delivery)?;
@@ -114,7 +112,7 @@ impl Drop for Turn {
         if self.is_queued {
             // A closed share-partition has no queue.
             let _ = self.partition.update(|inner, moment| {
-                inner.fetches.retain(|fetch| !Arc::ptr_eq(fetch, &self.fetch));
+                inner.fetches.retain(|fetch| !Arc::ptr_eq(&fetch.waiter, &self.waiter));
                 inner.wake_fetches(moment);
             });
         }

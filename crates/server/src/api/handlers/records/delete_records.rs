@@ -8,13 +8,13 @@ use ottla_model::{ErrorCode, LeaderEpoch, Offset};
 use ottla_protocol::api::delete_records::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::handlers::shared::repeats;
 use crate::broker::Broker;
+use crate::broker::partition::Subscription;
 use crate::broker::partition::{LogWait, PartitionHandle, TopicRef};
 
 /// The offset that requests deletion of all committed records.
@@ -74,16 +74,15 @@ async fn wait_for_replicas(
     offset: Offset,
     deadline: Instant,
 ) -> Result<Offset, ErrorCode> {
-    let moved = Arc::new(Notify::new());
+    let moved = Subscription::single(handle);
     loop {
-        handle.waiters.register(&moved);
         let image = broker.image().clone();
         let low_watermark =
             handle.run(move |partition| partition.low_watermark(|id| image.cluster.is_alive(id))).await?;
         if low_watermark >= offset {
             return Ok(low_watermark);
         }
-        if timeout_at(deadline, moved.notified()).await.is_err() {
+        if timeout_at(deadline, moved.changed()).await.is_err() {
             return Err(ErrorCode::RequestTimedOut);
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_auth::acl::{Operation, ResourceType};
-use ottla_commit_log::{LogView, ReadLimit};
+use ottla_commit_log::ReadLimit;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
 use ottla_protocol::api::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -134,27 +134,16 @@ fn list(
         _ if *search_time >= SEARCH_TIME_MAX => Err(ErrorCode::RequestTimedOut),
         timestamp => {
             let before = clock::thread_cpu_time();
-            let found = loops::run_long_here(|| match timestamp {
-                MAX_TIMESTAMP => view.max_timestamp(),
-                _ => view.offset_for_timestamp(Millis(timestamp)),
-            });
+            let timestamp = (timestamp != MAX_TIMESTAMP).then_some(Millis(timestamp));
+            let found = loops::run_long_here(|| handle.find_timestamp(timestamp));
             *search_time += clock::thread_cpu_time().saturating_sub(before);
-            let found = with_epoch(view, found)?;
-            match found.1 < latest && found != NOTHING {
-                true => Ok(found),
-                false if !is_known => Err(unknown),
-                false => Ok(NOTHING),
+            match found.map_err(|error| error.error_code())? {
+                Some((timestamp, offset)) if offset < latest => {
+                    Ok((timestamp, offset, view.epochs().epoch_of(offset).unwrap_or(LeaderEpoch::NONE)))
+                }
+                _ if !is_known => Err(unknown),
+                _ => Ok(NOTHING),
             }
         }
     }
-}
-
-fn with_epoch(
-    view: &LogView,
-    found: Result<Option<(Millis, Offset)>, ottla_commit_log::StorageError>,
-) -> Result<Found, ErrorCode> {
-    let found = found.map_err(|error| error.error_code())?;
-    Ok(found.map_or(NOTHING, |(timestamp, offset)| {
-        (timestamp, offset, view.epochs().epoch_of(offset).unwrap_or(LeaderEpoch::NONE))
-    }))
 }

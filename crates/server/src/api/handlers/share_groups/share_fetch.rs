@@ -6,39 +6,35 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ottla_auth::acl::Operation;
-use ottla_commit_log::FirstBatch;
 use ottla_delivery::{Acknowledgements, AcquireMode, Acquisition};
 use ottla_model::ErrorCode;
 use ottla_protocol::Str;
 use ottla_protocol::api::share_fetch::{
     AcquiredRecords, PartitionData, ShareFetchRequest, ShareFetchResponse, ShareFetchableTopicResponse,
 };
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep_until;
 
 use super::share_acknowledge::{Requested, acknowledge, by_topic, continue_session, member_of, renewals};
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
-use crate::api::handlers::shared::fetch_reads::{Files, WAIT_MAX};
 use crate::api::handlers::shared::leaders;
+use crate::api::handlers::shared::record_files::Files;
 use crate::api::limits;
+use crate::api::long_poll::Wait;
 use crate::api::response::{IntoReply, Reply};
 use crate::broker::Broker;
-use crate::broker::partition::{LogWait, TopicRef};
-use crate::broker::share_leader::{
-    Delivery, FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, ShareSession, Turn, WaitingFetch,
-};
+use crate::broker::partition::{LogWait, ReadBudget, TopicRef, Waiter};
+use crate::broker::share_leader::{Delivery, FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, ShareSession, Turn};
 
 pub async fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: ShareFetchRequest,
 ) -> Reply<ShareFetchResponse> {
-    let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
-    let (deadline, epoch) = (Instant::now() + max_wait, request.share_session_epoch);
+    let (wait, epoch) =
+        (Wait::new(context.long_poll.as_deref(), request.max_wait_ms), request.share_session_epoch);
     let requested = acknowledgements_of(&request);
     let (session, mode) = match begin(broker, context, &request, &requested) {
         Ok(begun) => begun,
@@ -49,34 +45,29 @@ pub async fn handle(
                     &"the broker has too many share sessions, or they have too many partitions",
                 );
                 // The client retries at once.
-                sleep(max_wait).await;
+                sleep_until(wait.deadline).await;
             }
             return ShareFetchResponse { error_code: error.code(), ..Default::default() }.into_reply();
         }
     };
-    let quotas = &broker.context.quotas;
-    let max_bytes = request.max_bytes.min(broker.context.config.fetch.bytes_max).max(0) as u64;
-    let max_bytes = max_bytes.min(quotas.fetch_bytes_max(context.client())) as usize;
     let mut fetch = Fetch {
         acquisition: Acquisition {
             member: session.member_id.clone(),
             mode,
             records_max: request.max_records.into(),
         },
-        max_bytes,
-        min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
+        budget: broker.read_budget(request.min_bytes, request.max_bytes, Some(context.client())),
         targets: Vec::new(),
-        bytes: 0,
     };
     let fetches = epoch != FINAL_EPOCH && !request.is_renew_ack;
     drop(request);
 
     let acknowledged = acknowledge(broker, context, &session, epoch, requested).await;
     if fetches {
-        fetch.run(broker, context, &session, deadline).await;
+        fetch.run(broker, context, &session, wait).await;
     }
     // The records are locked for this member, so a quota delays its next request instead of withholding them.
-    let throttle_time_ms = quotas.charge_fetch(context.client(), fetch.bytes);
+    let throttle_time_ms = broker.context.quotas.charge_fetch(context.client(), fetch.budget.found_bytes);
     let (mut partitions, Files(files)) = fetch.into_partitions(&session);
     for (key, error) in acknowledged {
         let data = partitions.entry(key).or_insert_with(|| empty_partition(key));
@@ -151,11 +142,8 @@ fn begin(
 struct Fetch {
     /// Its limit on records is what remains of the request's.
     acquisition: Acquisition,
-    max_bytes: usize,
-    min_bytes: usize,
+    budget: ReadBudget,
     targets: Vec<Target>,
-    /// The size of the acquired batches.
-    bytes: usize,
 }
 
 /// A partition of the session.
@@ -180,64 +168,58 @@ impl Target {
 }
 
 impl Fetch {
-    /// Acquires records, and waits for them until `deadline`.
+    /// Acquires records, and waits if there are none.
     async fn run(
         &mut self,
         broker: &Broker,
         context: &RequestContext,
         session: &ShareSession,
-        deadline: Instant,
+        mut wait: Wait<'_>,
     ) {
-        let waiting =
-            Arc::new(WaitingFetch { wake: Arc::new(Notify::new()), has_min_bytes: self.min_bytes > 1 });
+        let waiter = Waiter::new(None);
         let access = Access::new(broker, context);
-        let mut wait = LogWait::new(&broker.partitions);
+        let mut logs = LogWait::new(&broker.partitions);
         for same_topic in session.partitions().chunk_by(|a, b| a.0.topic_id == b.0.topic_id) {
             let authorized = access.check_topic_id(broker, Operation::Read, same_topic[0].0.topic_id);
             for &(key, reported) in same_topic {
                 let mut partition = authorized.and_then(|()| broker.share_leader.partition(session, key));
                 if matches!(partition, Err(ErrorCode::NotLeaderOrFollower)) {
-                    wait.ready(TopicRef::Id(key.topic_id), key.index).await;
+                    logs.ready(TopicRef::Id(key.topic_id), key.index).await;
                     partition = broker.share_leader.partition(session, key);
                 }
                 if matches!(partition, Err(ErrorCode::UnknownServerError)) {
                     limits::warn_of(context, &"the broker has too many share-partitions");
                 }
-                let turn = partition.map(|it| Turn::new(it, waiting.clone()));
+                let turn = partition.map(|it| Turn::new(it, waiter.clone(), self.budget.min_bytes));
                 self.targets.push(Target { key, reported, turn, delivery: None });
             }
         }
-        if self.max_bytes == 0 || self.acquisition.records_max == 0 {
+        if self.budget.room() == 0 || self.acquisition.records_max == 0 {
             // The member only acknowledges, and as in Kafka learns only of errors.
             self.targets.retain(|target| target.turn.is_err());
         }
         while self.has_room() && !session.is_closed() {
-            let is_last = self.min_bytes == 0 || Instant::now() >= deadline;
-            {
-                let _permit = broker.consumer_reads.acquire().await;
-                broker.reads.call(|| {
-                    if is_last || self.has_min_bytes() {
-                        self.acquire();
-                    }
-                });
-            }
-            if is_last || self.bytes > 0 || self.has_urgent_error() {
+            // The last attempt takes fewer than `min_bytes`.
+            let is_last = self.budget.min_bytes == 0 || wait.is_over();
+            waiter.take(|_| ());
+            let pass = || (is_last || self.has_min_bytes()).then(|| self.acquire());
+            broker.partitions.reads.run(&waiter, pass).await;
+            if is_last || self.budget.found_bytes > 0 || self.has_urgent_error() {
                 return;
             }
-            // After the timeout there is one more attempt, which takes fewer than `min_bytes`.
-            let _ = timeout_at(deadline, waiting.wake.notified()).await;
+            wait.for_change(&waiter).await;
         }
     }
 
     fn has_room(&self) -> bool {
-        self.acquisition.records_max > 0 && self.bytes < self.max_bytes
+        self.acquisition.records_max > 0 && self.budget.room() > 0
     }
 
     fn has_min_bytes(&mut self) -> bool {
-        let (enough, mut found) = (self.min_bytes, 0);
+        let (enough, mut found) = (self.budget.min_bytes, 0);
         enough <= 1
             || self.targets.iter_mut().any(|target| {
-                found += target.read(|turn| turn.available_bytes(enough));
+                found += target.read(Turn::available_bytes);
                 found >= enough
             })
     }
@@ -254,12 +236,9 @@ impl Fetch {
             if !self.has_room() {
                 return;
             }
-            // The first batch is sent even if it exceeds every limit. Otherwise it could never be delivered.
-            let first_batch = if self.bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit };
-            let (target, room) = (&mut self.targets[at], self.max_bytes - self.bytes);
-            target.delivery = target.read(|turn| turn.acquire(&self.acquisition, room, first_batch));
-            if let Some(Delivery { plan, acquired }) = &target.delivery {
-                self.bytes += plan.size_bytes;
+            let target = &mut self.targets[at];
+            target.delivery = target.read(|turn| turn.acquire(&self.acquisition, &mut self.budget));
+            if let Some(Delivery { acquired, .. }) = &target.delivery {
                 self.acquisition.records_max -=
                     acquired.iter().map(|it| it.offsets.end - it.offsets.start).sum::<i64>();
             }

@@ -11,10 +11,11 @@ use ottla_model::PartitionEpoch;
 use ottla_record::validate::{self, ValidBatch};
 use ottla_record::{Batch, BatchBuilder, Compression, StampedBatch};
 use ottla_replication::EpochEnd;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::broker::partition::follower::{Correction, Replicated};
+use crate::broker::partition::{ProduceTicket, Subscription};
 
 struct NoController;
 
@@ -55,6 +56,16 @@ fn batch() -> ValidBatch {
 /// Creates a partition of topic `t` on `disk` with `acks.durability=fsync`. Returns its shard and slot.
 pub async fn durable_partition(disk: &SimDisk) -> (Arc<Shard>, Slot) {
     let log = log_dir(disk).create_log(&name(), Uuid::ONE, LogConfig::default(), Millis(1)).unwrap();
+    partition_of(log).await
+}
+
+/// Returns the handle of a partition with `log`.
+pub async fn handle_of(log: Log) -> Arc<PartitionHandle> {
+    let (shard, slot) = partition_of(log).await;
+    shard.run(move |state| state.partition(slot).unwrap().handle.clone()).await
+}
+
+async fn partition_of(log: Log) -> (Arc<Shard>, Slot) {
     let shard = Shard::new();
     let owner = Arc::clone(&shard);
     let add = move |state: &mut ShardState| {
@@ -107,6 +118,14 @@ fn append(partition: &mut Partition, acks: Acks, callback: impl FnOnce(AppendOut
     partition.write_staged(Millis(1));
 }
 
+/// Appends one record at `now`.
+pub fn append_at(partition: &mut Partition, now: Millis) {
+    let completion = Completion::Produce { ticket: ProduceTicket::new(1, None, Arc::default()), index: 0 };
+    partition
+        .stage(StagedAppend { batch: batch(), acks: Acks::None, deadline: Millis::MAX, completion }, now);
+    partition.write_staged(now);
+}
+
 async fn receive_with_timeout<T>(callback: oneshot::Receiver<T>) -> T {
     tokio::time::timeout(Duration::from_secs(10), callback).await.expect("callback runs in time").unwrap()
 }
@@ -135,21 +154,19 @@ async fn unsynced_appends_fail_when_the_log_goes_offline() {
 async fn leader_syncs_records_before_committing_them() {
     let disk = SimDisk::new();
     let (shard, slot) = durable_partition(&disk).await;
-    let committed = Arc::new(Notify::new());
-    let wakes = Arc::clone(&committed);
-    let handle = shard
+    let committed = shard
         .run(move |state| {
             let partition = state.partition(slot).unwrap();
             partition.apply(&registration(NodeId(1)), Millis(1));
-            partition.handle.waiters.register(&wakes);
+            let committed = Subscription::single(&partition.handle);
             append(partition, Acks::None, |_| ());
             // The syncer cannot make progress while this task holds the shard.
             assert_eq!(partition.log.high_watermark(), Offset::ZERO);
-            Arc::clone(&partition.handle)
+            committed
         })
         .await;
-    tokio::time::timeout(Duration::from_secs(10), committed.notified()).await.expect("committed");
-    assert_eq!(handle.view().high_watermark(), Offset(1));
+    tokio::time::timeout(Duration::from_secs(10), committed.changed()).await.expect("committed");
+    assert_eq!(committed.handle().view().high_watermark(), Offset(1));
     assert_eq!(end_after_power_loss(&disk), Offset(1));
 }
 

@@ -1,0 +1,192 @@
+//! A follower's fetch. It reads up to the log end, and its fetch offsets report its progress.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_commit_log::ReadLimit;
+use ottla_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
+use ottla_protocol::api::fetch::{
+    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, PartitionData,
+};
+use ottla_replication::FollowerFetch;
+use ottla_runtime::clock;
+
+use super::passes::{Found, Passes, Reader, diverging_epoch};
+use crate::api::context::RequestContext;
+use crate::api::long_poll::Wait;
+use crate::api::response::Reply;
+use crate::broker::Broker;
+use crate::broker::fetch_session::{Reread, SessionPartition};
+use crate::broker::partition::{PartitionHandle, ShardSet, Side, Slot, Waiter, Work};
+
+/// A fetch has a fixed cost regardless of its size. A follower that just received this many bytes therefore waits for
+/// as many again, for at most `COLLECT_TIME`. A producer that writes less before it waits for an acknowledgement never
+/// triggers the wait. The time limit covers the last fetch of a burst.
+const COLLECTED_BYTES: usize = 256 * 1024;
+const COLLECT_TIME: Duration = Duration::from_millis(1);
+
+/// Errors: those of the fetch session.
+pub async fn fetch(
+    broker: &Broker,
+    context: &RequestContext,
+    request: FetchRequest,
+    id: NodeId,
+) -> Result<Reply<FetchResponse>, ErrorCode> {
+    let epoch = BrokerEpoch(request.replica_state.replica_epoch);
+    let is_outdated = epoch != BrokerEpoch::NONE
+        && broker.image().cluster.broker(id).is_some_and(|known| !known.fenced && known.epoch > epoch);
+    let mut reader = Follower { broker, id, epoch, is_outdated, shards: ShardSet::default() };
+    let budget = broker.read_budget(request.min_bytes, request.max_bytes, None);
+    let wait = Wait::new(context.long_poll.as_deref(), request.max_wait_ms);
+    let session =
+        broker.follower_sessions.begin(request, context.api_version, wait.now(), |partition, waiter| {
+            reader.note_progress(partition, waiter)
+        });
+    reader.end_pass();
+    let session = session?;
+    session.waiter.record_fetch(clock::steady());
+    if session.lock()?.collects {
+        // On timeout, continue with the records that have arrived.
+        let _ = Box::pin(tokio::time::timeout(COLLECT_TIME, session.waiter.changed(COLLECTED_BYTES as u64)))
+            .await;
+    }
+    let mut passes = Passes { broker, session, wait, budget, reader };
+    let mut found = passes.read().await?;
+    passes.complete(&mut found).await?;
+    let mut session = passes.session.lock()?;
+    session.collects = found.budget.found_bytes >= COLLECTED_BYTES && !found.budget.is_cut;
+    session.sent(&found.topics, |_, _| ());
+    let message =
+        FetchResponse { session_id: passes.session.id, responses: found.topics, ..Default::default() };
+    Ok(Reply { message, files: found.files.0, is_for_replica: true })
+}
+
+struct Follower<'a> {
+    broker: &'a Broker,
+    id: NodeId,
+    epoch: BrokerEpoch,
+    /// Whether a newer incarnation of the follower's broker is registered.
+    is_outdated: bool,
+    /// The shards in which its progress is queued.
+    shards: ShardSet,
+}
+
+/// A valid fetch position of a follower.
+enum Position {
+    InSync,
+    OutOfSync,
+    Diverged(EpochEndOffset),
+}
+
+impl Follower<'_> {
+    /// Reports the progress in a partition that the request names. One that is caught up need not be read.
+    fn note_progress(&mut self, partition: &mut SessionPartition, waiter: &Arc<Waiter>) -> Reread {
+        let Ok((handle, request)) = partition.resolve(&self.broker.partitions, waiter) else {
+            return Reread::InNextPass;
+        };
+        if let Err(_) | Ok(Position::Diverged(_)) = self.check(handle, request) {
+            return Reread::InNextPass;
+        }
+        let is_caught_up = Offset(request.fetch_offset) == handle.view().log_end_offset();
+        partition.noted_by = Some(self.push_progress(handle, request));
+        if is_caught_up { Reread::AtRecheck } else { Reread::InNextPass }
+    }
+
+    /// Queues the progress in the partition's shard. Returns the slot and leader epoch that it was reported to.
+    fn push_progress(&mut self, handle: &PartitionHandle, request: &FetchPartition) -> (Slot, LeaderEpoch) {
+        let reported_to = (handle.slot, handle.leader_epoch());
+        let fetch = FollowerFetch {
+            replica: self.id,
+            broker_epoch: self.epoch,
+            offset: Offset(request.fetch_offset),
+            log_start: Offset(request.log_start_offset),
+        };
+        handle.shard.push(Work::Fetched { slot: handle.slot, fetch });
+        self.shards.insert(&handle.shard);
+        reported_to
+    }
+
+    fn check(&self, handle: &PartitionHandle, request: &FetchPartition) -> Result<Position, ErrorCode> {
+        handle.check_leader_epoch(LeaderEpoch(request.current_leader_epoch))?;
+        if self.is_outdated {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let (replicas, view) = (handle.replicas.load(), handle.view());
+        if !replicas.all.contains(&self.id) {
+            // The follower may learn of its assignment before this broker does.
+            return Err(match request.current_leader_epoch {
+                0.. => ErrorCode::UnknownLeaderEpoch,
+                _ => ErrorCode::NotLeaderOrFollower,
+            });
+        }
+        if let Some(diverging) = diverging_epoch(handle, request)? {
+            return Ok(Position::Diverged(diverging));
+        }
+        if !(view.log_start_offset()..=view.log_end_offset()).contains(&Offset(request.fetch_offset)) {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        Ok(if replicas.in_sync.contains(&self.id) { Position::InSync } else { Position::OutOfSync })
+    }
+}
+
+impl Reader for Follower<'_> {
+    /// The follower names the partition again after its backoff.
+    const AFTER_ERROR: Reread = Reread::Never;
+
+    #[inline]
+    fn read(
+        &mut self,
+        partition: &mut SessionPartition,
+        waiter: &Arc<Waiter>,
+        found: &mut Found,
+    ) -> Result<(PartitionData, Reread), ErrorCode> {
+        let mut noted_by = partition.noted_by;
+        let (handle, request) = partition.resolve(&self.broker.partitions, waiter)?;
+        let (index, offset) = (request.partition, Offset(request.fetch_offset));
+        let is_in_sync = match self.check(handle, request)? {
+            Position::Diverged(diverging_epoch) => {
+                found.budget.is_urgent = true;
+                let data = found.data(index, handle.read_offsets(ReadLimit::LogEnd));
+                return Ok((PartitionData { diverging_epoch, ..data }, Reread::Never));
+            }
+            position => matches!(position, Position::InSync),
+        };
+        // Report the progress of a follower outside the ISR on every fetch, because it may now qualify to join. Also
+        // report it after a leader change or a log directory move: the partition does not know the follower's position
+        // then, and the follower does not resend it.
+        if !is_in_sync || noted_by != Some((handle.slot, handle.leader_epoch())) {
+            noted_by = Some(self.push_progress(handle, request));
+        }
+        let throttle = handle.is_throttled(Side::Leader).then_some(&self.broker.replication.quotas);
+        let is_held_back = !is_in_sync
+            && throttle.is_some_and(|it| it.is_exceeded(&self.broker.context, Side::Leader, clock::steady()));
+        let read = match is_held_back {
+            true => handle.read_offsets(ReadLimit::LogEnd),
+            false => handle
+                .read(
+                    offset,
+                    ReadLimit::LogEnd,
+                    request.partition_max_bytes.max(0) as usize,
+                    &mut found.budget,
+                )
+                .map_err(|error| error.error_code())?,
+        };
+        if let Some(quotas) = throttle.filter(|_| !is_held_back) {
+            quotas.record(Side::Leader, read.records.size_bytes as u64, clock::steady());
+        }
+        let log_end = handle.view().log_end_offset();
+        let reread = if !is_in_sync || read.records.size_bytes == 0 && offset < log_end {
+            Reread::InNextPass
+        } else if read.high_watermark < log_end {
+            Reread::AtRecheck
+        } else {
+            Reread::Never
+        };
+        partition.noted_by = noted_by;
+        Ok((found.data(index, read), reread))
+    }
+
+    fn end_pass(&mut self) {
+        std::mem::take(&mut self.shards).enter();
+    }
+}

@@ -1,0 +1,53 @@
+//! Puts the records of a read into a Fetch or ShareFetch response without copying them.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_commit_log::{FileHandle, ReadPart, ReadPlan};
+use ottla_protocol::Records;
+use ottla_transport::{FileRange, FileSource, SendFromFd};
+
+/// The file ranges of a response.
+#[derive(Default)]
+pub struct Files(pub Vec<FileRange>);
+
+impl Files {
+    /// Converts a read plan to the records field of a response. A file range is sent directly from the file.
+    pub fn records(&mut self, plan: ReadPlan) -> Records {
+        let mut memory: Vec<Bytes> = Vec::with_capacity(plan.parts.len());
+        for part in plan.parts {
+            match part {
+                ReadPart::Memory(bytes) => memory.push(bytes),
+                ReadPart::File { file, position, len } => {
+                    debug_assert!(memory.is_empty(), "a read plan must not mix memory and file parts");
+                    let id = self.0.len() as u32;
+                    self.0.push(FileRange { file: Arc::new(LogFile(file)), position, len: len as u64 });
+                    return Records::External { len: len as u32, id };
+                }
+            }
+        }
+        Records::Chunks(memory)
+    }
+}
+
+/// A log file from which the transport sends. A response that waits for a slow consumer holds no descriptor.
+#[derive(Debug)]
+struct LogFile(Arc<FileHandle>);
+
+impl FileSource for LogFile {
+    fn with_fd(&self, send: &mut SendFromFd<'_>) -> Option<io::Result<usize>> {
+        match self.0.get() {
+            Ok(file) => file.as_fd().map(send),
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.0.get()?.read_at(buf, position)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.0.get()?.read_cached_at(buf, position)
+    }
+}

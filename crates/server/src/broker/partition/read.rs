@@ -1,0 +1,189 @@
+//! The read path: every read of a partition's records, the limits of a response, and subscriptions for more records.
+//!
+//! Reads use the view that the shard has published, and lock no shard. They may block on the disk.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ottla_commit_log::{
+    AbortedTxn, BatchRun, CheckedReader, FirstBatch, ReadError, ReadLimit, ReadPlan, StorageError,
+};
+use ottla_model::{Millis, Offset};
+
+use super::replica::PartitionHandle;
+use super::waiters::{Subscribers, Waiter};
+
+/// The result of [`PartitionHandle::read`].
+pub struct Read {
+    pub records: ReadPlan,
+    /// The aborted transactions that overlap the records, for [`ReadLimit::LastStableOffset`].
+    pub aborted: Option<Vec<AbortedTxn>>,
+    pub log_start: Offset,
+    /// At most `high_watermark`.
+    pub last_stable: Offset,
+    pub high_watermark: Offset,
+}
+
+/// The size limits of one response, and what its reads have found so far.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadBudget {
+    /// At most `max_bytes`.
+    pub min_bytes: usize,
+    max_bytes: usize,
+    /// Includes the start of a batch that a limit cut off, even if it is not sent.
+    pub found_bytes: usize,
+    /// Whether the response must not wait for `min_bytes`.
+    pub is_urgent: bool,
+    /// Whether a read has reached a size limit.
+    pub is_cut: bool,
+}
+
+impl ReadBudget {
+    pub fn new(min_bytes: usize, max_bytes: usize) -> Self {
+        Self {
+            min_bytes: min_bytes.min(max_bytes),
+            max_bytes,
+            found_bytes: 0,
+            is_urgent: false,
+            is_cut: false,
+        }
+    }
+
+    /// Returns whether the response can be sent without waiting for more records.
+    pub fn is_ready(&self) -> bool {
+        self.is_urgent || self.found_bytes >= self.min_bytes
+    }
+
+    /// Returns the bytes that are left.
+    pub fn room(&self) -> usize {
+        self.max_bytes.saturating_sub(self.found_bytes)
+    }
+
+    /// The first batch of a response may exceed every limit. Otherwise the client could never get past it.
+    fn first_batch(&self) -> FirstBatch {
+        if self.found_bytes == 0 { FirstBatch::Whole } else { FirstBatch::WithinLimit }
+    }
+}
+
+impl PartitionHandle {
+    /// Reads at most `max_bytes` of one segment, from the batch that holds `offset`, and charges them to `budget`.
+    ///
+    /// Errors: [`ReadError::OffsetOutOfRange`] outside of the log.
+    #[inline]
+    pub fn read(
+        &self,
+        offset: Offset,
+        limit: ReadLimit,
+        max_bytes: usize,
+        budget: &mut ReadBudget,
+    ) -> Result<Read, ReadError> {
+        let mut read = self.read_offsets(limit);
+        let end = match limit {
+            ReadLimit::LogEnd => self.view.log_end_offset(),
+            ReadLimit::HighWatermark => read.high_watermark,
+            ReadLimit::LastStableOffset => read.last_stable,
+        };
+        if offset == end && offset >= read.log_start {
+            return Ok(read);
+        }
+        let (room, first_batch) = (budget.room().min(max_bytes), budget.first_batch());
+        match &mut read.aborted {
+            Some(aborted) => {
+                (read.records, *aborted) = self.view.read_committed(offset, end, room, first_batch)?
+            }
+            None => read.records = self.view.read(offset, end, room, first_batch)?,
+        }
+        budget.found_bytes += read.records.found_bytes;
+        budget.is_cut |= read.records.found_bytes >= room;
+        if read.records.found_bytes > 0 && !budget.is_ready() {
+            // The remaining records may be in another segment, which only the next fetch can read.
+            budget.is_urgent = self.view.has_segment_between(offset, end);
+        }
+        Ok(read)
+    }
+
+    /// Returns the result of a read without records.
+    #[inline]
+    pub fn read_offsets(&self, limit: ReadLimit) -> Read {
+        Read {
+            records: ReadPlan::default(),
+            aborted: (limit == ReadLimit::LastStableOffset).then(Vec::new),
+            // In this order, the last stable offset is not past the high watermark.
+            last_stable: self.view.last_stable_offset(),
+            high_watermark: self.view.high_watermark(),
+            log_start: self.view.log_start_offset(),
+        }
+    }
+
+    /// Reads complete batches with their offsets, which a share group locks. Returns `None` if there are none, or none
+    /// fits `budget`. The caller charges those that it delivers.
+    pub fn read_run(
+        &self,
+        wanted: Range<Offset>,
+        limit: ReadLimit,
+        budget: &ReadBudget,
+    ) -> Result<Option<BatchRun>, ReadError> {
+        let run = self.view.read_run(wanted, limit, budget.room())?;
+        Ok(run
+            .filter(|run| run.plan.size_bytes <= budget.room() || budget.first_batch() == FirstBatch::Whole))
+    }
+
+    /// Reads at least one batch into memory, unless the log ends at `offset`. The last one may be incomplete.
+    pub fn read_bytes(&self, offset: Offset, max_bytes: usize) -> Result<Bytes, ReadError> {
+        self.view.read_bytes(offset, self.view.log_end_offset(), max_bytes)
+    }
+
+    /// Returns a reader that verifies every batch, for a caller that acts on the records.
+    pub fn read_checked(&self, offsets: Range<Offset>) -> CheckedReader {
+        CheckedReader::new(self.view.clone(), offsets.start, offsets.end)
+    }
+
+    /// Finds the first record with at least `timestamp`, or with the largest timestamp of the log for `None`.
+    pub fn find_timestamp(
+        &self,
+        timestamp: Option<Millis>,
+    ) -> Result<Option<(Millis, Offset)>, StorageError> {
+        timestamp.map_or_else(|| self.view.max_timestamp(), |it| self.view.offset_for_timestamp(it))
+    }
+
+    fn subscribers_like(&self, waiter: &Waiter) -> &Subscribers {
+        if waiter.follower().is_some() { &self.followers } else { &self.consumers }
+    }
+}
+
+/// A [`Waiter`]'s interest in a partition, until it is dropped.
+pub struct Subscription {
+    handle: Arc<PartitionHandle>,
+    waiter: Arc<Waiter>,
+    index: u32,
+}
+
+impl Subscription {
+    /// Lists `index` with `waiter` whenever the partition changes. The caller must read the partition afterwards.
+    pub fn new(handle: Arc<PartitionHandle>, waiter: &Arc<Waiter>, index: u32) -> Self {
+        handle.subscribers_like(waiter).add(waiter.clone(), index);
+        Self { handle, waiter: waiter.clone(), index }
+    }
+
+    /// Subscribes a task that waits for this partition alone, with [`Self::changed`].
+    pub fn single(handle: &Arc<PartitionHandle>) -> Self {
+        Self::new(handle.clone(), &Waiter::new(None), 0)
+    }
+
+    pub fn handle(&self) -> &Arc<PartitionHandle> {
+        &self.handle
+    }
+
+    /// Waits until the high watermark, the low watermark or the leadership has changed since the previous call.
+    pub async fn changed(&self) {
+        self.waiter.changed(1).await;
+        self.waiter.take(|_| ());
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.handle.subscribers_like(&self.waiter).remove(&self.waiter, self.index);
+    }
+}
