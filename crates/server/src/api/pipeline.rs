@@ -7,7 +7,7 @@
 //! | decode the header, attach the connection's principal | `net::connection`, or `envelope::open` |
 //! | test hook | [`intervene`] |
 //! | check listener, version and size, authorize the whole request | [`admit`] |
-//! | limit the entries, decode the body, authorize its resources, handle | [`handle`], or [`start_produce`] |
+//! | limit the entries, decode the body, authorize its resources, handle | [`handle`], or [`start`] |
 //! | encode | the end of [`handle`], or [`finish_produce`] |
 //! | metrics | `net::connection`, so a request inside an Envelope counts as that Envelope |
 //! | throttle | `net::throttle`, which measures the time of the connection and mutes it |
@@ -53,22 +53,17 @@ enum Verdict {
 }
 
 impl Admission {
-    /// Returns whether the request goes to [`start_produce`] instead of [`handle`].
-    pub fn is_pipelined(self) -> bool {
-        matches!(self.0, Verdict::Allowed(Route::Pipelined, _))
-    }
-
     /// Returns whether the request is authorized and within its size limit.
     pub fn is_allowed(self) -> bool {
         matches!(self.0, Verdict::Allowed(..))
     }
 }
 
-/// The result of [`start_produce`].
+/// The result of [`start`].
 pub enum Started<'a> {
     Pending(PendingProduce<'a>),
-    /// The request is too large to be pipelined, and goes to [`handle`].
-    Large(RequestContext, Decoder),
+    /// The request is not Produce, or is too large to be pipelined. It goes to [`handle`].
+    Alone(RequestContext, Decoder),
 }
 
 /// Shows a request to the listener's test hook, if it has one.
@@ -197,7 +192,8 @@ async fn call_offloaded(
 
 /// Decodes a produce request and queues its batches. `completed` is notified when it is ready for [`finish_produce`].
 /// If it [has deferred batches](PendingProduce::has_deferred), [`continue_produce`] must precede the next request.
-pub fn start_produce<'a>(
+#[inline]
+pub fn start<'a>(
     listener: &'a ListenerContext,
     admission: Admission,
     context: RequestContext,
@@ -205,13 +201,13 @@ pub fn start_produce<'a>(
     completed: &Arc<Notify>,
 ) -> Result<Started<'a>, Rejected> {
     let Verdict::Allowed(Route::Pipelined, limits) = admission.0 else {
-        panic!("{admission:?} is not the admission of a produce request");
+        return Ok(Started::Alone(context, body));
     };
     match stages::decode(listener, &context, stages::limit_inline(body, limits), Placement::Inline) {
         Ok(request) => {
             Ok(Started::Pending(produce::start(listener.node.broker(), context, request, completed)))
         }
-        Err(Unhandled::Large(body)) => Ok(Started::Large(context, body)),
+        Err(Unhandled::Large(body)) => Ok(Started::Alone(context, body)),
         Err(Unhandled::Rejected(rejected)) => Err(rejected),
     }
 }

@@ -4,7 +4,12 @@
 //! the shards process all requests from one socket read together. Any other request waits until all earlier responses
 //! are ready, which matches the behaviour of Apache Kafka. So does a produce request with thousands of partitions.
 
-use std::collections::VecDeque;
+mod interruptions;
+mod produce_queue;
+mod requests;
+mod timing;
+mod turn;
+
 use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,36 +21,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ottla_model::{BrokerEpoch, NodeId};
-use ottla_protocol::{ApiKey, Decoder, Listener, Str};
+use ottla_protocol::Str;
 use ottla_transport::{Connection, FrameError, Received};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::gate::{Credentials, Verdict};
-use super::sasl::{self, TLS_ON_PLAINTEXT};
+use super::gate::Credentials;
+use super::sasl::TLS_ON_PLAINTEXT;
 use super::stopping::Stopping;
 use super::throttle::{Stopwatch, Throttle};
 use super::unsent::{NotReading, Unsent};
-use crate::api::limits;
-use crate::api::pipeline::{self, Admission, Started};
-use crate::api::{
-    self, EncodedResponse, Intervention, ListenerContext, LongPoll, PendingProduce, Rejected, RequestContext,
-};
-use crate::counters::{RequestCounters, RequestKind};
-use crate::quotas::Client;
-
-/// The maximum number of pending produce requests per connection.
-const PIPELINED_MAX: usize = 128;
-/// The number of entries in pending produce requests at which the connection stops reading requests.
-const PIPELINED_ENTRIES_MAX: usize = 16_384;
-/// The time after which a connection that is validating produce requests lets other connections run.
-const TURN_MS: i64 = 10;
-/// The bytes of requests and responses after which a connection lets other connections run. A client that always has
-/// another large request in flight would otherwise keep the thread for hundreds of them.
-const TURN_BYTES: u64 = 256 * 1024;
+use crate::api::{EncodedResponse, ListenerContext, LongPoll, limits, pipeline};
+use produce_queue::ProduceQueue;
+use timing::Timing;
+use turn::Turn;
 
 /// The interval for checking that a large request makes progress while other connections wait for its reserved memory.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -76,14 +66,12 @@ pub async fn serve(
         listener: &listener,
         credentials,
         throttle: Throttle::new(quotas, counters, &stopwatch),
-        requests: counters.map(|counters| &counters.requests),
+        timing: Timing::new(counters),
         client_id: None,
         heartbeat_broker: None,
         has_share_fetched: false,
-        pending: VecDeque::new(),
-        pending_entries: 0,
-        turn_bytes: 0,
-        completed: Arc::new(Notify::new()),
+        pending: ProduceQueue::default(),
+        turn: Turn::default(),
         long_poll: Arc::default(),
     };
     let ended = stopwatch.time(quotas, pin!(session.run(idle_max, &stopping))).await;
@@ -91,7 +79,7 @@ pub async fn serve(
         Ok(()) => {}
         Err(error) => {
             // Complete the requests that preceded the invalid frame, and send their responses.
-            session.enter_shards(0);
+            session.pending.enter_shards();
             if error.kind() == io::ErrorKind::InvalidData {
                 let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, session.finish()).await;
             }
@@ -126,22 +114,15 @@ struct Session<'a> {
     listener_name: Arc<str>,
     credentials: Credentials,
     throttle: Throttle<'a>,
-    /// Set on a node that has metrics. Only then are requests timed.
-    requests: Option<&'a RequestCounters>,
+    timing: Timing<'a>,
     /// The last client id seen. Clients normally send the same one in every request.
     client_id: Option<Str>,
     /// The broker that sends its heartbeats on this connection.
     heartbeat_broker: Option<(NodeId, BrokerEpoch)>,
     /// Whether the connection may have share sessions, which end with it.
     has_share_fetched: bool,
-    /// The produce requests, with the times at which they were read.
-    pending: VecDeque<(PendingProduce<'a>, Option<Instant>)>,
-    /// The sum of the entries of `pending`.
-    pending_entries: usize,
-    /// The bytes of the requests handled and of the responses sent since the connection last waited or yielded.
-    turn_bytes: u64,
-    /// Notified when a request in `pending` completes on another thread.
-    completed: Arc<Notify>,
+    pending: ProduceQueue<'a>,
+    turn: Turn,
     long_poll: Arc<LongPoll>,
 }
 
@@ -149,14 +130,10 @@ struct Session<'a> {
 enum Wake {
     Received(Received),
     Completed,
-    /// The connection has used up its [`TURN_BYTES`].
+    /// The connection has used up its [`Turn`].
     TurnOver,
     Idle,
     Stopping,
-}
-
-fn closed_by_hook() -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, "the request hook closed the connection")
 }
 
 impl Session<'_> {
@@ -173,7 +150,7 @@ impl Session<'_> {
                 return self.finish().await;
             }
             let wake = {
-                let completed = Arc::clone(&self.completed);
+                let completed = Arc::clone(&self.pending.completed);
                 let mut completed = pin!(completed.notified());
                 poll_fn(|cx| {
                     // Send before receiving, because the peer may be waiting for a response.
@@ -183,8 +160,8 @@ impl Session<'_> {
                     }
                     let sent = unsent - self.connection.outgoing().len();
                     is_active |= sent > 0;
-                    self.turn_bytes += sent;
-                    if self.turn_bytes >= TURN_BYTES {
+                    self.turn.count(sent);
+                    if self.turn.has_used_bytes() {
                         return Poll::Ready(Ok(Wake::TurnOver));
                     }
                     if !self.pending.is_empty() && completed.as_mut().poll(cx).is_ready() {
@@ -218,7 +195,7 @@ impl Session<'_> {
                     if stopping.has_begun() {
                         return Poll::Ready(Ok(Wake::Stopping));
                     }
-                    self.turn_bytes = 0;
+                    self.turn.reset_bytes();
                     Poll::Pending
                 })
                 .await?
@@ -234,7 +211,7 @@ impl Session<'_> {
                 Wake::Received(Received::Bytes) => is_active = true,
                 Wake::Completed | Wake::Stopping => {}
                 Wake::TurnOver => {
-                    self.turn_bytes = 0;
+                    self.turn.reset_bytes();
                     tokio::task::yield_now().await;
                 }
                 Wake::Idle if self.throttle.unmute_if_due() => {
@@ -266,222 +243,15 @@ impl Session<'_> {
     /// Returns whether the quotas and the pending and unsent responses leave room for more requests.
     fn takes_more(&mut self) -> bool {
         self.throttle.muted_until().is_none()
-            && self.pending.len() < PIPELINED_MAX
-            && self.pending_entries < PIPELINED_ENTRIES_MAX
+            && self.pending.has_room()
             && self.unsent.has_room(&mut self.connection)
-    }
-
-    /// Dispatches the complete frames in the buffer while there is room, and queues the responses that are ready.
-    async fn take_frames(&mut self) -> io::Result<()> {
-        self.queue_completed()?;
-        let mut entered = self.pending.len();
-        let mut turn_began = None;
-        // Consecutive produce requests from one read share a reading of the clock.
-        let mut read_at = None;
-        while self.takes_more()
-            && let Some(frame) = self.connection.next_frame()?
-        {
-            let bytes = frame.len();
-            self.turn_bytes += bytes as u64;
-            read_at = read_at.or_else(|| self.requests.map(|_| Instant::now()));
-            let (mut context, mut body) = self.parse(frame)?;
-            if let Some(session) = &self.credentials.session {
-                let verdict = session.check(context.api_key, self.peer);
-                if verdict != Verdict::Serve {
-                    self.enter_shards(entered);
-                    entered = 0;
-                    Box::pin(self.renew_session(verdict, context, body)).await?;
-                    read_at = None;
-                    continue;
-                }
-            }
-            let mut drop_response = false;
-            if let Some(intervention) = pipeline::intervene(self.listener, &context, &body) {
-                self.enter_shards(entered);
-                self.wait_for_pending().await?;
-                entered = 0;
-                match intervention {
-                    Intervention::Delay(delay) => {
-                        self.connection.flush().await?;
-                        tokio::time::sleep(delay).await;
-                    }
-                    Intervention::Close => {
-                        self.connection.flush().await?;
-                        return Err(closed_by_hook());
-                    }
-                    Intervention::DropResponse => {
-                        self.connection.flush().await?;
-                        drop_response = true;
-                    }
-                    Intervention::Replace(other) => body = Decoder::new(other),
-                    Intervention::Respond(response) => {
-                        self.queue(EncodedResponse::from_bytes(response));
-                        continue;
-                    }
-                }
-            }
-            let admission = pipeline::admit(self.listener, &context, &body)?;
-            if admission.is_pipelined() {
-                match pipeline::start_produce(self.listener, admission, context, body, &self.completed)? {
-                    Started::Large(returned, rewound) => (context, body) = (returned, rewound),
-                    Started::Pending(mut pending) => {
-                        let turn_ms = pending.began() - *turn_began.get_or_insert(pending.began());
-                        if pending.has_deferred() || turn_ms > TURN_MS {
-                            self.enter_shards(entered);
-                            (entered, turn_began) = (self.pending.len(), None);
-                            match pending.has_deferred() {
-                                true => pipeline::continue_produce(self.listener, &mut pending).await,
-                                false => tokio::task::yield_now().await,
-                            }
-                        }
-                        pending.throttle_time_ms = self.throttle.produce(pending.context().client(), bytes);
-                        self.pending_entries += pending.entries();
-                        self.pending.push_back((pending, read_at));
-                        if drop_response {
-                            self.enter_shards(entered);
-                            self.wait_for_pending().await?;
-                            return Err(closed_by_hook());
-                        }
-                        continue;
-                    }
-                }
-            }
-            self.enter_shards(entered);
-            self.wait_for_pending().await?;
-            entered = 0;
-            if context.api_key == ApiKey::BrokerHeartbeat && admission.is_allowed() {
-                self.heartbeat_broker = api::heartbeat_sender(&context, body.rest());
-            }
-            self.has_share_fetched |= context.api_key == ApiKey::ShareFetch;
-            let api = (context.api_key, context.api_version);
-            let is_exempt =
-                self.throttle.measures_time() && pipeline::is_from_node(self.listener, admission, &context);
-            let mut response = self.handle_request(admission, context, body).await?;
-            if let (Some(requests), Some(read_at)) = (self.requests, read_at.take()) {
-                let is_replica = response.is_for_replica() || self.listener.kind == Listener::Controller;
-                let kind = match api.0 {
-                    ApiKey::Fetch if is_replica => RequestKind::REPLICA_FETCH,
-                    key => RequestKind::of(key),
-                };
-                requests.record(kind, api.1, read_at.elapsed());
-            }
-            if is_exempt || response.is_for_replica() {
-                self.throttle.exempt();
-            } else {
-                let client = Client::new(&self.credentials.principal, self.client_id.as_deref());
-                self.throttle.respond(client, api, bytes, &mut response);
-            }
-            if drop_response {
-                return Err(closed_by_hook());
-            }
-            self.queue(response);
-            // One read can yield thousands of requests that never wait.
-            tokio::task::coop::consume_budget().await;
-        }
-        // Under load, other connections have batches too. Yield, so that the first task to resume writes them together.
-        if self.pending.len() > entered + 1 {
-            tokio::task::yield_now().await;
-        }
-        self.enter_shards(entered);
-        self.queue_completed()
-    }
-
-    /// Sends the responses to all earlier requests, and then re-authenticates or ends the SASL session.
-    async fn renew_session(
-        &mut self,
-        verdict: Verdict,
-        context: RequestContext,
-        body: Decoder,
-    ) -> io::Result<()> {
-        let Some(session) = self.credentials.session.take().filter(|_| verdict == Verdict::Reauthenticate)
-        else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the SASL session has expired"));
-        };
-        self.finish().await?;
-        let RequestContext { api_key: key, api_version: version, correlation_id, .. } = context;
-        let handshake = sasl::Request { key, version, correlation_id, body };
-        self.credentials = session.renew(&mut self.connection, self.peer, handshake).await?;
-        Ok(())
-    }
-
-    /// Handles a request to completion, even if the peer disconnects. Earlier responses are still sent meanwhile, and
-    /// the request is abandoned if the node needs their memory.
-    ///
-    /// A fetch may wait for a long time, so the connection keeps reading during it. A follower that sends another
-    /// request gets its response immediately, and the fetch is abandoned if the peer disconnects.
-    async fn handle_request(
-        &mut self,
-        admission: Admission,
-        mut context: RequestContext,
-        body: Decoder,
-    ) -> io::Result<EncodedResponse> {
-        let Self { connection, unsent, listener, long_poll, .. } = self;
-        let mut reads_ahead = matches!(context.api_key, ApiKey::Fetch | ApiKey::ShareFetch);
-        if reads_ahead {
-            context.long_poll = Some(Arc::clone(long_poll));
-        }
-        let mut handling = pin!(pipeline::handle(listener, admission, context, body));
-        poll_fn(|cx| {
-            if let Poll::Ready(response) = handling.as_mut().poll(cx) {
-                return Poll::Ready(response.map_err(io::Error::from));
-            }
-            // Ignore other errors here. They recur when the response is sent.
-            if let Poll::Ready(Err(error)) = unsent.poll_send(connection, cx)
-                && error.get_ref().is_some_and(is_limit)
-            {
-                return Poll::Ready(Err(error));
-            }
-            if reads_ahead && let Poll::Ready(more) = connection.poll_more(cx) {
-                reads_ahead = false;
-                if matches!(more, Ok(Received::Closed)) {
-                    return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-                }
-                long_poll.more_received.notify_one();
-            }
-            Poll::Pending
-        })
-        .await
-    }
-
-    fn parse(&mut self, frame: Bytes) -> Result<(RequestContext, Decoder), Rejected> {
-        let mut body = Decoder::new(frame);
-        let (api_key, header) = limits::decode_header(&mut body, self.peer)?;
-        // Keep one copy of the client id instead of a slice that retains the frame.
-        if self.client_id != header.client_id {
-            self.client_id = header.client_id.as_deref().map(Str::from);
-        }
-        let context = RequestContext {
-            api_key,
-            api_version: header.request_api_version,
-            correlation_id: header.correlation_id,
-            client_id: self.client_id.clone(),
-            peer: self.peer,
-            connection_id: self.id,
-            principal: Arc::clone(&self.credentials.principal),
-            listener: Arc::clone(&self.listener_name),
-            security_protocol: self.listener.security_protocol,
-            is_forwarded: false,
-            long_poll: None,
-        };
-        Ok((context, body))
-    }
-
-    /// Drains the shard queues of the pending produce requests, starting at index `first`.
-    fn enter_shards(&self, first: usize) {
-        for (pending, _) in self.pending.iter().skip(first) {
-            pending.enter_shards();
-        }
     }
 
     /// Queues the responses of the oldest produce requests that are complete.
     fn queue_completed(&mut self) -> io::Result<()> {
         let mut now = None;
-        while let Some((pending, read_at)) = self.pending.pop_front_if(|(pending, _)| pending.is_complete()) {
-            if let (Some(requests), Some(read_at)) = (self.requests, read_at) {
-                let duration = *now.get_or_insert_with(Instant::now) - read_at;
-                requests.record(RequestKind::PRODUCE, pending.context().api_version, duration);
-            }
-            self.pending_entries -= pending.entries();
+        while let Some((pending, read_at)) = self.pending.pop_complete() {
+            self.timing.produced(pending.context().api_version, read_at, &mut now);
             if let Some(response) = pipeline::finish_produce(pending)? {
                 self.queue(response);
             }
@@ -489,13 +259,15 @@ impl Session<'_> {
         Ok(())
     }
 
+    /// Writes the pending produce requests, and waits until their responses are queued.
     async fn wait_for_pending(&mut self) -> io::Result<()> {
+        self.pending.enter_shards();
         loop {
             self.queue_completed()?;
             if self.pending.is_empty() {
                 return Ok(());
             }
-            let completed = Arc::clone(&self.completed);
+            let completed = Arc::clone(&self.pending.completed);
             let mut completed = pin!(completed.notified());
             poll_fn(|cx| {
                 if let Poll::Ready(result) = self.unsent.poll_send(&mut self.connection, cx) {
