@@ -15,7 +15,7 @@ use crate::file_cache::FileCache;
 use crate::names;
 use crate::reserve::Reserve;
 use crate::tail::TailBudget;
-use crate::view::LogShared;
+use crate::view::LogStatus;
 
 /// What all logs of a process share.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct DirShared {
     /// The `-delete` directories that have not been removed yet.
     pub deleted_dirs: Mutex<BTreeSet<PathBuf>>,
     pub lock: Mutex<Option<Box<dyn Send + Sync + Debug>>>,
-    pub logs: Mutex<BTreeMap<TopicPartition, Arc<LogShared>>>,
+    pub logs: Mutex<BTreeMap<TopicPartition, Arc<LogStatus>>>,
     /// What the recovery-point checkpoint says on the disk.
     pub recovery_points: Mutex<OffsetCheckpoint>,
     /// What the cleaner's checkpoint says on the disk.
@@ -59,7 +59,7 @@ impl DirShared {
     }
 
     /// An offset of each log in here, as they have published it; of those that have it.
-    pub(crate) fn published(&self, offset: impl Fn(&LogShared) -> Option<Offset>) -> OffsetCheckpoint {
+    pub(crate) fn published(&self, offset: impl Fn(&LogStatus) -> Option<Offset>) -> OffsetCheckpoint {
         let logs = self.logs.lock();
         logs.iter().filter_map(|(partition, log)| Some((partition.clone(), offset(log)?))).collect()
     }

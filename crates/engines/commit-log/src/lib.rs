@@ -52,4 +52,4 @@ pub use producer_state::{AppendOrigin, ProducerState, TransactionProtocol, Verif
 pub use reserve::Priority;
 pub use segment::Segment;
 pub use tail::TailBudget;
-pub use view::{FirstBatch, LogView, ReadLimit, ReadPart, ReadPlan};
+pub use view::{FirstBatch, LogStatus, LogView, ReadLimit, ReadPart, ReadPlan};

@@ -50,7 +50,7 @@ use crate::producer_state::{
 };
 use crate::segment::Segment;
 use crate::tail::{Tail, TailBudget};
-use crate::view::{LogShared, LogView};
+use crate::view::{LogStatus, LogView};
 
 pub(crate) use append::read_marker;
 pub use append::{AppendInfo, Staged};
@@ -483,7 +483,7 @@ fn new_view(
     log_start: Offset,
     log_end: Offset,
 ) -> LogView {
-    let shared = LogShared {
+    let shared = LogStatus {
         partition,
         tail: Mutex::new(Tail::new(tails.clone(), active.clone(), log_end)),
         segments: ArcSwap::from_pointee(segments),

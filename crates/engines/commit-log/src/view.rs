@@ -5,7 +5,7 @@
 //! bytes are not written. It knows nothing of how a log is written.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Deref};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -22,37 +22,37 @@ use crate::index::AbortedTxn;
 use crate::segment::{Segment, holder};
 use crate::tail::Tail;
 
-/// The published state of one log.
+/// The published state of one log. It shows offsets and sizes; a [`LogView`] also reads records.
 ///
 /// Between two calls of the writer, `log_start <= last_stable <= high_watermark <= log_end`. A reader loads the
 /// offsets one by one, and may see them out of order.
 #[derive(Debug)]
-pub(crate) struct LogShared {
-    pub partition: TopicPartition,
+pub struct LogStatus {
+    pub(crate) partition: TopicPartition,
     /// Never empty, and ordered by base offset.
-    pub segments: ArcSwap<Vec<Arc<Segment>>>,
+    pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
     /// Where each leader epoch starts. The latest one may have no written batch yet.
-    pub epochs: ArcSwap<EpochCache>,
+    pub(crate) epochs: ArcSwap<EpochCache>,
     /// The first offset that may be read. It can be inside a segment or a batch.
-    pub log_start: AtomicI64,
+    pub(crate) log_start: AtomicI64,
     /// The offset after the written batches. It rises only after their bytes are readable.
-    pub log_end: AtomicI64,
+    pub(crate) log_end: AtomicI64,
     /// The offset below which records are committed, as set by the log's owner.
-    pub high_watermark: AtomicI64,
+    pub(crate) high_watermark: AtomicI64,
     /// The start of the first transaction without a committed marker, within the bounds above.
-    pub last_stable: AtomicI64,
+    pub(crate) last_stable: AtomicI64,
     /// Batches and indexes below it are durable. It never passes `log_end`.
-    pub recovery_point: AtomicI64,
+    pub(crate) recovery_point: AtomicI64,
     /// The start of the first gap between segments that may be lost data, or [`Offset::MAX`].
-    pub unconfirmed_gap: AtomicI64,
+    pub(crate) unconfirmed_gap: AtomicI64,
     /// The bytes written or recovered that no checkpoint sync has covered.
-    pub dirty_bytes: AtomicU64,
+    pub(crate) dirty_bytes: AtomicU64,
     /// Set by a storage error, and never cleared.
-    pub offline: AtomicBool,
+    pub(crate) offline: AtomicBool,
     /// The corrupt files that readers have logged. Each is logged once, however often clients retry.
-    pub corrupt_files: Mutex<BTreeSet<PathBuf>>,
+    pub(crate) corrupt_files: Mutex<BTreeSet<PathBuf>>,
     /// The last written batches of the active segment.
-    pub tail: Mutex<Tail>,
+    pub(crate) tail: Mutex<Tail>,
 }
 
 /// How far a reader may see.
@@ -107,10 +107,10 @@ pub enum ReadPart {
 /// A reader's handle on a log. Cheap to clone; always shows the present state. Reads may touch files and so block.
 #[derive(Clone, Debug)]
 pub struct LogView {
-    pub(crate) shared: Arc<LogShared>,
+    pub(crate) shared: Arc<LogStatus>,
 }
 
-impl LogShared {
+impl LogStatus {
     pub(crate) fn get(&self, offset: &AtomicI64) -> Offset {
         Offset(offset.load(Ordering::Acquire))
     }
@@ -121,44 +121,42 @@ impl LogShared {
             tracing::error!(partition = %self.partition, %error, "taking the log offline after a storage error");
         }
     }
-}
 
-impl LogView {
     pub fn partition(&self) -> &TopicPartition {
-        &self.shared.partition
+        &self.partition
     }
 
     pub fn log_start_offset(&self) -> Offset {
-        self.shared.get(&self.shared.log_start)
+        self.get(&self.log_start)
     }
 
     pub fn log_end_offset(&self) -> Offset {
-        self.shared.get(&self.shared.log_end)
+        self.get(&self.log_end)
     }
 
     pub fn high_watermark(&self) -> Offset {
-        self.shared.get(&self.shared.high_watermark)
+        self.get(&self.high_watermark)
     }
 
     pub fn last_stable_offset(&self) -> Offset {
-        self.shared.get(&self.shared.last_stable)
+        self.get(&self.last_stable)
     }
 
     /// Below this offset everything is durable, indexes included.
     pub fn recovery_point(&self) -> Offset {
-        self.shared.get(&self.shared.recovery_point)
+        self.get(&self.recovery_point)
     }
 
     /// Returns the start of the first gap between segments that may be data lost in a crash. A follower must truncate
     /// there before it appends.
     pub fn unconfirmed_gap(&self) -> Option<Offset> {
-        Some(self.shared.get(&self.shared.unconfirmed_gap)).filter(|gap| *gap != Offset::MAX)
+        Some(self.get(&self.unconfirmed_gap)).filter(|gap| *gap != Offset::MAX)
     }
 
     /// Returns the offset from which a follower fetches, and the last leader epoch before it (-1 if unknown). This is
     /// the log end offset, unless there is an [unconfirmed gap](Self::unconfirmed_gap).
     pub fn fetch_position(&self) -> (Offset, LeaderEpoch) {
-        let epochs = self.shared.epochs.load();
+        let epochs = self.epochs.load();
         let (offset, epoch) = match self.unconfirmed_gap() {
             Some(gap) => (gap, epochs.epoch_of(gap + -1)),
             None => (self.log_end_offset(), epochs.latest().map(|latest| latest.epoch)),
@@ -168,17 +166,17 @@ impl LogView {
 
     /// Bytes written since the recovery point was last moved: about what a restart after a crash has to check.
     pub fn dirty_bytes(&self) -> u64 {
-        self.shared.dirty_bytes.load(Ordering::Relaxed)
+        self.dirty_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether a fault made the log unusable.
     pub fn is_offline(&self) -> bool {
-        self.shared.offline.load(Ordering::Acquire)
+        self.offline.load(Ordering::Acquire)
     }
 
     /// Takes the log offline: its directory has failed elsewhere.
     pub fn retire(&self) {
-        self.shared.offline.store(true, Ordering::Release);
+        self.offline.store(true, Ordering::Release);
     }
 
     pub fn limit(&self, limit: ReadLimit) -> Offset {
@@ -191,30 +189,40 @@ impl LogView {
 
     /// The leader epochs of the log.
     pub fn epochs(&self) -> Arc<EpochCache> {
-        self.shared.epochs.load_full()
+        self.epochs.load_full()
     }
 
     /// OffsetForLeaderEpoch: see [`EpochCache::end_offset_for`].
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.shared.epochs.load().end_offset_for(epoch, self.log_end_offset())
+        self.epochs.load().end_offset_for(epoch, self.log_end_offset())
     }
 
     /// Bytes of all segments.
     pub fn size_bytes(&self) -> u64 {
-        self.shared.segments.load().iter().map(|segment| segment.size_bytes()).sum()
+        self.segments.load().iter().map(|segment| segment.size_bytes()).sum()
     }
 
     pub fn segment_count(&self) -> usize {
-        self.shared.segments.load().len()
+        self.segments.load().len()
     }
 
     /// Returns whether a segment begins after `from` and before `to`, in which case one read cannot return the range.
     pub fn has_segment_between(&self, from: Offset, to: Offset) -> bool {
-        let segments = self.shared.segments.load();
+        let segments = self.segments.load();
         let next = segments.partition_point(|segment| segment.base_offset <= from);
         segments.get(next).is_some_and(|segment| segment.base_offset < to)
     }
+}
 
+impl Deref for LogView {
+    type Target = LogStatus;
+
+    fn deref(&self) -> &LogStatus {
+        &self.shared
+    }
+}
+
+impl LogView {
     /// Returns `read`. A disk failure on a read takes the log offline, as it does on a write.
     pub(crate) fn or_offline<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(error) = &read

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use ottla_commit_log::{AppendError, Log, LogView, ReadError, StorageError, SyncKind};
+use ottla_commit_log::{AppendError, Log, LogStatus, ReadError, StorageError, SyncKind};
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition, Uuid};
 use ottla_record::{BatchError, Batches};
 use ottla_replication::{EpochEnd, truncation_offset};
@@ -365,10 +365,12 @@ fn copy(handle: &PartitionHandle, future: &mut Log) -> Result<usize, MoveError> 
 
 /// Truncates the future log to where it diverges from the current log, as a follower would. The current log may have
 /// been truncated and rewritten in another epoch.
-fn truncate_diverged(view: &LogView, future: &mut Log, now: Millis) -> Result<(), StorageError> {
-    let last_epoch = |view: &LogView| view.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
-    let end_of =
-        |view: &LogView, epoch| view.end_offset_for_epoch(epoch).map(|(epoch, end)| EpochEnd { epoch, end });
+fn truncate_diverged(view: &LogStatus, future: &mut Log, now: Millis) -> Result<(), StorageError> {
+    let last_epoch =
+        |view: &LogStatus| view.epochs().latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
+    let end_of = |view: &LogStatus, epoch| {
+        view.end_offset_for_epoch(epoch).map(|(epoch, end)| EpochEnd { epoch, end })
+    };
     loop {
         let (copied, log_end, end) = (future.view(), future.log_end_offset(), view.log_end_offset());
         // The current log may have lost its last epoch entirely, so its latest epoch can be the older one.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use ottla_commit_log::{
-    AppendError, AppendOrigin, Log, LogView, Staged, StorageError, SyncKind, VerificationGuard,
+    AppendError, AppendOrigin, Log, LogStatus, LogView, Staged, StorageError, SyncKind, VerificationGuard,
 };
 use ottla_metadata::MetadataImage;
 use ottla_model::{
@@ -84,7 +84,8 @@ pub struct PartitionHandle {
 }
 
 impl PartitionHandle {
-    pub fn view(&self) -> &LogView {
+    /// Returns the offsets and sizes of the log. Its records are available only through [`Self::read`] and its variants.
+    pub fn view(&self) -> &LogStatus {
         &self.view
     }
 
