@@ -5,11 +5,11 @@
 //! `counters`, `config`. `cargo xtask tidy` checks it.
 
 pub mod api;
-pub mod authorizer;
+mod authorizer;
 pub mod broker;
 pub mod config;
 pub mod controller;
-pub mod counters;
+mod counters;
 pub mod development;
 pub mod environment;
 pub mod http;

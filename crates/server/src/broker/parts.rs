@@ -36,21 +36,21 @@ pub struct Broker {
     pub log_dirs: Arc<LogDirs>,
     pub log_dir_moves: Arc<LogDirMoves>,
     /// The coordinators of the partitions of `__transaction_state` that this broker leads.
-    pub transactions: Arc<Transactions>,
+    pub(crate) transactions: Arc<Transactions>,
     /// The coordinators of the partitions of `__consumer_offsets` that this broker leads.
     pub groups: Arc<GroupCoordinators>,
     /// The coordinators of the partitions of `__share_group_state` that this broker leads.
-    pub share_state: Arc<ShareState>,
-    pub share_groups: Arc<ShareGroups>,
+    pub(crate) share_state: Arc<ShareState>,
+    pub(crate) share_groups: Arc<ShareGroups>,
     /// The share sessions, and the delivery state of the share-partitions that this broker leads.
-    pub share_leader: Arc<ShareLeader>,
+    pub(crate) share_leader: Arc<ShareLeader>,
     /// Verifies transactional writes with their coordinators.
-    pub verifier: Arc<Verifier>,
+    pub(crate) verifier: Arc<Verifier>,
     pub reconciler: Arc<Mutex<Reconciler>>,
-    pub consumer_sessions: Arc<FetchSessions>,
-    pub follower_sessions: Arc<FetchSessions>,
-    pub producer_ids: Arc<ProducerIds>,
-    pub auto_topics: AutoTopics,
+    pub(crate) consumer_sessions: Arc<FetchSessions>,
+    pub(crate) follower_sessions: Arc<FetchSessions>,
+    pub(crate) producer_ids: Arc<ProducerIds>,
+    pub(crate) auto_topics: AutoTopics,
     /// The session with the controller.
     pub session: Arc<Session>,
 }
