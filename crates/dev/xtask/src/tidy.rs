@@ -16,9 +16,6 @@ use anyhow::{Context, Result, bail};
 
 use self::layers::{Crate, Layer};
 
-/// The crates whose import cycles are tolerated. A crate must leave this list when it has none, and none may join it.
-const CRATES_WITH_CYCLES: &[&str] = &["protocol", "transport"];
-
 /// Names that say nothing about the concept inside.
 const EMPTY_NAMES: &[&str] = &["utils.rs", "util.rs", "common.rs", "helpers.rs", "types.rs", "misc.rs"];
 
@@ -48,19 +45,13 @@ pub fn run() -> Result<()> {
     faults.extend(links::check(&files, &pages));
     faults.extend(layers::check(&crates));
     for member in &crates {
-        let mut problems = Vec::new();
         for target in files.iter().filter(|file| is_target(member, file)) {
             let modules = modules::of_target(root, target)?;
             if member.layer == Layer::Pure {
                 faults.extend(purity::check(&modules));
             }
             let orders = if member.name == "server" { imports::SERVER_ORDER } else { &[] };
-            problems.extend(imports::check(&modules, orders));
-        }
-        if !CRATES_WITH_CYCLES.contains(&member.name.as_str()) {
-            faults.extend(problems);
-        } else if problems.is_empty() {
-            faults.push(format!("remove {} from CRATES_WITH_CYCLES in xtask's tidy.rs", member.name));
+            faults.extend(imports::check(&modules, orders));
         }
     }
     if !faults.is_empty() {

@@ -1,5 +1,7 @@
 //! The source of connections: TCP, or in-memory pipes when a whole cluster runs in one process.
 
+pub(crate) mod listener;
+
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::listener::{ListenError, TcpPort};
+use self::listener::{ListenError, TcpPort};
 use crate::platform::{self, More};
 
 /// The boxed future of an object-safe trait. It is allocated once per connection, so its cost is negligible.

@@ -1,7 +1,7 @@
 //! The table of API keys: numbers, names, listeners, and how a broker treats them.
 
-use crate::Versions;
 use crate::schema::MessageSchema;
+use crate::{Message, Versions};
 
 /// The kind of listener a request arrives on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +30,12 @@ struct Row {
     response: &'static MessageSchema,
 }
 
+/// A request of an API key. Its response has the same version.
+pub trait Request: Message {
+    const KEY: ApiKey;
+    type Response: Message;
+}
+
 /// Generates the enum from the table's rows: `Name = key: module::{Request, Response}, [listeners], [traits];`.
 macro_rules! api_keys {
     ($($name:ident = $key:literal: $module:ident::{$request:ident, $response:ident},
@@ -54,7 +60,7 @@ macro_rules! api_keys {
             pub const ALL: &'static [Self] = &[$(Self::$name),*];
         }
 
-        $(impl crate::Request for crate::api::$module::$request {
+        $(impl Request for crate::api::$module::$request {
             const KEY: ApiKey = ApiKey::$name;
             type Response = crate::api::$module::$response;
         })*

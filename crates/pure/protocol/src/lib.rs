@@ -14,11 +14,8 @@
 // Derived code refers to this crate by name, also inside the crate.
 extern crate self as ottla_protocol;
 
-mod any;
 pub mod api;
 mod api_key;
-mod decoder;
-mod encoder;
 pub mod error_response;
 mod frame;
 mod header;
@@ -31,19 +28,19 @@ pub mod tree;
 mod versions;
 pub mod wire;
 
-pub use any::AnyMessage;
-pub use api_key::{ApiKey, Listener};
-pub use decoder::{DecodeError, DecodeErrorKind, Decoder};
-pub use encoder::{EncodeError, EncodeErrorKind, Encoder, Segment};
+pub use api_key::{ApiKey, Listener, Request};
 pub use frame::{decode_any_response, decode_response, encode_any_request, encode_request, encode_response};
 pub use header::{RequestHeader, ResponseHeader};
-pub use message::{Message, Request};
+pub use message::Message;
+pub use message::any::AnyMessage;
 /// Derives [`Message`](trait@Message) and its parts.
 pub use ottla_protocol_derive::Message;
 pub use records_field::Records;
 pub use str::Str;
 pub use tree::Tree;
 pub use versions::Versions;
+pub use wire::decoder::{DecodeError, DecodeErrorKind, Decoder};
+pub use wire::encoder::{EncodeError, EncodeErrorKind, Encoder, Segment};
 
 /// Returns the schemas of all messages: requests, responses, headers and records.
 pub fn schemas() -> impl Iterator<Item = &'static schema::MessageSchema> {

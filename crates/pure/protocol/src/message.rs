@@ -1,13 +1,16 @@
-//! The traits that all messages implement.
+//! The trait that all messages implement, and their schema.
+
+pub(crate) mod any;
 
 use std::fmt::Debug;
 
 use bytes::Bytes;
 
-use crate::encoder::EncodeErrorKind;
-use crate::schema::MessageSchema;
+use crate::schema::StructSchema;
 use crate::wire::WireStruct;
-use crate::{ApiKey, DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Tree, Versions};
+use crate::{
+    AnyMessage, DecodeError, DecodeErrorKind, Decoder, EncodeError, EncodeErrorKind, Encoder, Tree, Versions,
+};
 
 /// A request, a response or a record, in all its versions.
 pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Sync + 'static {
@@ -54,10 +57,41 @@ pub trait Message: WireStruct + Default + Clone + PartialEq + Debug + Send + Syn
     }
 }
 
-/// A request of an API key. Its response has the same version.
-pub trait Request: Message {
-    const KEY: ApiKey;
-    type Response: Message;
+/// The schema of a message.
+#[derive(Debug)]
+pub struct MessageSchema {
+    pub kind: MessageKind,
+    /// API key of requests and responses, type of records.
+    pub api_key: Option<i16>,
+    pub versions: Versions,
+    pub flexible: Versions,
+    pub latest_version_unstable: bool,
+    pub body: &'static StructSchema,
+    /// Decodes a message of this type.
+    pub decode: fn(&mut Decoder, i16) -> Result<AnyMessage, DecodeError>,
+}
+
+impl MessageSchema {
+    /// Returns Kafka's name of the message, such as `FetchRequest`.
+    pub const fn name(&self) -> &'static str {
+        self.body.name
+    }
+
+    /// Decodes a message of this type, for callers that only know the type at run time.
+    pub fn decode(&self, d: &mut Decoder, version: i16) -> Result<AnyMessage, DecodeError> {
+        (self.decode)(d, version)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MessageKind {
+    Request,
+    Response,
+    Metadata,
+    CoordinatorKey,
+    CoordinatorValue,
+    Data,
+    Header,
 }
 
 #[cfg(test)]

@@ -7,7 +7,11 @@ use ottla_model::Uuid;
 
 use crate::Str;
 use crate::schema::StructSchema;
-use crate::wire::Inspect;
+
+/// Converts a value to a dynamically typed form.
+pub trait Inspect {
+    fn to_tree(&self, version: i16) -> Tree;
+}
 
 /// A dynamically typed value. A struct omits the fields that its version lacks.
 #[derive(Clone, Debug, PartialEq)]

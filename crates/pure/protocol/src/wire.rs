@@ -1,10 +1,14 @@
 //! The wire encoding of each field type. This module implements it for Kafka's primitive types and arrays; the derive
 //! macro implements it for structs.
 
+pub(crate) mod decoder;
+pub(crate) mod encoder;
+
 use bytes::Bytes;
 use ottla_model::Uuid;
 
 use crate::schema::{StructSchema, Type};
+pub use crate::tree::Inspect;
 use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Records, Str, Tree, tree};
 
 /// The type of a field.
@@ -43,11 +47,6 @@ pub trait WireNullable: Wire {
 /// A struct that has a schema.
 pub trait WireStruct: Wire {
     const FIELDS: &'static StructSchema;
-}
-
-/// Converts a value to a dynamically typed form.
-pub trait Inspect {
-    fn to_tree(&self, version: i16) -> Tree;
 }
 
 impl<T: Inspect> Inspect for Option<T> {

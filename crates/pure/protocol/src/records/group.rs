@@ -13,7 +13,7 @@ pub use share::*;
 pub use streams::*;
 
 use super::coordinator::coordinator_records;
-use crate::encoder::EncodeErrorKind;
+use crate::EncodeErrorKind;
 use crate::schema::MessageSchema;
 use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message, Tree, Versions};
 

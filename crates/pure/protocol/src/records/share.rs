@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ottla_model::Uuid;
 
 use super::coordinator::coordinator_records;
-use crate::encoder::EncodeErrorKind;
+use crate::EncodeErrorKind;
 use crate::schema::MessageSchema;
 use crate::{DecodeError, DecodeErrorKind, Decoder, EncodeError, Encoder, Message, Str, Tree, Versions};
 
