@@ -19,11 +19,14 @@ mod tokens;
 mod topics;
 mod transactions;
 
+use std::any::Any;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_model::{ErrorCode, NodeId, TopicPartition};
+use ottla_protocol::ApiKey;
 
 use crate::client::{Client, Interest, Portable, Target};
 use crate::config::ClientConfig;
@@ -117,11 +120,35 @@ impl Admin {
         &self,
         target: Target,
         request: R,
-        check: impl Fn(&R::Response) -> Result<()>,
+        check: impl Fn(&R::Response) -> Result<()> + Sync,
     ) -> Result<R::Response> {
+        let send = |target| self.attempt(target, &request, &check);
+        self.retry_at(target, R::KEY, &send).await.map(downcast)
+    }
+
+    /// Sends a request once, and checks its response.
+    fn attempt<'a, R: Portable>(
+        &'a self,
+        target: Target,
+        request: &'a R,
+        check: &'a (dyn Fn(&R::Response) -> Result<()> + Sync),
+    ) -> Attempt<'a> {
+        Box::pin(async move {
+            let response = self.client.request(target, request.clone()).await?;
+            check(&response)?;
+            Ok(Box::new(response) as AnyResponse)
+        })
+    }
+
+    /// Runs the attempts of [`Self::request`].
+    async fn retry_at<'a>(
+        &self,
+        target: Target,
+        key: ApiKey,
+        send: &(dyn Fn(Target) -> Attempt<'a> + Sync),
+    ) -> Result<AnyResponse> {
         let attempt = async |_| {
-            let response = self.client.request(target.clone(), request.clone()).await;
-            let checked = response.and_then(|response| check(&response).map(|()| response));
+            let checked = send(target.clone()).await;
             if let (Err(error), Target::Coordinator(key)) = (&checked, &target)
                 && error.is_retriable()
                 && let Ok(node) = self.client.coordinator(key).await
@@ -147,7 +174,7 @@ impl Admin {
                 checked => checked.map(Ok),
             }
         };
-        match self.client.retry(self.client.api_timeout(), &format!("{:?}", R::KEY), attempt).await {
+        match self.client.retry(self.client.api_timeout(), &format!("{key:?}"), attempt).await {
             Err(Error::TimedOut { last: Some(last), .. })
                 if last.code() == Some(ErrorCode::ThrottlingQuotaExceeded) =>
             {
@@ -187,7 +214,7 @@ impl Admin {
     async fn request_all<R: Portable>(
         &self,
         request: R,
-        check: impl Fn(&R::Response) -> Result<()>,
+        check: impl Fn(&R::Response) -> Result<()> + Sync,
     ) -> Result<BTreeMap<NodeId, R::Response>> {
         'all: loop {
             let mut responses = BTreeMap::new();
@@ -214,6 +241,14 @@ impl Admin {
             }
         }
     }
+}
+
+/// One attempt of a request. Its type names no API, so that the retry loop is compiled once instead of for each method.
+type Attempt<'a> = Pin<Box<dyn Future<Output = Result<AnyResponse>> + Send + Sync + 'a>>;
+type AnyResponse = Box<dyn Any + Send + Sync>;
+
+fn downcast<T: 'static>(response: AnyResponse) -> T {
+    *response.downcast().expect("invariant: an attempt returns the response to its request")
 }
 
 /// Whether a request makes its change.

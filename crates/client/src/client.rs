@@ -16,7 +16,7 @@ mod waits;
 
 use std::fmt::Display;
 use std::hash::{BuildHasher, Hasher};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -249,8 +249,12 @@ impl Client {
 
     /// Sends a request like [`Self::call`], but converts it from the newest version and the response back to that.
     /// Fails with UNSUPPORTED_VERSION if the broker lacks a feature that the request uses.
-    pub(crate) async fn request<R: Portable>(&self, target: Target, request: R) -> Result<R::Response> {
-        self.request_with(target, request, CallOptions::default()).await
+    pub(crate) fn request<R: Portable>(
+        &self,
+        target: Target,
+        request: R,
+    ) -> impl Future<Output = Result<R::Response>> {
+        self.request_with(target, request, CallOptions::default())
     }
 
     /// Sends a request like [`Self::request`], with the options of [`Self::call_with`].
@@ -448,6 +452,12 @@ impl Client {
 
     /// Starts a task on the client's thread. It must not block; it is dropped when the client is closed.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // As a trait object, so that Tokio's task code is compiled once.
+        self.spawn_unboxed(Box::pin(task) as Pin<Box<dyn Future<Output = ()> + Send>>);
+    }
+
+    /// Starts a task like [`Self::spawn`], without its allocation and indirection. For the Produce and Fetch paths.
+    pub(crate) fn spawn_unboxed(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.inner.runtime.spawn(task);
     }
 
@@ -627,9 +637,13 @@ impl Inner {
         }
         let (reply, response) = oneshot::channel();
         let timeout = options.timeout.unwrap_or(self.shared.request_timeout);
+        let upgrade = conversion.upgrade;
         node.send(Box::new(Call { request, conversion, version_max: options.version_max, timeout, reply }));
         // The sender is dropped unused only when the I/O thread stops.
-        response.await.unwrap_or(Err(Error::Closed))
+        let (frame, version) = response.await.unwrap_or(Err(Error::Closed))?;
+        let mut response = decode::<R>(frame, version, node.address())?;
+        upgrade(&mut response, version);
+        Ok(response)
     }
 
     fn learn_broker(&self, broker: Broker) {

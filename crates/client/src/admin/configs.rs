@@ -164,7 +164,7 @@ impl Admin {
         &self,
         resource: &Resource,
         request: R,
-        check: impl Fn(&R::Response) -> Result<()>,
+        check: impl Fn(&R::Response) -> Result<()> + Sync,
     ) -> Result<R::Response> {
         let result = self.request(self.configs_of(resource), request, check).await;
         let (name, release, key, version) = match resource.kind {

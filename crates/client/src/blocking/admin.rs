@@ -38,11 +38,14 @@ impl Admin {
 }
 
 /// Defines blocking methods that each wait for the async method of the same name.
+///
+/// They are inline so that a program compiles only the futures of the methods that it calls.
 macro_rules! calls {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $output:ty;)*) => {
         impl Admin {
             $(
                 #[doc = concat!("Calls [`crate::Admin::", stringify!($name), "`] and blocks until it completes.")]
+                #[inline]
                 pub fn $name(&self, $($argument: $kind),*) -> $output {
                     block_on(self.inner.$name($($argument),*))
                 }

@@ -50,6 +50,8 @@ pub(crate) struct Node {
 /// The state that a connection's task shares with its handles.
 #[derive(Default)]
 pub(crate) struct NodeState {
+    /// `host:port`, for errors.
+    address: Arc<str>,
     /// The peer's ApiVersions response from the latest handshake.
     peer: Mutex<Option<Arc<ApiVersionsResponse>>>,
     failure: Mutex<Option<Failure>>,
@@ -75,12 +77,17 @@ impl Node {
     /// Starts the task for a connection to `host:port` on the I/O thread's runtime.
     pub fn start(shared: Arc<Shared>, host: &str, port: u16, runtime: &tokio::runtime::Handle) -> Self {
         let (requests, receiver) = unbounded_channel();
-        let state = Arc::new(NodeState::default());
         let endpoint = NodeAddress { host: host.to_owned(), port };
         let address = Arc::from(endpoint.to_string());
+        let state = Arc::new(NodeState { address: Arc::clone(&address), ..NodeState::default() });
         let task = NodeTask { shared, endpoint, address, state: Arc::clone(&state), requests: receiver };
         runtime.spawn(task.run());
         Self { requests, state }
+    }
+
+    /// Returns `host:port`.
+    pub fn address(&self) -> &str {
+        &self.state.address
     }
 
     pub fn send(&self, request: Box<dyn Outgoing>) {

@@ -40,14 +40,15 @@ pub(crate) struct Call<R: Request> {
     pub conversion: Conversion<R>,
     pub version_max: Option<i16>,
     pub timeout: Duration,
-    pub reply: oneshot::Sender<Result<R::Response>>,
+    /// Takes the response frame and its version. The caller decodes it, so that all APIs share one channel type.
+    pub reply: oneshot::Sender<Result<(Bytes, i16)>>,
 }
 
 /// The changes that a request and its response undergo for the chosen version. See [`Portable`].
 pub(crate) struct Conversion<R: Request> {
     version_max: i16,
     downgrade: fn(&mut R, i16) -> Result<(), Feature>,
-    upgrade: fn(&mut R::Response, i16),
+    pub upgrade: fn(&mut R::Response, i16),
 }
 
 impl<R: Request> Conversion<R> {
@@ -87,13 +88,9 @@ impl<R: Request> Outgoing for Call<R> {
         encode_request(&self.request, version, correlation_id, Some(client_id))
     }
 
-    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, node: &str) {
-        let mut response = response.and_then(|frame| decode::<R>(frame, version, node));
-        if let Ok(response) = &mut response {
-            (self.conversion.upgrade)(response, version);
-        }
+    fn complete(self: Box<Self>, response: Result<Bytes>, version: i16, _node: &str) {
         // The caller may have given up meanwhile.
-        let _ = self.reply.send(response);
+        let _ = self.reply.send(response.map(|frame| (frame, version)));
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn start_fetchers(shared: &Arc<Shared>) {
             && fetchers.insert(from.node)
         {
             let fetcher = Fetcher { shared: Arc::clone(shared), node: from.node };
-            shared.client.spawn(fetcher.run());
+            shared.client.spawn_unboxed(fetcher.run());
         }
     }
 }
@@ -187,7 +187,7 @@ impl Fetcher {
         }
         extra.extend(requested_extra.iter().map(|(partition, requested)| (partition.clone(), *requested)));
         let fetcher = self.clone();
-        self.shared.client.spawn(async move {
+        self.shared.client.spawn_unboxed(async move {
             let mut session = FetchSession::default();
             match fetcher.fetch(session.next_without_session(wanted), 0, Lane::Main).await {
                 Ok(response) => {
@@ -332,7 +332,7 @@ impl Fetcher {
     /// the same machine needs.
     fn verify_and_wake(&self, fetched: &Fetched) {
         let (check, shared) = (fetched.check_ahead(), Arc::clone(&self.shared));
-        self.shared.client.spawn(async move {
+        self.shared.client.spawn_unboxed(async move {
             tokio::task::yield_now().await;
             check();
             shared.ready.notify_one();

@@ -58,7 +58,7 @@ pub(super) fn spawn(shared: Arc<Shared>, client: &Client) {
         memory_wake_at_ms: 0,
         waiting: None,
     };
-    client.spawn(Box::new(sender).run(received, completions, client.subscribe_metadata()));
+    client.spawn_unboxed(Box::new(sender).run(received, completions, client.subscribe_metadata()));
 }
 
 pub(super) struct Sender {

@@ -25,7 +25,7 @@ impl Transport {
         let requests = change(&mut self.sessions.lock());
         for (node, request) in requests {
             let transport = Arc::clone(self);
-            self.shared.client.spawn(async move {
+            self.shared.client.spawn_unboxed(async move {
                 let response = transport.call(node, request).await;
                 transport.on_response(node, response);
             });
