@@ -1,7 +1,9 @@
 //! CRC-32C, and its correction when only bytes in front of a long tail change.
 
 /// CRC-32C (Castagnoli) of `bytes`.
-#[inline]
+///
+/// Inlining would compile all SIMD variants again in each calling crate, at that crate's optimisation level.
+#[inline(never)]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
