@@ -1,6 +1,7 @@
 //! The connection options that all commands share, and the first contact with the cluster.
 
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Once;
 use std::time::{Duration, Instant};
 
@@ -357,6 +358,8 @@ async fn reach(client: &Client, config: &ClientConfig) -> Result<()> {
 pub fn run<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+    // As a trait object, so that the scheduler is not compiled again for each command.
+    let command: Pin<Box<dyn Future<Output = _>>> = Box::pin(command);
     let outcome = runtime.block_on(command);
     waiting::stop(&outcome);
     outcome

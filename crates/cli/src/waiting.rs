@@ -76,14 +76,20 @@ pub fn stop<T, E>(outcome: &Result<T, E>) {
 /// Runs blocking work that uses no Kafka client, and reports it as `what` if it takes long.
 pub fn during<T>(what: &str, work: impl FnOnce() -> T) -> T {
     thread::scope(|scope| {
-        let (_running, ended) = mpsc::channel::<()>();
-        scope.spawn(move || {
-            if ended.recv_timeout(REPORT_AFTER) == Err(RecvTimeoutError::Timeout) {
-                labelled("waiting", format_args!("{what} has taken {} s", seconds(REPORT_AFTER)));
-            }
-        });
+        let _running = report_if_slow(scope, what);
         work()
     })
+}
+
+/// Reports `what` unless the returned sender is dropped within [`REPORT_AFTER`].
+fn report_if_slow<'a>(scope: &'a thread::Scope<'a, '_>, what: &'a str) -> mpsc::Sender<()> {
+    let (running, ended) = mpsc::channel();
+    scope.spawn(move || {
+        if ended.recv_timeout(REPORT_AFTER) == Err(RecvTimeoutError::Timeout) {
+            labelled("waiting", format_args!("{what} has taken {} s", seconds(REPORT_AFTER)));
+        }
+    });
+    running
 }
 
 impl Watched {

@@ -60,7 +60,8 @@ impl Columns {
 
 impl Column {
     fn new(header: &str, width: usize, cells: impl IntoIterator<Item: ToString>) -> Self {
-        let cells = std::iter::once(header.to_owned()).chain(cells.into_iter().map(|cell| cell.to_string()));
+        let cells: &mut dyn Iterator<Item = String> = &mut cells.into_iter().map(|cell| cell.to_string());
+        let cells = std::iter::once(header.to_owned()).chain(cells);
         Self { cells: cells.collect(), width, is_verbose: false }
     }
 
