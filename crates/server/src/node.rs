@@ -12,6 +12,7 @@
 mod config_publisher;
 
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -230,7 +231,12 @@ impl RunningNode {
 
     /// Shuts down cleanly: moves leadership away, completes the requests in flight, closes the logs and marks them
     /// clean.
-    pub async fn stop(mut self) {
+    pub fn stop(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        // The body of an `async fn`, with all generic code that it reaches, is compiled in each crate that awaits it.
+        Box::pin(self.shut_down())
+    }
+
+    async fn shut_down(mut self) {
         self.http.iter().for_each(|http| http.enter(Phase::Stopping));
         self.services.stop().await;
         if let Some(broker) = &self.broker {

@@ -126,6 +126,11 @@ impl EncodedResponse {
             }
             encoded => encoded?,
         }
+        Self::finish_reply(e, Reply { message: (), files: reply.files, is_for_replica: reply.is_for_replica })
+    }
+
+    /// Runs the part of [`Self::new`] that is the same for all message types.
+    fn finish_reply(e: Encoder, reply: Reply<()>) -> Result<Self, Rejected> {
         let files = reply.files.into_iter().map(Some).collect();
         Ok(Self { segments: e.finish_frame()?, files, is_for_replica: reply.is_for_replica })
     }
