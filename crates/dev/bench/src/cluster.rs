@@ -92,7 +92,7 @@ impl Cluster {
     /// Creates a topic, and waits until its partitions have leaders and complete ISRs.
     pub fn create(&mut self, partitions: i32, configs: &[(&str, &str)]) -> Result<Topic> {
         if let Some(limit) = &self.limit {
-            self.nodes = limit::start(&limit.home, limit.variant, limit.nodes)?;
+            self.nodes = limit::start(&limit.home, limit.variant, limit.nodes, partitions)?;
             return Ok(Topic::unnamed(partitions));
         }
         let topic = self.request_topic(partitions, configs)?;

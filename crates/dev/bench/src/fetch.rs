@@ -30,7 +30,7 @@ impl Fetches {
         for n in 0..(batches_per_partition / batches) as i64 {
             for partition in 0..load.partitions {
                 frames.push(match cluster.limit {
-                    Some(_) => limit::fetch_frame((frames.len() * bytes_each) as u64, bytes_each as u32),
+                    Some(_) => limit::fetch_frame(partition, n as u64 * bytes_each as u64, bytes_each as u32),
                     None => frame(
                         &fetch_request(topic, partition, n * records, bytes_each as i32),
                         topic.fetch_version,

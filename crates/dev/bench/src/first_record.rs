@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, TOPIC_TIMEOUT};
 use crate::connection::{Connection, Topic, is_retriable, topic_data};
 use crate::{payload, wait};
 
-/// Creates a topic with one acknowledged record in each partition. The limit program has no partitions, and gets none.
+/// Creates a topic with one acknowledged record in each partition. The limit program needs none.
 pub fn new_topic(cluster: &mut Cluster, partitions: i32, configs: &[(&str, &str)]) -> Result<Topic> {
     let topic = cluster.create(partitions, configs)?;
     if cluster.limit.is_none() {

@@ -1,11 +1,11 @@
 //! The limit program, which does only the work that every broker must do.
 //!
 //! It receives all produce requests that have arrived, verifies their checksums, decompresses compressed batches,
-//! stores the requests with one write to a preallocated file, and responds. With replication, it forwards them to its
-//! peers before it responds. It serves fetches with `sendfile`.
+//! stores the requests with one write to each partition's preallocated file, and responds. With replication, it
+//! forwards them to its peers before it responds. It serves fetches with `sendfile`.
 //!
-//! It parses no records, keeps no offsets or indexes, and has one file for all partitions. Its followers send no
-//! fetches. It trusts its clients to complete each frame and to read their responses.
+//! It parses no records, and keeps no offsets or indexes. Its followers send no fetches. It trusts its clients to
+//! complete each frame and to read their responses.
 
 mod check;
 mod node;
@@ -14,25 +14,31 @@ mod storage;
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::connection::Frame;
 use crate::subject::{Subject, free_ports};
 use node::Node;
-use storage::Log;
+use storage::Logs;
 pub use storage::Variant;
 
 /// The argument that makes this program the limit.
 pub const COMMAND: &str = "limit";
 
 /// Starts `nodes` limit programs with empty files. Each one replicates its requests to all the others.
-pub fn start(home: &Path, variant: Variant, nodes: usize) -> Result<Vec<Subject>> {
+pub fn start(home: &Path, variant: Variant, nodes: usize, partitions: i32) -> Result<Vec<Subject>> {
     let ports = (0..nodes).map(|_| free_ports()).collect::<Result<Vec<_>>>()?;
     let start_one = |id: usize| {
         let peers = ports.iter().filter(|other| **other != ports[id]).map(|other| other[1]);
         let addresses = ports[id].into_iter().chain(peers).map(|address| address.to_string());
-        let arguments = [COMMAND, variant.name()].map(str::to_owned).into_iter().chain(addresses).collect();
+        let arguments = [COMMAND, variant.name(), &partitions.to_string()]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(addresses)
+            .collect();
         let mut node = Subject::limit(home.join(format!("limit-{id}")), ports[id][0], arguments)?;
         node.start()?;
         node.connect()?;
@@ -41,23 +47,28 @@ pub fn start(home: &Path, variant: Variant, nodes: usize) -> Result<Vec<Subject>
     (0..nodes).map(start_one).collect()
 }
 
-/// Returns a request for a range of the file. Only [`Variant::PageCache`] serves it.
-pub fn fetch_frame(position: u64, bytes: u32) -> Frame {
-    let body = [&node::FETCH[..], &position.to_be_bytes(), &bytes.to_be_bytes()].concat();
+/// Returns a request for a range of a partition's file. Only [`Variant::PageCache`] serves it.
+pub fn fetch_frame(partition: i32, position: u64, bytes: u32) -> Frame {
+    let body =
+        [&node::FETCH[..], &partition.to_be_bytes(), &position.to_be_bytes(), &bytes.to_be_bytes()].concat();
     vec![[&(body.len() as u32).to_be_bytes(), &body[..]].concat().into()]
 }
 
-/// Serves until killed, with its files in the current directory. The arguments are the variant, the address for
-/// clients, the address for leaders, and the addresses of the followers.
+/// Serves until killed, with its files in the current directory. The arguments are the variant, the number of
+/// partitions, the address for clients, the address for leaders, and the addresses of the followers.
 pub fn serve(mut arguments: impl Iterator<Item = String>) -> Result<()> {
     let mut next = || arguments.next().context("an argument of the limit program is missing");
-    let (name, clients, leaders) = (next()?, next()?, next()?);
+    let (name, partitions, clients, leaders) = (next()?, next()?, next()?, next()?);
     let variant = Variant::ALL.into_iter().find(|variant| variant.name() == name);
     let variant = variant.with_context(|| format!("{name} is no variant of the limit program"))?;
     let followers = arguments.map(|address| address.parse()).collect::<Result<_, _>>()?;
     let leaders = TcpListener::bind(leaders).context("listen for leaders")?;
-    std::thread::spawn(move || replicated::accept_leaders(&leaders, Path::new("."), variant));
-    let node = Node::new(Log::create(Path::new("log"), variant)?, followers)?;
+    let descriptors = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: descriptors.maximum, ..descriptors })
+        .context("raise the limit on open files")?;
+    let logs = Arc::new(Logs::create(Path::new("."), variant, partitions.parse()?)?);
+    let node = Node::new(Arc::clone(&logs), followers)?;
+    std::thread::spawn(move || replicated::accept_leaders(&leaders, &logs));
     node.serve(&TcpListener::bind(clients).context("listen for clients")?)
 }
 
@@ -66,7 +77,6 @@ mod tests {
     use std::fs;
     use std::io::Write;
     use std::net::SocketAddr;
-    use std::path::PathBuf;
 
     use bytes::Bytes;
     use ottla_record::{Codec, HEADER_BYTES, crc};
@@ -76,55 +86,57 @@ mod tests {
     use crate::connection::{Connection, PRODUCE_VERSION, Topic, frame, produce_request};
     use crate::payload;
 
+    const PARTITIONS: usize = 32;
+
     /// A leader and its followers, which run on threads until the test process exits.
     struct Nodes {
         address: SocketAddr,
-        files: Vec<PathBuf>,
-        _home: TempDir,
+        variant: Variant,
+        homes: Vec<TempDir>,
     }
 
     impl Nodes {
         fn start(variant: Variant, followers: usize) -> Self {
-            let home = tempfile::tempdir().unwrap();
+            let homes: Vec<_> = (0..=followers).map(|_| tempfile::tempdir().unwrap()).collect();
+            let logs = |home: &TempDir| Arc::new(Logs::create(home.path(), variant, PARTITIONS).unwrap());
             let listen = || {
                 let listener = TcpListener::bind("127.0.0.1:0").unwrap();
                 (listener.local_addr().unwrap(), listener)
             };
-            let (mut files, mut addresses) = (vec![home.path().join("log")], Vec::new());
-            for id in 0..followers {
-                let ((address, listener), directory) = (listen(), home.path().join(id.to_string()));
-                fs::create_dir(&directory).unwrap();
-                files.push(directory.join("replica-0"));
+            let mut addresses = Vec::new();
+            for logs in homes[1..].iter().map(logs) {
+                let (address, listener) = listen();
                 addresses.push(address);
-                std::thread::spawn(move || replicated::accept_leaders(&listener, &directory, variant));
+                std::thread::spawn(move || replicated::accept_leaders(&listener, &logs));
             }
-            let node = Node::new(Log::create(&files[0], variant).unwrap(), addresses).unwrap();
+            let node = Node::new(logs(&homes[0]), addresses).unwrap();
             let (address, listener) = listen();
             std::thread::spawn(move || node.serve(&listener));
-            Self { address, files, _home: home }
+            Self { address, variant, homes }
         }
 
         fn connect(&self) -> Connection {
             Connection::open(self.address).unwrap()
         }
 
-        /// Asserts that each file holds these frames and nothing else, apart from zeros between them.
-        fn assert_stored(&self, frames: &[Vec<u8>]) {
-            for path in &self.files {
-                let content = fs::read(path).unwrap();
-                let mut rest = &content[..];
+        /// Asserts that a partition's file on each node holds these frames and nothing else, apart from padding.
+        fn assert_stored(&self, partition: i32, frames: &[Vec<u8>]) {
+            let padding_max = if self.variant == Variant::Direct { 4095 } else { 0 };
+            for home in &self.homes {
+                let content = fs::read(home.path().join(format!("log-{partition}"))).unwrap();
+                let (mut end, mut gap_max) = (0, padding_max);
                 for frame in frames {
-                    let zeros = |bytes: &[u8]| bytes.iter().take_while(|byte| **byte == 0).count();
-                    rest =
-                        rest[zeros(rest) - zeros(frame)..].strip_prefix(&frame[..]).expect("the next frame");
+                    let start = (end..=end + gap_max).find(|start| content[*start..].starts_with(frame));
+                    (end, gap_max) = (start.expect("the next frame") + frame.len(), 2 * padding_max);
                 }
-                assert!(rest == vec![0; rest.len()], "{} has other bytes", path.display());
+                let rest = &content[end.next_multiple_of(padding_max + 1)..];
+                assert!(rest == vec![0; rest.len()], "partition {partition} has other bytes");
             }
         }
     }
 
     fn topic() -> Topic {
-        Topic::unnamed(100)
+        Topic::unnamed(PARTITIONS as i32)
     }
 
     fn produce_frame(partition: i32, batch: &Bytes) -> Vec<u8> {
@@ -132,10 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_requests_are_in_the_file_of_every_replica() {
+    fn acknowledged_requests_are_in_their_partitions_file_on_every_replica() {
         let batches = [(1, Codec::None), (9000, Codec::None), (150, Codec::Lz4), (150, Codec::Zstd)]
             .map(|(records, codec)| payload::build(records, codec));
-        let frames: Vec<_> = (0..12).map(|n| produce_frame(n as i32, &batches[n % 4])).collect();
+        let partitions = [0, 0, 1, 0, 1, 2, 2, 1, 2, 0, 1, 1];
+        let frames: Vec<_> = (0..12).map(|n| produce_frame(partitions[n], &batches[n % 4])).collect();
         for (variant, followers) in Variant::ALL.into_iter().flat_map(|variant| [(variant, 0), (variant, 2)])
         {
             let nodes = Nodes::start(variant, followers);
@@ -148,7 +161,10 @@ mod tests {
                         .unwrap();
                 }
             }
-            nodes.assert_stored(&frames);
+            for partition in 0..4 {
+                let own = (0..12).filter(|n| partitions[*n] == partition).map(|n| frames[n].clone());
+                nodes.assert_stored(partition, &own.collect::<Vec<_>>());
+            }
         }
     }
 
@@ -167,20 +183,20 @@ mod tests {
                 assert!(nodes.connect().produce(&topic(), 0, &invalid.clone().into()).is_err());
             }
             assert_eq!(nodes.connect().produce(&topic(), 0, &valid).unwrap(), 0);
-            nodes.assert_stored(&[produce_frame(0, &valid)]);
+            nodes.assert_stored(0, &[produce_frame(0, &valid)]);
         }
     }
 
     #[test]
     fn fetch_returns_the_requested_range_of_what_was_written() {
         let (nodes, batch) = (Nodes::start(Variant::PageCache, 0), payload::build(100, Codec::None));
-        nodes.connect().produce(&topic(), 0, &batch).unwrap();
+        nodes.connect().produce(&topic(), 3, &batch).unwrap();
         let fetch = |position, bytes| {
             let mut stream = nodes.connect().into_stream();
-            stream.write_all(&fetch_frame(position, bytes).concat()).unwrap();
+            stream.write_all(&fetch_frame(3, position, bytes).concat()).unwrap();
             Connection::of(stream).read_frame()
         };
-        let stored = produce_frame(0, &batch);
+        let stored = produce_frame(3, &batch);
         assert_eq!(fetch(7, 5000).unwrap(), stored[7..5007]);
         assert!(fetch(1, stored.len() as u32).is_err(), "preallocated space was served");
     }

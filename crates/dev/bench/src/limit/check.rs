@@ -10,11 +10,12 @@ use crate::connection::PRODUCE_VERSION;
 /// The position in a batch from which the checksum covers it.
 pub const CRC_START: usize = 21;
 
-/// Verifies each batch of a request without tagged fields, and passes it to `visit`. Returns the correlation id.
+/// Verifies each batch of a request for one partition, without tagged fields, and passes it to `visit`. Returns the
+/// correlation id and the partition.
 pub fn produce_request(
     mut frame: &[u8],
     mut visit: impl FnMut(&BatchHeader, &[u8]) -> Result<()>,
-) -> Result<i32> {
+) -> Result<(i32, usize)> {
     let input = &mut frame;
     let (key, version, correlation_id) = (input.try_get_i16()?, input.try_get_i16()?, input.try_get_i32()?);
     ensure!(
@@ -27,23 +28,19 @@ pub fn produce_request(
     let transactional_id_bytes = compact_length(input)?;
     // `acks` and the timeout follow the transactional id.
     take(input, transactional_id_bytes + 6)?;
-    for _ in 0..compact_length(input)? {
-        let _topic_id = input.try_get_u128()?;
-        for _ in 0..compact_length(input)? {
-            let (_partition, records_bytes) = (input.try_get_i32()?, compact_length(input)?);
-            let mut records = take(input, records_bytes)?;
-            while !records.is_empty() {
-                let header = BatchHeader::parse(records)?;
-                let batch = take(&mut records, header.size_bytes())?;
-                ensure!(crc::crc32c(&batch[CRC_START..]) == header.crc, "a batch has a wrong checksum");
-                visit(&header, batch)?;
-            }
-            take(input, 1)?;
-        }
-        take(input, 1)?;
+    let (topics, _topic_id, partitions) =
+        (compact_length(input)?, input.try_get_u128()?, compact_length(input)?);
+    ensure!((topics, partitions) == (1, 1), "the request is not for exactly one partition");
+    let (partition, records_bytes) = (input.try_get_u32()?, compact_length(input)?);
+    let mut records = take(input, records_bytes)?;
+    while !records.is_empty() {
+        let header = BatchHeader::parse(records)?;
+        let batch = take(&mut records, header.size_bytes())?;
+        ensure!(crc::crc32c(&batch[CRC_START..]) == header.crc, "a batch has a wrong checksum");
+        visit(&header, batch)?;
     }
-    ensure!(*input == [0], "the request has tagged fields");
-    Ok(correlation_id)
+    ensure!(*input == [0; 3], "the request has tagged fields");
+    Ok((correlation_id, partition as usize))
 }
 
 fn take<'a>(input: &mut &'a [u8], bytes: usize) -> Result<&'a [u8]> {
@@ -72,19 +69,20 @@ mod tests {
     use crate::payload;
 
     #[test]
-    fn every_batch_of_a_request_with_several_topics_and_partitions_is_visited() {
-        let (topic, batch) = (Topic::unnamed(1), payload::build(3, Codec::None));
-        let mut request = connection::produce_request(&topic, 0, &[&batch[..], &batch].concat().into());
+    fn every_batch_of_a_partition_is_visited_and_a_second_partition_is_rejected() {
+        let (topic, batch) = (Topic::unnamed(8), payload::build(3, Codec::None));
+        let mut request = connection::produce_request(&topic, 7, &[&batch[..], &batch].concat().into());
         request.transactional_id = Some("id".into());
-        request.topic_data[0].partition_data.extend_from_within(..);
-        request.topic_data.extend_from_within(..);
         let frame = connection::frame(&request, PRODUCE_VERSION).unwrap().concat();
         let mut visited = Vec::new();
         let visit = |_: &BatchHeader, batch: &[u8]| {
             visited.push(batch.to_vec());
             Ok(())
         };
-        produce_request(&frame[4..], visit).unwrap();
-        assert_eq!(visited, vec![batch.to_vec(); 8]);
+        assert_eq!(produce_request(&frame[4..], visit).unwrap(), (1, 7));
+        assert_eq!(visited, vec![batch.to_vec(); 2]);
+        request.topic_data[0].partition_data.extend_from_within(..);
+        let frame = connection::frame(&request, PRODUCE_VERSION).unwrap().concat();
+        assert!(produce_request(&frame[4..], |_, _| Ok(())).is_err());
     }
 }

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
+use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Buf;
 use ottla_protocol::api::produce::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use ottla_protocol::{ApiKey, Segment, encode_response};
@@ -15,10 +16,10 @@ use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 
 use super::check;
 use super::replicated::Followers;
-use super::storage::{Log, Round};
+use super::storage::{Extent, Logs, Round};
 use crate::connection::PRODUCE_VERSION;
 
-/// The first bytes of a request for a range of the file.
+/// The first bytes of a request for a range of a file.
 pub const FETCH: [u8; 2] = (ApiKey::Fetch as i16).to_be_bytes();
 /// The listener's key in the epoll set. Connections have higher ones.
 const LISTENER: u64 = 0;
@@ -26,7 +27,7 @@ const EVENTS_MAX: usize = 1024;
 
 /// A leader of all partitions.
 pub struct Node {
-    log: Log,
+    logs: Arc<Logs>,
     followers: Followers,
     round: Round,
     /// The responses to the requests in `round`.
@@ -39,7 +40,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(log: Log, followers: Vec<SocketAddr>) -> Result<Self> {
+    pub fn new(logs: Arc<Logs>, followers: Vec<SocketAddr>) -> Result<Self> {
         let partition_responses = vec![PartitionProduceResponse::default()];
         let responses = vec![TopicProduceResponse { partition_responses, ..Default::default() }];
         let response = ProduceResponse { responses, ..Default::default() };
@@ -50,7 +51,7 @@ impl Node {
             }
         }
         Ok(Self {
-            log,
+            logs,
             followers: Followers::new(followers),
             round: Round::new(),
             responses: Vec::new(),
@@ -60,7 +61,7 @@ impl Node {
         })
     }
 
-    /// Serves until the file or a follower fails. An invalid request closes only its connection.
+    /// Serves until a file or a follower fails. An invalid request closes only its connection.
     pub fn serve(mut self, listener: &TcpListener) -> Result<()> {
         let poll = epoll::create(CreateFlags::CLOEXEC)?;
         epoll::add(&poll, listener, EventData::new_u64(LISTENER), EventFlags::IN)?;
@@ -77,7 +78,7 @@ impl Node {
                     connections.insert(last_key, stream);
                     continue;
                 }
-                let (accepted, responded) = (self.round.len, self.responses.len());
+                let (accepted, responded) = (self.round.len(), self.responses.len());
                 let is_open = self.receive(&connections[&key]).unwrap_or_else(|error| {
                     eprintln!("closing a connection: {error:#}");
                     self.responses.truncate(responded);
@@ -86,12 +87,12 @@ impl Node {
                 if self.responses.len() > responded {
                     self.waiting.push((key, responded..self.responses.len()));
                 } else {
-                    self.round.len = accepted;
+                    self.round.truncate(accepted);
                 }
                 if !is_open {
                     connections.remove(&key);
                 }
-                if self.round.len >= self.log.variant.round_bytes() {
+                if self.round.len() >= self.logs.variant.round_bytes() {
                     self.complete_round(&connections)?;
                 }
             }
@@ -102,21 +103,25 @@ impl Node {
     /// Receives the frames that have begun to arrive, which are either all produce requests or all fetches. Waiting for
     /// the end of the last one avoids a buffer per connection. Returns false if the client has disconnected.
     fn receive(&mut self, stream: &TcpStream) -> Result<bool> {
-        let mut start = self.round.len;
-        let received = self.round.receive_available(stream, self.log.variant.round_bytes() - start)?;
-        while start < self.round.len {
+        let mut start = self.round.len();
+        let received = self.round.receive_available(stream, self.logs.variant.round_bytes() - start)?;
+        while start < self.round.len() {
             self.round.receive_until(stream, start + 4)?;
             let end = start + 4 + (&self.round.bytes()[start..]).get_u32() as usize;
             self.round.receive_until(stream, end)?;
             let frame = &self.round.bytes()[start + 4..end];
+            let place = start..end;
             start = end;
             if let Some(mut range) = frame.strip_prefix(&FETCH) {
-                self.log.send(stream, range.try_get_u64()?, range.try_get_u32()?)?;
+                let (partition, position) = (range.try_get_u32()? as usize, range.try_get_u64()?);
+                self.logs.send(stream, &[Extent { partition, position, bytes: range.try_get_u32()? }])?;
                 continue;
             }
-            let correlation_id = check::produce_request(frame, |header, batch| {
+            let (correlation_id, partition) = check::produce_request(frame, |header, batch| {
                 decompress(header, batch, &mut self.decompressed)
             })?;
+            ensure!(partition < self.logs.partitions(), "partition {partition} does not exist");
+            self.round.assign(place, partition);
             self.responses.extend((self.response_body.len() as u32 + 4).to_be_bytes());
             self.responses.extend(correlation_id.to_be_bytes());
             self.responses.extend_from_slice(&self.response_body);
@@ -129,14 +134,14 @@ impl Node {
         if self.waiting.is_empty() {
             return Ok(());
         }
-        let position = self.log.append(&mut self.round)?;
-        self.followers.replicate(&self.log, position, self.round.bytes())?;
+        let extents = self.logs.append(&mut self.round)?;
+        self.followers.replicate(&self.logs, &extents, self.round.bytes())?;
         for (key, range) in self.waiting.drain(..) {
             // The next read reports a failed connection.
             let _ = (&connections[&key]).write_all(&self.responses[range]);
         }
         self.responses.clear();
-        self.round.len = 0;
+        self.round.truncate(0);
         Ok(())
     }
 }
