@@ -13,6 +13,7 @@ pub struct Bench<'a> {
     pub implementation: Implementation,
     /// The parent of the nodes' directories.
     pub home: &'a Path,
+    /// The binary of the subject, if that is a build of Ottla.
     pub ottla: &'a Path,
     pub options: &'a Options,
     pub report: RefCell<&'a mut Report>,

@@ -4,14 +4,13 @@ use anyhow::Result;
 
 use crate::bench::Bench;
 use crate::cluster::Cluster;
-use crate::subject::Implementation::{self, Kafka, Limit, Ottla, Peer};
+use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
 
-/// All subjects, in the order in which they are measured. Apache Kafka is first, because its rates pace the others.
-pub const ALL: &[Implementation] = &[Kafka, Ottla, Limit, Peer];
-pub const BROKERS: &[Implementation] = &[Kafka, Ottla, Peer];
+pub const ALL: &[Implementation] = &[Kafka, Ottla, Baseline, Limit, Peer];
+pub const BROKERS: &[Implementation] = &[Kafka, Ottla, Baseline, Peer];
 /// For cells that need more control than a peer's start command gives.
-pub const KAFKA_AND_OTTLA: &[Implementation] = &[Kafka, Ottla];
-pub const OTTLA: &[Implementation] = &[Ottla];
+pub const KAFKA_AND_OTTLA: &[Implementation] = &[Kafka, Ottla, Baseline];
+pub const OTTLA: &[Implementation] = &[Ottla, Baseline];
 
 /// The disk space that is enough for most cells.
 const DISK_MIB: usize = 4 << 10;

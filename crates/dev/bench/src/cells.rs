@@ -1,24 +1,30 @@
 //! The list of cells, and the loop that measures them.
 //!
-//! Each subject runs through the whole list before the next one starts. Consecutive cells share warmed-up nodes. A cell
-//! that fails is reported, and the next one gets new nodes.
+//! Each subject runs through the whole list before the next one starts, except that two builds of Ottla alternate
+//! within each cell. Consecutive cells share warmed-up nodes. A cell that fails is reported, and the next one gets new
+//! nodes.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
 use crate::bench::Bench;
-use crate::cell::{ALL, Cell, Measure};
+use crate::cell::{Cell, Measure};
 use crate::cluster::Cluster;
 use crate::report::Report;
 use crate::steal::Ticks;
-use crate::subject::{Implementation, StartFailure};
+use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
+use crate::subject::StartFailure;
 use crate::{
     Options, client, cold_reader, compaction, disk, failover, foreign, groups, latency, many_partitions,
     metrics, scale, security, startup, sync, throughput, topic_changes, transactions, warm_up, zookeeper,
 };
+
+/// The subjects of each pass through the cells. Apache Kafka is first, because its rates pace the others.
+const PASSES: [&[Implementation]; 4] = [&[Kafka], &[Ottla, Baseline], &[Limit], &[Peer]];
 
 /// Returns the cells that the options select, in the order in which they are measured.
 pub fn selected(options: &Options) -> Vec<Cell> {
@@ -53,55 +59,104 @@ pub fn run(options: &Options, home: &Path, ottla: &Path, report: &mut Report) ->
     if let Some(largest) = cells.iter().max_by_key(|cell| cell.disk_mib) {
         disk::ensure_room(home, options.amount(largest.disk_mib) << 20, &largest.name)?;
     }
-    let (begun, mut failures) = (Instant::now(), Vec::new());
-    for implementation in ALL.iter().copied().filter(|implementation| options.measures(*implementation)) {
-        let mut shared = None;
-        for cell in cells.iter().filter(|cell| cell.subjects.contains(&implementation)) {
-            let (name, elapsed) = (implementation.name(), begun.elapsed().as_secs());
-            eprintln!("[{}:{:02}] {name} {}", elapsed / 60, elapsed % 60, cell.name);
-            report.begin_cell(&cell.name);
-            let bench = Bench {
-                cell: &cell.name,
-                implementation,
-                home,
-                ottla,
-                options,
-                report: RefCell::new(report),
-            };
-            let ticks = Ticks::now()?;
-            if let Err(error) = measure(cell, &bench, &mut shared) {
-                eprintln!("  failed: {error:#}");
-                failures.push(format!("{name} {}: {error:#}", cell.name));
-                if error.is::<StartFailure>() && !report.has_figures_of(implementation) {
-                    failures.push(format!("{name}: all other cells, because it does not start"));
-                    break;
-                }
-            }
-            if let Some(percent) = Ticks::now()?.notable_steal_since(ticks) {
-                eprintln!("  warning: steal time was {percent}%, so this cell's latencies are unreliable");
-            }
-            if let Err(error) = report.save_progress(options) {
-                eprintln!("  {error:#}");
-            }
-        }
+    let mut runner = Runner {
+        home,
+        ottla,
+        report,
+        begun: Instant::now(),
+        subjects: Vec::new(),
+        shared: HashMap::new(),
+        failures: Vec::new(),
+    };
+    for pass in PASSES {
+        runner.subjects = pass.iter().copied().filter(|subject| options.measures(*subject)).collect();
+        cells.iter().try_for_each(|cell| runner.run_cell(cell, options))?;
+        runner.shared.clear();
     }
-    Ok(failures)
+    Ok(runner.failures)
 }
 
-fn measure(cell: &Cell, bench: &Bench<'_>, shared: &mut Option<Cluster>) -> Result<()> {
-    let running = shared.take();
+/// The state of a run between its cells.
+struct Runner<'a> {
+    home: &'a Path,
+    ottla: &'a Path,
+    report: &'a mut Report,
+    begun: Instant,
+    /// The subjects of the current pass, without those that do not start.
+    subjects: Vec<Implementation>,
+    /// The running nodes of each subject. One build's nodes are idle during the other's round.
+    shared: HashMap<Implementation, Cluster>,
+    failures: Vec<String>,
+}
+
+impl Runner<'_> {
+    fn run_cell(&mut self, cell: &Cell, options: &Options) -> Result<()> {
+        let subjects: Vec<_> =
+            self.subjects.iter().copied().filter(|it| cell.subjects.contains(it)).collect();
+        let (rounds, options) = if subjects.len() > 1 { options.rounds() } else { (1, options.clone()) };
+        for subject in alternate(subjects, rounds) {
+            if self.subjects.contains(&subject) {
+                self.run_round(cell, subject, &options)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn run_round(&mut self, cell: &Cell, implementation: Implementation, options: &Options) -> Result<()> {
+        let (name, elapsed) = (implementation.name(), self.begun.elapsed().as_secs());
+        eprintln!("[{}:{:02}] {name} {}", elapsed / 60, elapsed % 60, cell.name);
+        self.report.begin_cell(&cell.name);
+        let bench = Bench {
+            cell: &cell.name,
+            implementation,
+            home: self.home,
+            ottla: options.baseline.as_deref().filter(|_| implementation == Baseline).unwrap_or(self.ottla),
+            options,
+            report: RefCell::new(self.report),
+        };
+        let ticks = Ticks::now()?;
+        if let Err(error) = measure(cell, &bench, &mut self.shared) {
+            eprintln!("  failed: {error:#}");
+            self.failures.push(format!("{name} {}: {error:#}", cell.name));
+            if error.is::<StartFailure>() && !self.report.has_figures_of(implementation) {
+                self.failures.push(format!("{name}: all other cells, because it does not start"));
+                self.subjects.retain(|subject| *subject != implementation);
+            }
+        }
+        if let Some(percent) = Ticks::now()?.notable_steal_since(ticks) {
+            eprintln!("  warning: steal time was {percent}%, so this cell's latencies are unreliable");
+        }
+        if let Err(error) = self.report.save_progress(options) {
+            eprintln!("  {error:#}");
+        }
+        Ok(())
+    }
+}
+
+/// Returns the order of the subjects' turns. It reverses after each round, so that no subject is always first.
+fn alternate(mut subjects: Vec<Implementation>, rounds: usize) -> Vec<Implementation> {
+    let mut turns = Vec::new();
+    for _ in 0..rounds {
+        turns.extend(&subjects);
+        subjects.reverse();
+    }
+    turns
+}
+
+fn measure(cell: &Cell, bench: &Bench<'_>, shared: &mut HashMap<Implementation, Cluster>) -> Result<()> {
     let (nodes, measure) = match &cell.measure {
         Measure::Shared(nodes, measure) => (*nodes, measure),
         Measure::Alone(measure) => {
-            drop(running);
+            shared.clear();
             return measure(bench);
         }
     };
-    let mut cluster = match running.filter(|cluster| cluster.nodes.len() == nodes) {
+    shared.retain(|_, cluster| cluster.nodes.len() == nodes);
+    let mut cluster = match shared.remove(&bench.implementation) {
         Some(cluster) => cluster,
         None => {
             let mut cluster = Cluster::start(bench, nodes)?;
-            if bench.implementation != Implementation::Limit {
+            if bench.implementation != Limit {
                 warm_up::run(bench, &mut cluster)?;
             }
             cluster
@@ -111,6 +166,16 @@ fn measure(cell: &Cell, bench: &Bench<'_>, shared: &mut Option<Cluster>) -> Resu
         // The exit of a node explains the error better than a closed connection does.
         return Err(cluster.check_alive().err().unwrap_or(error));
     }
-    *shared = Some(cluster);
+    shared.insert(bench.implementation, cluster);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn builds_take_turns_at_starting_a_round() {
+        assert_eq!(alternate(vec![Ottla, Baseline], 3), [Ottla, Baseline, Baseline, Ottla, Ottla, Baseline]);
+    }
 }

@@ -24,10 +24,10 @@ pub use self::load::{COMMAND, run as load};
 use self::workload::{LATENCY_WARM_UP, Mode};
 use crate::Options;
 use crate::bench::Bench;
-use crate::cell::{Cell, OTTLA};
+use crate::cell::Cell;
 use crate::cluster::Cluster;
 use crate::report::Target;
-use crate::subject::Subject;
+use crate::subject::{Implementation, Subject};
 
 const ROUNDS: usize = 3;
 /// `buffer.memory` of every producer.
@@ -115,7 +115,9 @@ impl Case {
 
 pub fn cells() -> Vec<Cell> {
     let cell = |case: Case| {
-        Cell::shared(&case.name(), OTTLA, 1, move |bench, cluster| measure(case, bench, cluster))
+        Cell::shared(&case.name(), &[Implementation::Ottla], 1, move |bench, cluster| {
+            measure(case, bench, cluster)
+        })
     };
     Case::all().into_iter().map(cell).collect()
 }

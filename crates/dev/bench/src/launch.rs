@@ -85,7 +85,7 @@ fn node(
             let server = [&["java"], &JVM[..], &[&log4j, "-cp", &jars, "kafka.Kafka", &file]].concat();
             (owned(&["java", "-cp", &jars, "kafka.tools.StorageTool"]), owned(&server))
         }
-        Implementation::Ottla => {
+        Implementation::Ottla | Implementation::Baseline => {
             let ottla = bench.ottla.display().to_string();
             (owned(&[&ottla]), owned(&[&ottla, "server", &file]))
         }

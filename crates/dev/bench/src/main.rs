@@ -73,7 +73,7 @@ fn main() -> Result<()> {
         cells::selected(&options).iter().for_each(|cell| println!("{}", cell.name));
         return Ok(());
     }
-    let mut report = Report::new(options.baseline.as_deref())?;
+    let mut report = Report::new(options.saved.as_deref())?;
     report::check_outputs(&options)?;
     let failures = match &options.from {
         Some(file) => report.load(file).map(|()| Vec::new())?,

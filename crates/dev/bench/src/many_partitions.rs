@@ -10,7 +10,6 @@ use crate::cluster::Cluster;
 use crate::first_record;
 use crate::repeat::most;
 use crate::report::Target;
-use crate::subject::Implementation;
 
 const TOPICS: usize = 100;
 const PARTITIONS_PER_TOPIC: i32 = 100;
@@ -47,7 +46,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     let idle = cluster.cpu()?.saturating_sub(before).as_secs_f64() / span.as_secs_f64();
     note("idle CPU of all nodes", "% of a core", Target::Value(5.0), idle * 100.0);
     // Apache Kafka would take minutes.
-    if bench.implementation == Implementation::Ottla {
+    if bench.implementation.is_ottla() {
         cluster.nodes[0].stop()?;
         let begun = Instant::now();
         cluster.restart(0)?;

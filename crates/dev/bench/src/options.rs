@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use rustix::fs::{Access, access};
 
 use crate::subject::Implementation;
 
@@ -59,7 +60,7 @@ pub struct Options {
     /// {cluster_id}. The command also runs for a restart, with the same values.
     #[arg(long, value_name = "COMMAND", value_parser = crate::peer::parse_command)]
     pub peer: Option<String>,
-    /// The minimum number of runs of a cell
+    /// The minimum number of runs of a cell; with --baseline, the number of rounds of each build
     #[arg(long, default_value_t = 2)]
     pub runs: usize,
     /// Write all figures to this file, after every cell
@@ -72,10 +73,13 @@ pub struct Options {
     #[arg(long, value_name = "DIR")]
     pub charts: Option<PathBuf>,
     /// Measure nothing, and report the figures of a file that --json wrote
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "skip", "headline", "peer"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["only", "skip", "headline", "peer", "baseline"])]
     pub from: Option<PathBuf>,
     /// Take the figures of the subjects that are not measured from a file that --json wrote
     #[arg(long, value_name = "FILE")]
+    pub saved: Option<PathBuf>,
+    /// Also measure this other build of Ottla, in rounds that alternate with those of the binary under test
+    #[arg(long, value_name = "BINARY", value_parser = parse_baseline)]
     pub baseline: Option<PathBuf>,
     /// The parent of the data directories (default: the system's temporary directory)
     #[arg(long)]
@@ -97,9 +101,15 @@ impl Options {
         match implementation {
             Implementation::Kafka => !self.no_kafka,
             Implementation::Ottla => !self.no_ottla,
+            Implementation::Baseline => self.baseline.is_some(),
             Implementation::Limit => !self.no_limit,
             Implementation::Peer => self.peer.is_some(),
         }
+    }
+
+    /// Returns the number of rounds in which two builds alternate, and the options for one round.
+    pub fn rounds(&self) -> (usize, Self) {
+        (self.runs.max(1), Self { runs: 1, ..self.clone() })
     }
 
     /// Scales an amount of load, to at least 1.
@@ -115,6 +125,14 @@ impl Options {
     fn factor(&self) -> f64 {
         if self.quick { self.scale / 4.0 } else { self.scale }
     }
+}
+
+fn parse_baseline(text: &str) -> Result<PathBuf, String> {
+    let path = std::fs::canonicalize(text).map_err(|error| error.to_string())?;
+    let is_executable = path.is_file() && access(&path, Access::EXEC_OK).is_ok();
+    is_executable
+        .then_some(path)
+        .ok_or_else(|| "expected an executable; for saved figures, use --saved".into())
 }
 
 fn parse_scale(text: &str) -> Result<f64, &'static str> {

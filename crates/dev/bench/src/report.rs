@@ -19,16 +19,16 @@ use crate::subject::Implementation;
 pub struct Report {
     /// In the order in which they were first noted.
     figures: Vec<Figure>,
-    /// The figures of `--baseline`.
-    baseline: Vec<Figure>,
+    /// The figures of `--saved`.
+    saved: Vec<Figure>,
     /// The cell that is being measured.
     cell: String,
 }
 
 impl Report {
     /// Creates a report that takes the values of unmeasured subjects from the file of an earlier run.
-    pub fn new(baseline: Option<&Path>) -> Result<Self> {
-        Ok(Self { baseline: baseline.map(read).transpose()?.unwrap_or_default(), ..Self::default() })
+    pub fn new(saved: Option<&Path>) -> Result<Self> {
+        Ok(Self { saved: saved.map(read).transpose()?.unwrap_or_default(), ..Self::default() })
     }
 
     /// Loads the figures of an earlier run instead of measuring them.
@@ -42,7 +42,8 @@ impl Report {
         cell.clone_into(&mut self.cell);
     }
 
-    /// Notes a subject's value of a figure. A value that is not finite counts as not measured.
+    /// Notes a subject's value of a figure. A value that is not finite counts as not measured. Of the values of
+    /// several rounds, the best one is kept.
     pub fn note(
         &mut self,
         implementation: Implementation,
@@ -62,14 +63,14 @@ impl Report {
             self.figures.len() - 1
         });
         if value.is_finite() {
-            eprintln!("  {column:5} {name}: {value:.3} {unit}");
-            self.figures[index].values.insert(column, value);
+            eprintln!("  {column:8} {name}: {value:.3} {unit}");
+            self.figures[index].keep_best(column, value);
         }
     }
 
-    /// Returns a subject's value from this run, or else from the baseline.
+    /// Returns a subject's value from this run, or else from the saved figures.
     pub fn value(&self, implementation: Implementation, name: &str) -> Option<f64> {
-        let mut figures = self.figures.iter().chain(&self.baseline).filter(|figure| figure.name == name);
+        let mut figures = self.figures.iter().chain(&self.saved).filter(|figure| figure.name == name);
         figures.find_map(|figure| figure.value(implementation.name()))
     }
 
@@ -77,11 +78,11 @@ impl Report {
         self.figures.iter().any(|figure| figure.value(implementation.name()).is_some())
     }
 
-    /// Returns the figures, with the baseline's values where this run has none.
+    /// Returns the figures, with the saved values where this run has none.
     fn merged(&self) -> Vec<Figure> {
         let mut figures = self.figures.clone();
         for figure in &mut figures {
-            let Some(earlier) = self.baseline.iter().find(|earlier| earlier.name == figure.name) else {
+            let Some(earlier) = self.saved.iter().find(|earlier| earlier.name == figure.name) else {
                 continue;
             };
             for (column, value) in &earlier.values {
@@ -153,7 +154,7 @@ fn write(file: &Path, text: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subject::Implementation::{Kafka, Limit, Ottla};
+    use crate::subject::Implementation::{Baseline, Kafka, Limit, Ottla};
 
     fn example() -> Report {
         let mut report = Report::default();
@@ -184,6 +185,18 @@ mod tests {
     }
 
     #[test]
+    fn each_build_keeps_its_lowest_cost_and_highest_rate_over_the_rounds() {
+        let mut report = Report::default();
+        for (build, value) in [(Ottla, 2.0), (Baseline, 4.0), (Baseline, 10.0), (Ottla, 1.0)] {
+            report.note(build, "cpu", "s/GiB", Target::OfBaseline(0.5), value);
+            report.note(build, "rate", "MiB/s", Target::None, value);
+        }
+        let figures = report.merged();
+        assert_eq!(figures[0].verdict().unwrap().distance, Some(0.5));
+        assert_eq!(figures[1].to_json()["ottla_by_baseline"], 0.2);
+    }
+
+    #[test]
     fn saved_figures_give_the_same_tables_and_charts() {
         let (file, figures) = (tempfile::NamedTempFile::new().unwrap(), example().merged());
         write(file.path(), &to_json(&figures)).unwrap();
@@ -194,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn baseline_without_cells_or_targets_fills_only_missing_values() {
+    fn saved_figures_without_cells_or_targets_fill_only_missing_values() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let json = r#"[{"figure": "a", "unit": "ms", "kafka": 8.0, "ottla": 4.0, "limit": null}]"#;
         write(file.path(), json).unwrap();

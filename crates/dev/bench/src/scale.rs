@@ -35,7 +35,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32, connection
     let runs = cheapest(bench, cluster, &load, |cluster| {
         // The runs share a topic, so that only the first one pays for the first write to each partition.
         let topic = cluster.create(partitions, &[])?;
-        let runs = (0..options.runs.max(1)).map(|_| load.append(cluster, &topic)).collect();
+        let runs = (0..options.runs.max(2)).map(|_| load.append(cluster, &topic)).collect();
         if partitions == PARTITIONS_MAX {
             cluster.discard();
         } else {

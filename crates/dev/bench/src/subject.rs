@@ -27,16 +27,24 @@ const LOG_FILE: &str = "node.log";
 pub enum Implementation {
     Kafka,
     Ottla,
+    /// The other build of Ottla that `--baseline` names.
+    Baseline,
     Limit,
     /// The broker of `--peer`.
     Peer,
 }
 
 impl Implementation {
+    /// Returns whether this is a build of Ottla.
+    pub fn is_ottla(self) -> bool {
+        matches!(self, Self::Ottla | Self::Baseline)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Self::Kafka => "kafka",
             Self::Ottla => "ottla",
+            Self::Baseline => "baseline",
             Self::Limit => "limit",
             Self::Peer => "peer",
         }

@@ -26,7 +26,7 @@ pub fn cells() -> Vec<Cell> {
 fn load(bench: &Bench<'_>, connections: usize, in_flight: usize) -> Load {
     Load {
         topic_configs: match bench.implementation {
-            Implementation::Ottla => &[("acks.durability", "fsync")],
+            Implementation::Ottla | Implementation::Baseline => &[("acks.durability", "fsync")],
             _ => &[("flush.messages", "1")],
         },
         connections,

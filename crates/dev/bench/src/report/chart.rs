@@ -179,6 +179,7 @@ fn bar(x: usize, y: usize, length: f64, column: &str) -> String {
     let colour = match column {
         "ottla" => "#2f81f7",
         "kafka" | "java" => "#d9822b",
+        "baseline" => "#a371f7",
         "limit" => "#8b949e",
         _ => "#1fa37c",
     };

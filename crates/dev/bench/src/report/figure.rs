@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 pub const OTTLA: &str = "ottla";
 /// Each subject's key in JSON, and its name in tables and charts.
-pub const COLUMNS: [(&str, &str); 6] = [
+pub const COLUMNS: [(&str, &str); 7] = [
     (OTTLA, "Ottla"),
+    ("baseline", "Baseline"),
     ("kafka", "Kafka"),
     ("limit", "Limit"),
     ("peer", "Peer"),
@@ -25,6 +26,7 @@ pub enum Target {
     Value(f64),
     OfKafka(f64),
     OfLimit(f64),
+    OfBaseline(f64),
     OfLibrdkafka(f64),
     /// Relative to the lower value of librdkafka and Java.
     OfBetterClient(f64),
@@ -32,6 +34,12 @@ pub enum Target {
     AtLeastOfKafka(f64),
     /// Relative to the higher value of librdkafka and Java.
     AtLeastOfBetterClient(f64),
+}
+
+impl Target {
+    fn is_lower_bound(self) -> bool {
+        matches!(self, Self::AtLeast(_) | Self::AtLeastOfKafka(_) | Self::AtLeastOfBetterClient(_))
+    }
 }
 
 #[derive(Clone)]
@@ -57,6 +65,13 @@ pub struct Verdict {
 impl Figure {
     pub fn value(&self, column: &str) -> Option<f64> {
         self.values.get(column).copied()
+    }
+
+    /// Sets a subject's value, unless it has a better one. Lower is better, except for rates and lower bounds.
+    pub fn keep_best(&mut self, column: &'static str, value: f64) {
+        let better =
+            if self.unit.ends_with("/s") || self.target.is_lower_bound() { f64::max } else { f64::min };
+        self.values.entry(column).and_modify(|best| *best = better(*best, value)).or_insert(value);
     }
 
     /// Returns Ottla's value divided by that of another subject.
@@ -86,6 +101,7 @@ impl Figure {
                 (bound, " of Kafka", self.ratio("kafka"))
             }
             Target::OfLimit(bound) => (bound, " of the limit", self.ratio("limit")),
+            Target::OfBaseline(bound) => (bound, " of the baseline", self.ratio("baseline")),
             Target::OfLibrdkafka(bound) => (bound, " of librdkafka", self.ratio("librdkafka")),
             Target::OfBetterClient(bound) => (bound, " of the better client", clients.map(|(a, b)| a.max(b))),
             Target::AtLeastOfBetterClient(bound) => {
@@ -93,11 +109,10 @@ impl Figure {
             }
         };
         let compared = if reference.is_empty() { self.value(OTTLA) } else { ratio };
-        let (relation, distance) = match self.target {
-            Target::AtLeast(_) | Target::AtLeastOfKafka(_) | Target::AtLeastOfBetterClient(_) => {
-                ("at least", compared.map(|compared| bound / compared))
-            }
-            _ => ("at most", compared.map(|compared| compared / bound)),
+        let (relation, distance) = if self.target.is_lower_bound() {
+            ("at least", compared.map(|compared| bound / compared))
+        } else {
+            ("at most", compared.map(|compared| compared / bound))
         };
         Some(Verdict { target: format!("{relation} {bound}{reference}"), ratio, distance })
     }
@@ -110,8 +125,11 @@ impl Figure {
             "target": self.target,
             "ottla": self.value(OTTLA),
         });
-        let others: &[&str] =
-            if self.is_of_clients() { &["librdkafka", "java"] } else { &["kafka", "limit", "peer"] };
+        let others: &[&str] = if self.is_of_clients() {
+            &["librdkafka", "java"]
+        } else {
+            &["baseline", "kafka", "limit", "peer"]
+        };
         for column in others {
             row[column] = json!(self.value(column));
             row[format!("ottla_by_{column}")] = json!(self.ratio(column));

@@ -31,7 +31,7 @@ impl Servers {
     /// Writes the configs. Nothing runs yet.
     pub fn create(implementation: Implementation, home: &Path, ottla: &Path, size: usize) -> Result<Self> {
         let program = match implementation {
-            Implementation::Ottla => Program::Ottla(ottla.to_owned()),
+            Implementation::Ottla | Implementation::Baseline => Program::Ottla(ottla.to_owned()),
             _ => Program::Apache { class_path: artifacts::zookeeper_jars()? },
         };
         Ok(Self { ensemble: Ensemble::create_in(home, size, "")?, program })
