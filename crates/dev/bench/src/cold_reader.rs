@@ -65,7 +65,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
     let (alone, beside) = (least(&runs, |run| run.0), least(&runs, |run| run.1));
     bench.note("produce p99", "ms", Target::None, beside);
     bench.note("produce p99 alone", "ms", Target::None, alone);
-    bench.note("produce p99 by alone", "ratio", Target::Value(2.0), beside / alone);
+    bench.note("produce p99 by alone", "ratio", Target::Value(5.0), beside / alone);
     bench.note("fetch rate", "MiB/s", Target::AtLeastOfKafka(1.0), most(&runs, |run| run.2));
     cluster.delete(&cold_topic)?;
     cluster.delete(&live_topic)

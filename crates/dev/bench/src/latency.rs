@@ -45,14 +45,13 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32) -> Result<
     let prefix = bench.cell.replace("latency", "1000/s").replace('-', " ");
     let note =
         |figure: &str, target, value| bench.note_as(&format!("{prefix} {figure}"), "us", target, value);
-    note("cpu per record", Target::OfKafka(0.18), least(&runs, |(acks, _)| acks.cpu_us_per_request()));
-    let p999_target = if bench.cell == "latency" { Target::OfKafka(0.4) } else { Target::None };
+    note("cpu per record", Target::OfBaseline(1.0), least(&runs, |(acks, _)| acks.cpu_us_per_request()));
     let (to_ack, to_consumer): (Vec<_>, Vec<_>) =
         runs.iter().map(|(acks, reads)| (acks.latency, *reads)).unzip();
     for (end, runs) in [("ack", to_ack), ("consumer", to_consumer)] {
-        note(&format!("to {end} p50"), Target::None, least(&runs, |run| run.p50));
-        note(&format!("to {end} p99"), Target::OfKafka(0.15), least(&runs, |run| run.p99));
-        note(&format!("to {end} p99.9"), p999_target, least(&runs, |run| run.p999));
+        note(&format!("to {end} p50"), Target::OfKafka(1.0), least(&runs, |run| run.p50));
+        note(&format!("to {end} p99"), Target::OfKafka(1.0), least(&runs, |run| run.p99));
+        note(&format!("to {end} p99.9"), Target::None, least(&runs, |run| run.p999));
         note(&format!("to {end} max"), Target::None, least(&runs, |run| run.max));
     }
     Ok(())

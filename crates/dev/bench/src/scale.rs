@@ -11,7 +11,7 @@ use crate::payload::Size;
 use crate::produce::Load;
 use crate::repeat::least;
 use crate::report::Target;
-use crate::throughput::{P99_TARGET, cheapest};
+use crate::throughput::{P99_TARGET, each_variant};
 
 const RATE: f64 = 2000.0;
 /// Long enough for a run to reach each of 10,000 partitions.
@@ -32,7 +32,7 @@ fn measure(bench: &Bench<'_>, cluster: &mut Cluster, partitions: i32, connection
     let options = bench.options;
     let load = Load { connections, ..Load::new(Size::Usual, partitions, Codec::None, options) };
     let load = load.paced(RATE, options.seconds(SECONDS));
-    let runs = cheapest(bench, cluster, &load, |cluster| {
+    let runs = each_variant(bench, cluster, &load, |cluster| {
         // The runs share a topic, so that only the first one pays for the first write to each partition.
         let topic = cluster.create(partitions, &[])?;
         let runs = (0..options.runs.max(2)).map(|_| load.append(cluster, &topic)).collect();

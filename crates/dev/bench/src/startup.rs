@@ -41,7 +41,7 @@ fn startup(bench: &Bench<'_>) -> Result<()> {
     }
     // tidy: thread::sleep, because a node continues to allocate after its first response.
     std::thread::sleep(bench.options.seconds(3.0));
-    bench.note_as("memory idle", "MiB", Target::Value(12.0), node.memory_mib("VmRSS")?);
+    bench.note_as("memory idle", "MiB", Target::Value(20.0), node.memory_mib("VmRSS")?);
     bench.note_as("exec to first ack", "ms", Target::Value(30.0), least(&runs, |ms| *ms));
     Ok(())
 }

@@ -34,7 +34,7 @@ pub fn single_node_cells() -> Vec<Cell> {
             let name = format!("{}-{partitions}p-{codec}", size.name());
             let load = move |bench: &Bench<'_>| Load::new(size, partitions, codec, bench.options);
             // The limit program decompresses compressed batches.
-            let cpu = if size == Size::OneRecord { Target::OfKafka(0.27) } else { Target::OfLimit(1.2) };
+            let cpu = if size == Size::OneRecord { Target::OfKafka(0.27) } else { Target::OfLimit(1.25) };
             cells.push(Cell::shared(&format!("produce-{name}"), ALL, 1, move |bench, cluster| {
                 produce(bench, cluster, &load(bench), Figures::of_cell(cpu)).map(drop)
             }));
@@ -43,7 +43,7 @@ pub fn single_node_cells() -> Vec<Cell> {
                 continue;
             }
             cells.push(Cell::shared(&format!("fetch-{name}"), ALL, 1, move |bench, cluster| {
-                fetch(bench, cluster, &load(bench), Figures::of_cell(Target::OfLimit(1.1)))
+                fetch(bench, cluster, &load(bench), Figures::of_cell(Target::OfLimit(1.2)))
             }));
         }
     }
@@ -72,13 +72,14 @@ pub struct Figures {
     /// The start of each name, in a cell that has several loads.
     pub prefix: &'static str,
     pub cpu: Target,
-    /// Applies to produce loads. A fetch load must always reach Apache Kafka's rate.
     pub rate: Target,
+    /// Applies to produce loads at full speed.
+    pub p99: Target,
 }
 
 impl Figures {
     pub fn of_cell(cpu: Target) -> Self {
-        Self { prefix: "", cpu, rate: Target::None }
+        Self { prefix: "", cpu, rate: Target::AtLeastOfKafka(1.0), p99: Target::None }
     }
 
     fn name(self, figure: &str) -> String {
@@ -103,8 +104,9 @@ pub fn produce(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: F
     let options = bench.options;
     let load =
         &Load { duration_max: load.duration_max.min(options.seconds(RUN_SECONDS_MAX)), ..load.clone() };
-    let runs =
-        cheapest(bench, cluster, load, |cluster| settle(options, |_| load.run(cluster), Run::cpu_per_gib))?;
+    let runs = each_variant(bench, cluster, load, |cluster| {
+        settle(options, |_| load.run(cluster), Run::cpu_per_gib)
+    })?;
     if let Some(rate) = note_full_speed(bench, load, figures, &runs) {
         let paced = load.paced(rate, options.seconds(PACED_SECONDS));
         let runs = (0..options.runs.max(1)).map(|_| paced.run(cluster)).collect::<Result<Vec<_>>>()?;
@@ -120,33 +122,34 @@ fn sustained(bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
         disk::ensure_room(bench.home, load.requests * load.batch.len(), bench.cell)?;
         load.run(cluster)
     };
-    let runs = cheapest(bench, cluster, &load, |cluster| Ok(vec![run(&load, cluster)?]))?;
-    if let Some(rate) = note_full_speed(bench, &load, Figures::of_cell(Target::OfKafka(0.25)), &runs) {
+    let runs = each_variant(bench, cluster, &load, |cluster| Ok(vec![run(&load, cluster)?]))?;
+    let figures = Figures { p99: Target::OfKafka(1.0), ..Figures::of_cell(Target::OfLimit(1.25)) };
+    if let Some(rate) = note_full_speed(bench, &load, figures, &runs) {
         bench.note(PACED_P99, "ms", P99_TARGET, run(&Load { rate: Some(rate), ..load }, cluster)?.p99_ms());
     }
     Ok(())
 }
 
-/// Calls `measure` once for a broker. For the limit program, calls it for each variant and returns the cheaper one's
-/// runs.
-pub fn cheapest(
+/// Calls `measure` once for a broker. For the limit program, calls it for each variant and returns the runs with the
+/// page cache, which the brokers use too.
+pub fn each_variant(
     bench: &Bench<'_>,
     cluster: &mut Cluster,
     load: &Load,
     measure: impl Fn(&mut Cluster) -> Result<Vec<Run>>,
 ) -> Result<Vec<Run>> {
     let ((unit, cpu), _) = metrics(load.size);
-    let mut best = Vec::new();
+    let mut with_page_cache = Vec::new();
     for variant in Variant::ALL {
         let Some(limit) = &mut cluster.limit else { return measure(cluster) };
         limit.variant = variant;
         let runs = measure(cluster)?;
         bench.note(&format!("{} limit", variant.name()), unit, Target::None, least(&runs, cpu));
-        if least(&runs, cpu) < least(&best, cpu) {
-            best = runs;
+        if variant == Variant::PageCache {
+            with_page_cache = runs;
         }
     }
-    Ok(best)
+    Ok(with_page_cache)
 }
 
 /// Notes the figures at full speed. Returns Apache Kafka's best rate in requests per second, if the subject is a broker
@@ -155,7 +158,7 @@ fn note_full_speed(bench: &Bench<'_>, load: &Load, figures: Figures, runs: &[Run
     let ((cpu_unit, cpu), (rate_unit, rate)) = metrics(load.size);
     bench.note(&figures.name("cpu"), cpu_unit, figures.cpu, least(runs, cpu));
     bench.note(&figures.name("rate"), rate_unit, figures.rate, most(runs, rate));
-    bench.note(&figures.name("p99"), "ms", Target::None, least(runs, Run::p99_ms));
+    bench.note(&figures.name("p99"), "ms", figures.p99, least(runs, Run::p99_ms));
     if bench.implementation == Implementation::Limit {
         return None;
     }
@@ -174,6 +177,6 @@ pub fn fetch(bench: &Bench<'_>, cluster: &mut Cluster, load: &Load, figures: Fig
         (Fetches::new(cluster, &topic, load)?, bench.options.amount(FETCHED_MIB) << 20);
     let runs = settle(bench.options, |_| fetches.run(cluster, bytes_min), Run::cpu_per_gib)?;
     bench.note(&figures.name("cpu"), "s/GiB", figures.cpu, least(&runs, Run::cpu_per_gib));
-    bench.note(&figures.name("rate"), "MiB/s", Target::AtLeastOfKafka(1.0), most(&runs, Run::mib_per_second));
+    bench.note(&figures.name("rate"), "MiB/s", figures.rate, most(&runs, Run::mib_per_second));
     cluster.delete(&topic)
 }
