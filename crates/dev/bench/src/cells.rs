@@ -19,8 +19,9 @@ use crate::steal::Ticks;
 use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
 use crate::subject::StartFailure;
 use crate::{
-    Options, client, cold_reader, compaction, disk, failover, foreign, groups, latency, many_partitions,
-    metrics, scale, security, startup, sync, throughput, topic_changes, transactions, warm_up, zookeeper,
+    Options, application, client, cold_reader, compaction, disk, failover, foreign, groups, latency,
+    many_partitions, metrics, scale, security, startup, sync, throughput, topic_changes, transactions,
+    warm_up, zookeeper,
 };
 
 /// The subjects of each pass through the cells. Apache Kafka is first, because its rates pace the others.
@@ -35,6 +36,7 @@ pub fn selected(options: &Options) -> Vec<Cell> {
         latency::cells(1),
         sync::cells(),
         vec![foreign::cell(), startup::memory_cell(), cold_reader::cell()],
+        vec![application::PLAIN.cell(), application::FAN_OUT.cell()],
         transactions::cells(),
         client::cells(),
         scale::cells(),
@@ -46,7 +48,7 @@ pub fn selected(options: &Options) -> Vec<Cell> {
         // On three nodes.
         throughput::replicated_cells(),
         latency::cells(3),
-        vec![many_partitions::cell(), failover::cell()],
+        vec![application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
         zookeeper::cells(),
     ];
     lists.into_iter().flatten().filter(|cell| options.wants(&cell.name)).collect()

@@ -7,6 +7,7 @@
 //! [`cells`] lists the cells and runs them. A cell receives a [`bench::Bench`] and usually a running
 //! [`cluster::Cluster`], and notes its figures in the [`report::Report`]. docs/performance.md describes the method.
 
+mod application;
 mod bench;
 mod cell;
 mod cells;

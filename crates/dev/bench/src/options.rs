@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use crate::subject::Implementation;
 
 /// The cells of `--headline`.
-const HEADLINE: [&str; 10] = [
+const HEADLINE: [&str; 13] = [
     "startup",
     "produce-960k-1p-none",
     "produce-16k-100p-none",
@@ -18,8 +18,11 @@ const HEADLINE: [&str; 10] = [
     "fetch-16k-100p-none",
     "produce-800k-10p-12gib",
     "latency",
+    "java-100p",
+    "java-24p-lz4",
     "rf3-produce-16k-100p-none",
     "rf3-latency",
+    "rf3-java-48p",
 ];
 
 /// Measures Apache Kafka, Ottla and the limit of the machine under the same load.
@@ -32,7 +35,7 @@ pub struct Options {
     /// Skip the cells whose name contains one of these
     #[arg(long, value_delimiter = ',')]
     pub skip: Vec<String>,
-    /// Measure only the main cells, which takes about ten minutes
+    /// Measure only the main cells, which takes about a quarter of an hour
     #[arg(long)]
     pub headline: bool,
     /// Print the names of the selected cells

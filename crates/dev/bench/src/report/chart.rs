@@ -30,6 +30,9 @@ const CHARTS: [Chart; 11] = [
         file: "headline-cpu",
         title: "Broker CPU time",
         rows: Rows::Listed(&[
+            ("java-100p", "Java clients, 100 partitions"),
+            ("java-24p-lz4", "Java clients, lz4, four groups"),
+            ("rf3-java-48p", "Java clients, three replicas"),
             ("produce-1rec-1p-none", "Produce single records"),
             ("produce-16k-100p-none", "Produce 16 KiB batches, 100 partitions"),
             ("produce-960k-1p-none", "Produce 960 KiB batches"),

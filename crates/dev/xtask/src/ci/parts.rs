@@ -64,6 +64,7 @@ pub const PARTS: &[Part] = &[
     part("shellcheck", Both(Packages), &[&[Program("shellcheck")]], shellcheck),
     part("ruff", Both(Packages), &[&[Program("ruff")]], ruff),
     part("go-vet", Both(Packages), &[&[Program("go"), Program("gofmt")]], go_vet),
+    part("javac", Both(Packages), &[&[Program("javac"), Program("mvn")]], javac),
     part("web-assets", Both(Packages), &[&[Program("biome"), Program("tsc")]], web_assets),
     part("tidy", Both(Packages), &[&[Program("git")]], tidy::run),
     part("book", Both(Packages), &[&[Program("mdbook")]], book),
@@ -184,6 +185,19 @@ fn go_vet() -> Result<()> {
     run(Command::new("sh")
         .args(["-c", script])
         .current_dir(command::root().join("crates/dev/e2e/clients/go")))
+}
+
+/// Lints the benchmark's Java programs. The black-box tests lint their own when they compile them.
+fn javac() -> Result<()> {
+    let output = command::built("bench/javac");
+    run(Command::new("mvn")
+        .args(["-q", "-B", "-P", "client-apis", "dependency:copy-dependencies"])
+        .arg(format!("-DoutputDirectory={}", output.display()))
+        .current_dir(command::root().join("crates/dev/e2e/clients/transactions")))?;
+    run(Command::new("sh")
+        .args(["-c", r#"javac -Xlint:all -Werror -cp "$0/*" -d "$0" *.java"#])
+        .arg(output)
+        .current_dir(command::root().join("crates/dev/bench/clients/java")))
 }
 
 /// Lints the console's script and style sheet, and checks their formatting and the script's types.

@@ -1,0 +1,167 @@
+//! The load of a typical application: Apache's Java clients at their defaults, keyed records of 1 KiB at a fixed rate,
+//! and consumer groups at the end of the log. A batch then holds about one record.
+//!
+//! All clients of a cell run in one JVM (`clients/java/ApplicationLoad.java`).
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use ottla_e2e::{artifacts, process};
+use ottla_record::Codec;
+
+use crate::bench::Bench;
+use crate::cell::{BROKERS, Cell};
+use crate::cluster::Cluster;
+use crate::first_record;
+use crate::report::Target;
+
+pub const VALUE_BYTES: usize = 1024;
+/// The time in which the JVMs compile the paths of this load.
+const WARM_UP_SECONDS: f64 = 10.0;
+const RUN_SECONDS: f64 = 10.0;
+
+/// The topic and the clients of a cell.
+#[derive(Clone, Copy)]
+pub struct Application {
+    pub name: &'static str,
+    /// Every partition has a replica on each node.
+    pub nodes: usize,
+    pub partitions: i32,
+    pub codec: Codec,
+    /// Records per second over all producers.
+    pub rate: usize,
+    pub producers: usize,
+    pub groups: usize,
+    /// The members of each group, which must divide the partitions evenly.
+    pub members: i32,
+}
+
+pub const PLAIN: Application = Application {
+    name: "java-100p",
+    nodes: 1,
+    partitions: 100,
+    codec: Codec::None,
+    rate: 10_000,
+    producers: 4,
+    groups: 1,
+    members: 4,
+};
+pub const FAN_OUT: Application = Application {
+    name: "java-24p-lz4",
+    nodes: 1,
+    partitions: 24,
+    codec: Codec::Lz4,
+    rate: 5_000,
+    producers: 2,
+    groups: 4,
+    members: 2,
+};
+pub const REPLICATED: Application = Application {
+    name: "java-48p",
+    nodes: 3,
+    partitions: 48,
+    codec: Codec::None,
+    rate: 2_000,
+    producers: 2,
+    groups: 1,
+    members: 2,
+};
+
+impl Application {
+    pub fn cell(self) -> Cell {
+        Cell::shared(self.name, BROKERS, self.nodes, move |bench, cluster| self.measure(bench, cluster))
+    }
+
+    fn measure(self, bench: &Bench<'_>, cluster: &mut Cluster) -> Result<()> {
+        let topic = first_record::new_topic(cluster, self.partitions, &[])?;
+        let log = bench.home.join("java-clients.log");
+        let mut java = self.command(bench, cluster, &topic.name)?;
+        java.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(&log)?);
+        let mut child = process::spawn(java)?;
+        // The program ends by itself, because each of its waits has a timeout.
+        let lines = BufReader::new(child.stdout.take().context("the Java clients have no output")?).lines();
+        let samples: Result<Vec<_>> = lines.map(|line| Sample::take(&line?, cluster)).collect();
+        let status = child.wait()?;
+        ensure!(status.success(), "the Java clients ended with {status}: {}", fs::read_to_string(&log)?);
+        let (cpu_us, rate) = cheapest_run(&samples?).context("no record was acknowledged during a run")?;
+        let target =
+            if bench.options.baseline.is_some() { Target::OfBaseline(0.7) } else { Target::OfKafka(0.22) };
+        bench.note("", "us/rec", target, cpu_us);
+        bench.note("rate", "rec/s", Target::None, rate);
+        cluster.delete(&topic)
+    }
+
+    fn command(self, bench: &Bench<'_>, cluster: &Cluster, topic: &str) -> Result<Command> {
+        let ms = |seconds| bench.options.seconds(seconds).as_millis().to_string();
+        let properties = [
+            ("bootstrap", cluster.nodes[0].address.to_string()),
+            ("topic", topic.to_owned()),
+            ("codec", self.codec.to_string()),
+            ("partitions", self.partitions.to_string()),
+            ("value.bytes", VALUE_BYTES.to_string()),
+            ("rate", self.rate.to_string()),
+            ("producers", self.producers.to_string()),
+            ("groups", self.groups.to_string()),
+            ("members", self.members.to_string()),
+            ("runs", bench.options.runs.max(1).to_string()),
+            ("warm.up.ms", ms(WARM_UP_SECONDS)),
+            ("run.ms", ms(RUN_SECONDS)),
+        ];
+        let mut java = process::java(&class_path()?);
+        java.args(properties.map(|(name, value)| format!("-Dload.{name}={value}"))).arg("ApplicationLoad");
+        Ok(java)
+    }
+}
+
+/// Compiles the load if it has changed, and returns its class path.
+fn class_path() -> Result<String> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/java/ApplicationLoad.java");
+    let jars = artifacts::client_api_jars()?;
+    let classes = artifacts::made("application-load", &[&source], |dir| {
+        artifacts::run(Command::new("javac").args(["-cp", &jars, "-d"]).arg(dir).arg(&source))
+    })?;
+    Ok(format!("{}:{jars}", classes.display()))
+}
+
+/// The totals at the start or the end of a run.
+struct Sample {
+    at: Instant,
+    acknowledged: u64,
+    cpu: Duration,
+}
+
+impl Sample {
+    fn take(line: &str, cluster: &Cluster) -> Result<Self> {
+        let acknowledged = line.parse().with_context(|| format!("the Java clients printed {line:?}"))?;
+        Ok(Self { at: Instant::now(), acknowledged, cpu: cluster.cpu()? })
+    }
+}
+
+/// Returns the lowest CPU time per record between two samples, in microseconds, and the records per second of that run.
+fn cheapest_run(samples: &[Sample]) -> Option<(f64, f64)> {
+    let runs = samples.iter().zip(samples.iter().skip(1)).filter_map(|(start, end)| {
+        let records = (end.acknowledged - start.acknowledged) as f64;
+        let cpu_us = end.cpu.saturating_sub(start.cpu).as_secs_f64() * 1e6;
+        (records > 0.0).then(|| (cpu_us / records, records / (end.at - start.at).as_secs_f64()))
+    });
+    runs.min_by(|a, b| a.0.total_cmp(&b.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cheapest_run_excludes_the_warm_up_and_runs_without_records() {
+        let (begun, second) = (Instant::now(), Duration::from_secs(1));
+        let samples = [(10, 900_000, 1), (20, 900_000, 1), (30, 1_000_000, 4), (40, 1_050_000, 6)].map(
+            |(at, acknowledged, cpu)| Sample { at: begun + second * at, acknowledged, cpu: second * cpu },
+        );
+        assert_eq!(cheapest_run(&samples), Some((30.0, 10_000.0)));
+        assert_eq!(cheapest_run(&samples[..2]), None);
+    }
+}
