@@ -19,7 +19,7 @@ use crate::steal::Ticks;
 use crate::subject::Implementation::{self, Baseline, Kafka, Limit, Ottla, Peer};
 use crate::subject::StartFailure;
 use crate::{
-    Options, application, client, cold_reader, compaction, disk, failover, foreign, groups, latency,
+    Options, application, client, cold_reader, compaction, counts, disk, failover, foreign, groups, latency,
     many_partitions, metrics, scale, security, startup, sync, throughput, topic_changes, transactions,
     warm_up, zookeeper,
 };
@@ -29,6 +29,11 @@ const PASSES: [&[Implementation]; 4] = [&[Kafka], &[Ottla, Baseline], &[Limit], 
 
 /// Returns the cells that the options select, in the order in which they are measured.
 pub fn selected(options: &Options) -> Vec<Cell> {
+    let cells = if options.counts { counts::cells() } else { timed() };
+    cells.into_iter().filter(|cell| options.wants(&cell.name)).collect()
+}
+
+fn timed() -> Vec<Cell> {
     let lists = [
         startup::cells(),
         // On one shared node. `memory` is the peak over the cells before it.
@@ -51,7 +56,7 @@ pub fn selected(options: &Options) -> Vec<Cell> {
         vec![application::REPLICATED.cell(), many_partitions::cell(), failover::cell()],
         zookeeper::cells(),
     ];
-    lists.into_iter().flatten().filter(|cell| options.wants(&cell.name)).collect()
+    lists.into_iter().flatten().collect()
 }
 
 /// Measures the selected cells, and returns the errors of those that failed.
@@ -125,7 +130,7 @@ impl Runner<'_> {
                 self.subjects.retain(|subject| *subject != implementation);
             }
         }
-        if let Some(percent) = Ticks::now()?.notable_steal_since(ticks) {
+        if let Some(percent) = Ticks::now()?.notable_steal_since(ticks).filter(|_| !options.counts) {
             eprintln!("  warning: steal time was {percent}%, so this cell's latencies are unreliable");
         }
         if let Err(error) = self.report.save_progress(options) {

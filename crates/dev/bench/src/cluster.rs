@@ -43,7 +43,7 @@ impl Cluster {
             let limit = Limit { variant: Variant::PageCache, home: bench.home.to_owned(), nodes };
             return Ok(Self { nodes: Vec::new(), limit: Some(limit), topics_created: 0 });
         }
-        Self::of(if nodes == 1 { vec![launch::single(bench, "")?] } else { launch::cluster(bench, nodes)? })
+        Self::of(launch::usual(bench, nodes)?)
     }
 
     /// Starts formatted brokers, and waits until each of them lists all.

@@ -36,6 +36,11 @@ const SINGLE_NODE: &str = "offsets.topic.replication.factor=1\n\
                            share.coordinator.state.topic.replication.factor=1\n\
                            share.coordinator.state.topic.min.isr=1\n";
 
+/// Formats this many nodes with the usual configs.
+pub fn usual(bench: &Bench<'_>, nodes: usize) -> Result<Vec<Subject>> {
+    if nodes == 1 { Ok(vec![single(bench, "")?]) } else { cluster(bench, nodes) }
+}
+
 /// Formats a single node. `configs` override the usual ones.
 pub fn single(bench: &Bench<'_>, configs: &str) -> Result<Subject> {
     single_on(bench, free_ports()?, configs, &[])

@@ -6,6 +6,7 @@
 //!
 //! [`cells`] lists the cells and runs them. A cell receives a [`bench::Bench`] and usually a running
 //! [`cluster::Cluster`], and notes its figures in the [`report::Report`]. docs/performance.md describes the method.
+//! [`counts`] has the cells of `--counts`, which count instructions instead of measuring time.
 
 mod application;
 mod bench;
@@ -16,6 +17,7 @@ mod cluster;
 mod cold_reader;
 mod compaction;
 mod connection;
+mod counts;
 mod disk;
 mod failover;
 mod fetch;
@@ -88,8 +90,8 @@ fn main() -> Result<()> {
 
 /// Measures the selected cells, and returns the errors of those that failed.
 fn measure(options: &Options, report: &mut Report) -> Result<Vec<String>> {
-    let mut ottla =
-        options.ottla.clone().unwrap_or_else(|| ottla_e2e::artifacts::target_dir().join("dist/ottla"));
+    let built = if options.counts { "release/ottla" } else { "dist/ottla" };
+    let mut ottla = options.ottla.clone().unwrap_or_else(|| ottla_e2e::artifacts::target_dir().join(built));
     if options.measures(Implementation::Ottla) {
         ottla = ottla.canonicalize().with_context(|| format!("find {}", ottla.display()))?;
     }

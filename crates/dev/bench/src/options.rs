@@ -38,6 +38,12 @@ pub struct Options {
     /// Measure only the main cells, which takes about a quarter of an hour
     #[arg(long)]
     pub headline: bool,
+    /// Count Ottla's instructions, system calls and allocations per record with valgrind, for the java-* cells
+    #[arg(long, conflicts_with_all = ["from", "peer"])]
+    pub counts: bool,
+    /// Keep the callgrind profiles of --counts in this directory (default: target/bench/counts)
+    #[arg(long, value_name = "DIR", requires = "counts")]
+    pub profiles: Option<PathBuf>,
     /// Print the names of the selected cells
     #[arg(long)]
     pub list: bool,
@@ -87,7 +93,7 @@ pub struct Options {
     /// The parent of the data directories (default: the system's temporary directory)
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// The binary under test (default: target/dist/ottla)
+    /// The binary under test (default: target/dist/ottla, or target/release/ottla with --counts)
     #[arg(long, env = "OTTLA_BIN")]
     pub ottla: Option<PathBuf>,
 }
@@ -112,7 +118,7 @@ impl Options {
 
     /// Returns the number of rounds in which two builds alternate, and the options for one round.
     pub fn rounds(&self) -> (usize, Self) {
-        (self.runs.max(1), Self { runs: 1, ..self.clone() })
+        (if self.counts { 1 } else { self.runs.max(1) }, Self { runs: 1, ..self.clone() })
     }
 
     /// Scales an amount of load, to at least 1.

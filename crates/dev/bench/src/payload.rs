@@ -69,17 +69,22 @@ pub fn build_with_keys(first_key: u64, records: usize) -> Bytes {
     build_records(Some(first_key), records, 100, Codec::None)
 }
 
+/// Fills a value with pseudo-random letters and digits, and advances the generator's state.
+pub fn fill(value: &mut [u8], state: &mut u64) {
+    for pair in value.chunks_exact_mut(2) {
+        *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        pair[0] = b'a' + (*state >> 60) as u8;
+        pair[1] = b'0' + (*state >> 58) as u8 % 4;
+    }
+}
+
 fn build_records(first_key: Option<u64>, records: usize, value_bytes: usize, codec: Codec) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     let timestamp = now();
     let mut state = 1u64;
     let mut value = vec![0; value_bytes];
     for record in 0..records as u64 {
-        for pair in value.chunks_exact_mut(2) {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            pair[0] = b'a' + (state >> 60) as u8;
-            pair[1] = b'0' + (state >> 58) as u8 % 4;
-        }
+        fill(&mut value, &mut state);
         let key = first_key.map(|first| (first + record).to_be_bytes());
         builder.append(timestamp, key.as_ref().map(|key| &key[..]), Some(&value[..]));
     }

@@ -104,6 +104,11 @@ impl Subject {
         &self.home
     }
 
+    /// Prefixes the command with a program, such as a profiler, and that program's options.
+    pub fn run_under(&mut self, wrapper: &[&str]) {
+        self.command.splice(..0, wrapper.iter().map(|word| (*word).to_owned()));
+    }
+
     /// Runs the command, without waiting for the node.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.child.is_none(), "{} is already running", self.implementation.name());
@@ -207,8 +212,12 @@ impl Subject {
         Ok(())
     }
 
+    pub fn pid(&self) -> Result<u32> {
+        Ok(self.child.as_ref().context("the node is not running")?.id())
+    }
+
     pub fn processes(&self) -> Result<ProcessTree> {
-        Ok(ProcessTree::of(self.child.as_ref().context("the node is not running")?.id()))
+        self.pid().map(ProcessTree::of)
     }
 
     /// See [`ProcessTree::cpu`].

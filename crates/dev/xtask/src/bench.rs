@@ -1,4 +1,6 @@
 //! `cargo xtask bench`: builds the node and the benchmark with the `dist` profile and runs it (`crates/dev/bench`).
+//!
+//! `--counts` is for judging single changes, so it uses the profiles that build quickly.
 
 use anyhow::Result;
 
@@ -12,13 +14,15 @@ pub struct Args {
     arguments: Vec<String>,
 }
 
-/// The options with which the benchmark does not run target/dist/ottla.
+/// The options with which the benchmark does not run this checkout's node.
 const WITHOUT_OWN_BUILD: [&str; 6] = ["--no-ottla", "--ottla", "--from", "--list", "--help", "-h"];
 
 pub fn run(args: &Args) -> Result<()> {
-    let mut options = args.arguments.iter().filter_map(|argument| argument.split('=').next());
-    if std::env::var_os("OTTLA_BIN").is_none() && !options.any(|option| WITHOUT_OWN_BUILD.contains(&option)) {
-        command::run(&mut cargo("build --profile dist --package ottla-cli"))?;
+    let has = |option: &str| args.arguments.iter().any(|argument| argument.split('=').next() == Some(option));
+    let (node_profile, bench_profile) = if has("--counts") { ("release", "dev") } else { ("dist", "dist") };
+    if std::env::var_os("OTTLA_BIN").is_none() && !WITHOUT_OWN_BUILD.into_iter().any(has) {
+        command::run(&mut cargo(&format!("build --profile {node_profile} --package ottla-cli")))?;
     }
-    command::run(cargo("run --profile dist --quiet --package ottla-bench --").args(&args.arguments))
+    let mut bench = cargo(&format!("run --profile {bench_profile} --quiet --package ottla-bench --"));
+    command::run(bench.args(&args.arguments))
 }
