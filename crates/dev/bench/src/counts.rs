@@ -1,12 +1,15 @@
 //! `--counts`: the nodes' instructions, system calls and allocations per record, which hardly vary between runs.
 //!
 //! The nodes run under [`callgrind`], and receive requests with the shapes of the [`crate::application`] cells in
-//! [`lock_step`]. Each figure is the difference between two runs, so the cost of beginning and ending a run cancels out.
+//! [`lock_step`]. Each figure is the difference between two runs of equal duration, so that the cost of beginning a
+//! run and the nodes' periodic work cancel out.
 
 mod callgrind;
 mod clients;
 mod lock_step;
 mod profile;
+
+use std::time::Instant;
 
 use anyhow::Result;
 
@@ -17,6 +20,7 @@ use crate::application::{Application, FAN_OUT, PLAIN, REPLICATED};
 use crate::bench::Bench;
 use crate::cell::{Cell, OTTLA};
 use crate::first_record;
+use crate::repeat::least;
 use crate::report::Target;
 
 /// Enough Produce requests for each partition to hold the last five batches of every producer.
@@ -24,6 +28,9 @@ const WARM_UP_STEPS: usize = 200;
 const SHORT_STEPS: usize = 48;
 /// The steps that the long run has in addition.
 const FURTHER_STEPS: usize = 288;
+/// The number and the length of the runs for each figure of [`note_further_partition`].
+const SAMPLES: usize = 6;
+const SAMPLE_STEPS: usize = 8;
 
 /// The requests of an application.
 #[derive(Clone, Copy)]
@@ -61,11 +68,14 @@ fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     callgrind.instrument()?;
     let (short_steps, further_steps) =
         (bench.options.amount(SHORT_STEPS), bench.options.amount(FURTHER_STEPS));
-    let mut run = |steps, width, consumers| load.run(steps, width, consumers).and_then(|()| callgrind.dump());
-    // Valgrind translates all code again, which is slow enough for timers to expire.
-    run(short_steps / 4, width, Consumers::Waiting)?;
-    let short = run(short_steps, width, Consumers::Waiting)?.counts;
-    let long = run(short_steps + further_steps, width, Consumers::Waiting)?;
+    // Valgrind translates all code again, which would lengthen the first run.
+    load.run(SAMPLE_STEPS, width, Consumers::Waiting)?;
+    callgrind.dump()?;
+    let begun = Instant::now();
+    load.run(short_steps + further_steps, width, Consumers::Waiting)?;
+    let (duration, long) = (begun.elapsed(), callgrind.dump()?);
+    load.run_for(duration, short_steps, width)?;
+    let short = callgrind.dump()?.counts;
     for file in long.keep(bench)? {
         eprintln!("  profile of {} records: {}", (short_steps + further_steps) * width, file.display());
     }
@@ -75,17 +85,32 @@ fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     bench.note("allocations", "per record", Target::None, allocations.unwrap_or(f64::NAN));
     if allocations.is_none() {
         eprintln!("  allocations are missing, because {} has no symbols", bench.ottla.display());
+    } else if let Some(wide) = shape.wide {
+        note_further_partition(bench, &mut load, &mut callgrind, [width, wide])?;
     }
+    Ok(())
+}
 
-    let Some(wide) = shape.wide.filter(|_| allocations.is_some()) else { return Ok(()) };
-    // Reused buffers grow during the first wide requests.
-    run(short_steps / 4, wide, Consumers::Waiting)?;
-    let both = run(short_steps, wide, Consumers::Waiting)?.counts - short;
-    let narrow = run(short_steps, width, Consumers::Paused)?.counts;
-    let produce = run(short_steps, wide, Consumers::Paused)?.counts - narrow;
-    for (api, counts) in [("Produce", produce), ("Fetch", both - produce)] {
-        let allocations = counts.per(short_steps * (wide - width)).allocations.unwrap_or(f64::NAN);
-        bench.note(&format!("{api} allocations"), "per further partition", Target::Value(0.1), allocations);
+/// Notes the allocations for a further partition in a Produce, and those that the consumers' fetches add.
+///
+/// One pass of log maintenance in a run would exceed the target. Periodic work and the growth of reused buffers only
+/// add allocations, so the lowest count of several brief runs excludes them.
+fn note_further_partition(
+    bench: &Bench<'_>,
+    load: &mut LockStep,
+    callgrind: &mut Callgrind,
+    [narrow, wide]: [usize; 2],
+) -> Result<()> {
+    let mut fewest = |width, consumers| {
+        let sample = |_| load.run(SAMPLE_STEPS, width, consumers).and_then(|()| callgrind.dump());
+        let samples = (0..SAMPLES).map(sample).collect::<Result<Vec<_>>>()?;
+        anyhow::Ok(least(&samples, |dump| dump.counts.allocations.unwrap_or(f64::NAN)))
+    };
+    let both = fewest(wide, Consumers::Waiting)? - fewest(narrow, Consumers::Waiting)?;
+    let produce = fewest(wide, Consumers::Paused)? - fewest(narrow, Consumers::Paused)?;
+    for (api, allocations) in [("Produce", produce), ("Fetch", both - produce)] {
+        let each = allocations / (SAMPLE_STEPS * (wide - narrow)) as f64;
+        bench.note(&format!("{api} allocations"), "per further partition", Target::Value(0.1), each);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Nodes that run under valgrind's callgrind. They are controlled through `vgdb`, so any build of Ottla works unchanged.
+//! Nodes that run under valgrind's callgrind. They are controlled with `vgdb`, so any build of Ottla works unchanged.
 
 use std::fs;
 use std::path::PathBuf;
@@ -74,7 +74,7 @@ impl Callgrind {
     fn command(&self, command: &str) -> Result<()> {
         let send = |pid: u32| {
             let mut vgdb = process::bound("vgdb");
-            vgdb.args([&self.pipes, &format!("--pid={pid}")]).args(command.split(' '));
+            vgdb.args(["--max-invoke-ms=10", &self.pipes, &format!("--pid={pid}")]).args(command.split(' '));
             let output = process::output(vgdb, COMMAND_TIMEOUT)?;
             ensure!(output.status.success(), "vgdb {command}: {}", String::from_utf8_lossy(&output.stderr));
             Ok(())
@@ -94,7 +94,10 @@ impl Dump {
         fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
         let keep = |(node, file)| {
             let copy = dir.join(format!("{}.{}-{node}.callgrind", bench.cell, bench.implementation.name()));
-            fs::copy(file, &copy).with_context(|| format!("write {}", copy.display()))?;
+            // A call that began before the run has the count 0, and callgrind_annotate would add its cost to the
+            // caller's own.
+            let profile = String::from_utf8_lossy(&fs::read(file)?).replace("\ncalls=0 ", "\ncalls=1 ");
+            fs::write(&copy, profile).with_context(|| format!("write {}", copy.display()))?;
             Ok(copy.canonicalize()?)
         };
         (1..).zip(&self.files).map(keep).collect()

@@ -5,7 +5,7 @@
 //! when the records arrive, and two requests do not share a wake-up by chance.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
@@ -66,6 +66,17 @@ impl LockStep {
     /// Runs this many steps, each with one record for `width` partitions.
     pub fn run(&mut self, steps: usize, width: usize, consumers: Consumers) -> Result<()> {
         (0..steps).try_for_each(|_| self.step(width, consumers))
+    }
+
+    /// Like [`Self::run`] with waiting consumers, but spreads the steps evenly over a duration.
+    pub fn run_for(&mut self, duration: Duration, steps: usize, width: usize) -> Result<()> {
+        let begun = Instant::now();
+        for done in 1..=steps {
+            self.step(width, Consumers::Waiting)?;
+            // tidy: thread::sleep, because the nodes' periodic work is measured.
+            std::thread::sleep(duration.mul_f64(done as f64 / steps as f64).saturating_sub(begun.elapsed()));
+        }
+        Ok(())
     }
 
     fn step(&mut self, width: usize, consumers: Consumers) -> Result<()> {
