@@ -1,8 +1,7 @@
 //! `--counts`: the nodes' instructions, system calls and allocations per record, which hardly vary between runs.
 //!
 //! The nodes run under [`callgrind`], and receive requests with the shapes of the [`crate::application`] cells in
-//! [`lock_step`]. Each figure is the difference between two runs of equal duration, so that the cost of beginning a
-//! run and the nodes' periodic work cancel out.
+//! [`lock_step`]. Each figure is the difference between two runs, so the fixed cost of a run cancels out.
 
 mod callgrind;
 mod clients;
@@ -74,7 +73,13 @@ fn measure(shape: Shape, bench: &Bench<'_>) -> Result<()> {
     let begun = Instant::now();
     load.run(short_steps + further_steps, width, Consumers::Waiting)?;
     let (duration, long) = (begun.elapsed(), callgrind.dump()?);
-    load.run_for(duration, short_steps, width)?;
+    if application.nodes == 1 {
+        // The node's periodic work cancels out in runs of equal duration.
+        load.run_for(duration, short_steps, width)?;
+    } else {
+        // Pauses would change the cost of a step, because the followers' fetches have timers.
+        load.run(short_steps, width, Consumers::Waiting)?;
+    }
     let short = callgrind.dump()?.counts;
     for file in long.keep(bench)? {
         eprintln!("  profile of {} records: {}", (short_steps + further_steps) * width, file.display());
