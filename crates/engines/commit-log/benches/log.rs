@@ -125,7 +125,7 @@ fn reads(base: &Path) {
     measure("read tail, one batch", 1_000_000, "reads", || {
         for n in 0..1_000_000 {
             let plan = view.read(Offset(end.0 - 1 - n % 20), end, 1, FirstBatch::Whole).unwrap();
-            assert_eq!(plan.parts.len(), 1);
+            assert!(plan.part.is_some());
         }
     });
     measure("read anywhere, plan of a file range", 100_000, "reads", || {

@@ -12,7 +12,7 @@ use ottla_model::Offset;
 use crate::error::{ReadError, StorageError};
 use crate::scan::Walk;
 use crate::segment::{Located, Segment, holder};
-use crate::view::{LogView, ReadLimit, ReadPart, ReadPlan, aborted_between, tail_parts};
+use crate::view::{LogView, ReadLimit, ReadPart, ReadPlan, aborted_between, tail_part};
 
 /// Consecutive complete batches of one segment.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl LogView {
         }
         let len = (positions.end - positions.start) as usize;
         let plan = ReadPlan {
-            parts: self.parts_of(&segment, offsets.start, positions),
+            part: Some(self.part_of(&segment, offsets.start, positions)),
             size_bytes: len,
             found_bytes: len,
             base_offset: Some(offsets.start),
@@ -89,11 +89,11 @@ impl LogView {
     }
 
     /// Returns the batches at `positions`: from memory if the tail has them, and otherwise as a range of the file.
-    fn parts_of(&self, segment: &Arc<Segment>, base_offset: Offset, positions: Range<u64>) -> Vec<ReadPart> {
-        let (tail, len) = (self.shared.tail.lock(), (positions.end - positions.start) as usize);
+    fn part_of(&self, segment: &Arc<Segment>, base_offset: Offset, positions: Range<u64>) -> ReadPart {
+        let (mut tail, len) = (self.shared.tail.lock(), (positions.end - positions.start) as usize);
         match tail.find(base_offset).filter(|_| Arc::ptr_eq(&tail.segment, segment)) {
-            Some(first) => tail_parts(&tail, first, len),
-            None => vec![ReadPart::File { file: segment.log.clone(), position: positions.start, len }],
+            Some(first) => tail_part(&mut tail, first, len),
+            None => ReadPart::File { file: segment.log.clone(), position: positions.start, len },
         }
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! Owns what a consumer at the log's end needs, so that it reads no file and no index. Positions are kept for more
 //! batches than bytes are. The bytes of all logs together stay within a [`TailBudget`].
+//!
+//! The room for bytes grows only when a reader misses them, so it stays small while readers keep up, or there are none.
+
+mod ring;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,12 +16,13 @@ use ottla_model::Offset;
 use ottla_record::StampedBatch;
 
 use crate::segment::Segment;
+use ring::Ring;
 
 /// How many batches of a log have their positions in memory.
 const BATCHES_MAX: usize = 128;
 /// How many bytes of a log stay in memory.
 const BYTES_MAX: usize = 64 << 10;
-/// Batches up to this size stay in memory.
+/// Batches up to this size stay in memory. Sending a larger one from the file costs no more than copying it.
 const KEPT_BYTES_MAX: usize = 4 << 10;
 
 /// The bound on what all tails of a process hold, in bytes.
@@ -37,7 +42,7 @@ impl TailBudget {
         self.limit
     }
 
-    /// Returns the bytes that are charged, which may exceed those held by an eighth.
+    /// Returns the bytes that are allocated.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
@@ -50,27 +55,6 @@ pub(crate) struct TailBatch {
     pub next_offset: Offset,
     pub position: u64,
     pub size: usize,
-    /// Empty once the bytes have been released.
-    pub bytes: Bytes,
-}
-
-impl TailBatch {
-    /// A batch that was written at `position`. A small one is copied, so that it does not hold on to the buffer it was
-    /// received in; of a large one only the place is kept: sending it from the file costs no more, and its buffer is
-    /// used again while it is still in the processor's cache.
-    pub(crate) fn new(batch: &StampedBatch, position: u64) -> Self {
-        let size = batch.size_bytes();
-        let bytes = match size <= KEPT_BYTES_MAX {
-            true => [&batch.head[..], &batch.body].concat().into(),
-            false => Bytes::new(),
-        };
-        let (base_offset, next_offset) = (batch.header.base_offset, batch.header.next_offset());
-        Self { base_offset, next_offset, position, size, bytes }
-    }
-
-    pub(crate) fn has_bytes(&self) -> bool {
-        !self.bytes.is_empty()
-    }
 }
 
 /// The end of one log. Its batches are contiguous in the active segment and reach the log end.
@@ -79,109 +63,91 @@ pub(crate) struct Tail {
     budget: Arc<TailBudget>,
     /// The active segment.
     pub segment: Arc<Segment>,
+    /// At most [`BATCHES_MAX`], in offset order.
     pub batches: VecDeque<TailBatch>,
-    /// Bytes held, and from which batch on.
-    bytes: usize,
-    first_with_bytes: usize,
-    /// The bytes that this tail has taken from the budget.
-    charged: usize,
+    /// Its capacity is charged to the budget.
+    ring: Ring,
+    /// The position from which the ring would have all bytes if it were large enough.
+    kept_from: u64,
+    /// The capacity with which the ring would have served every read, up to [`BYTES_MAX`].
+    wanted_bytes: usize,
+    /// The offset and the position after the last written batch.
     pub end_offset: Offset,
     pub end_position: u64,
 }
 
 impl Tail {
     pub(crate) fn new(budget: Arc<TailBudget>, segment: Arc<Segment>, end_offset: Offset) -> Self {
-        let end_position = segment.size_bytes();
+        let (end_position, batches, ring) = (segment.size_bytes(), VecDeque::new(), Ring::default());
         Self {
             budget,
             segment,
-            batches: VecDeque::new(),
-            bytes: 0,
-            first_with_bytes: 0,
-            charged: 0,
+            batches,
+            ring,
+            kept_from: end_position,
+            wanted_bytes: 0,
             end_offset,
             end_position,
         }
     }
 
-    /// Adds a written batch. A batch without bytes releases the bytes of all earlier ones.
-    pub(crate) fn push(&mut self, batch: TailBatch) {
+    /// Adds a batch that was written at `position`.
+    pub(crate) fn push(&mut self, batch: &StampedBatch, position: u64) {
+        let (base_offset, next_offset, size) =
+            (batch.header.base_offset, batch.header.next_offset(), batch.size_bytes());
         assert!(
-            batch.position == self.end_position && batch.base_offset >= self.end_offset,
-            "batch at offset {} and position {} does not follow the tail's end at offset {} and position {}",
-            batch.base_offset,
-            batch.position,
+            position == self.end_position && base_offset >= self.end_offset,
+            "batch at offset {base_offset} and position {position} does not follow the tail's end at offset {} and \
+             position {}",
             self.end_offset,
             self.end_position,
         );
-        self.end_offset = batch.next_offset;
-        self.end_position = batch.position + batch.size as u64;
+        (self.end_offset, self.end_position) = (next_offset, position + size as u64);
         if self.batches.len() == BATCHES_MAX {
-            self.release_first();
             self.batches.pop_front();
-            self.first_with_bytes = self.first_with_bytes.saturating_sub(1);
         }
-        if !batch.has_bytes() {
-            self.release_bytes();
-            self.batches.push_back(batch);
-            self.first_with_bytes = self.batches.len();
+        self.batches.push_back(TailBatch { base_offset, next_offset, position, size });
+        if size > KEPT_BYTES_MAX {
+            self.kept_from = self.end_position;
             return;
         }
-        self.bytes += batch.size;
-        self.batches.push_back(batch);
-        while self.bytes > BYTES_MAX || self.exceeds_budget() {
-            self.release_next();
+        if self.wanted_bytes > self.ring.capacity() {
+            self.grow();
         }
-        self.update_charge();
-    }
-
-    fn exceeds_budget(&self) -> bool {
-        self.bytes > self.charged && self.budget.used() + (self.bytes - self.charged) > self.budget.limit
-    }
-
-    /// Adjusts the charge unless it covers the bytes with little to spare. All logs share the budget, so a tail that
-    /// only replaces old batches with new ones must not write to it.
-    fn update_charge(&mut self) {
-        if self.bytes > self.charged {
-            self.budget.used.fetch_add(self.bytes - self.charged, Ordering::Relaxed);
-        } else if self.charged - self.bytes > self.bytes / 8 {
-            self.budget.used.fetch_sub(self.charged - self.bytes, Ordering::Relaxed);
-        } else {
-            return;
-        }
-        self.charged = self.bytes;
-    }
-
-    /// Lets go the bytes of the batch at the front, if it has any.
-    fn release_first(&mut self) {
-        if self.first_with_bytes == 0 {
-            self.release_next();
+        if size <= self.ring.capacity() {
+            self.ring.write(position, &batch.head);
+            self.ring.write(position + batch.head.len() as u64, &batch.body);
         }
     }
 
-    fn release_next(&mut self) {
-        let Some(batch) = self.batches.get_mut(self.first_with_bytes) else { return };
-        batch.bytes = Bytes::new();
-        self.bytes -= batch.size;
-        self.first_with_bytes += 1;
+    #[cold]
+    fn grow(&mut self) {
+        let more = self.wanted_bytes - self.ring.capacity();
+        let charge = |used: usize| Some(used + more).filter(|total| *total <= self.budget.limit);
+        match self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge) {
+            Ok(_) => self.ring.grow(self.wanted_bytes),
+            Err(_) => self.wanted_bytes = self.ring.capacity(),
+        }
     }
 
-    /// Lets go all bytes; positions stay.
+    /// Returns `len` bytes at `position` of the active segment, if they are in memory.
+    pub(crate) fn bytes(&mut self, position: u64, len: usize) -> Option<Bytes> {
+        let (bytes, behind) = (self.ring.copy(position..position + len as u64), self.end_position - position);
+        if bytes.is_none() && position >= self.kept_from && behind <= BYTES_MAX as u64 {
+            self.wanted_bytes = self.wanted_bytes.max((behind as usize).next_power_of_two());
+        }
+        bytes
+    }
+
+    /// Frees the bytes; positions stay. The next batch allocates as much again.
     pub(crate) fn release_bytes(&mut self) {
-        while self.bytes > 0 {
-            self.release_next();
-        }
-        self.update_charge();
+        self.budget.used.fetch_sub(std::mem::take(&mut self.ring).capacity(), Ordering::Relaxed);
+        self.kept_from = self.end_position;
     }
 
     /// Empties the tail after the segment rolled or the log was truncated.
     pub(crate) fn reset(&mut self, segment: Arc<Segment>, end_offset: Offset) {
-        self.release_bytes();
-        self.end_position = segment.size_bytes();
-        self.segment = segment;
-        self.batches.clear();
-        self.first_with_bytes = 0;
-        self.end_offset = end_offset;
+        *self = Self::new(self.budget.clone(), segment, end_offset);
     }
 
     /// Returns the batch that holds `offset`, or the first one after it, if it is in the tail.
@@ -223,21 +189,28 @@ impl Drop for Tail {
 mod tests {
     use std::path::Path;
 
-    use ottla_model::Millis;
+    use ottla_model::{LeaderEpoch, Millis};
+    use ottla_record::{Batch, BatchBuilder, Compression};
 
     use super::*;
     use crate::disk::SimDisk;
     use crate::file_cache::FileCache;
     use crate::segment::SegmentSizes;
 
-    fn batch(n: i64, size: usize) -> TailBatch {
-        TailBatch {
-            base_offset: Offset(n),
-            next_offset: Offset(n + 1),
-            position: n as u64 * size as u64,
-            size,
-            bytes: Bytes::from(vec![0; size]),
-        }
+    /// Adds a batch with a value of `len` bytes, and returns its bytes.
+    fn push(tail: &mut Tail, len: usize) -> Bytes {
+        let mut builder = BatchBuilder::new(Compression::NONE);
+        builder.append(Millis(1), None, Some(&vec![tail.end_offset.0 as u8; len]));
+        let batch =
+            StampedBatch::restamp(Batch::parse(&builder.build()).unwrap(), tail.end_offset, LeaderEpoch(0));
+        tail.push(&batch, tail.end_position);
+        batch.to_bytes()
+    }
+
+    /// Returns whether a reader gets a new batch from memory.
+    fn keeps(tail: &mut Tail, len: usize) -> bool {
+        let (position, batch) = (tail.end_position, push(tail, len));
+        tail.bytes(position, batch.len()).is_some()
     }
 
     fn empty_tail(budget: &Arc<TailBudget>) -> Tail {
@@ -247,39 +220,44 @@ mod tests {
     }
 
     #[test]
-    fn full_tail_keeps_its_charge_while_batch_sizes_vary() {
-        for limit in [10_000, usize::MAX] {
-            let budget = TailBudget::new(limit);
-            let (mut tail, mut charges) = (empty_tail(&budget), Vec::new());
-            for n in 0..1000 {
-                let position = tail.end_position;
-                tail.push(TailBatch { position, ..batch(n, 100 + n as usize % 7 * 10) });
-                assert!((tail.bytes..=limit).contains(&budget.used()));
-                charges.push(budget.used());
+    fn bytes_equal_those_of_the_file_while_the_ring_wraps_and_grows() {
+        let (mut tail, mut file, mut hits) = (empty_tail(&TailBudget::new(usize::MAX)), Vec::new(), 0);
+        for n in 0..2_000 {
+            file.extend(push(&mut tail, if n % 199 == 0 { KEPT_BYTES_MAX } else { n * 37 % 900 }));
+            let from = file.len().saturating_sub(1 + n * 13 % (10 * n + 1));
+            if let Some(bytes) = tail.bytes(from as u64, file.len() - from) {
+                assert!(bytes == file[from..], "batch {n}");
+                hits += 1;
             }
-            assert!(charges[500..].iter().all(|charge| *charge == charges[500]), "{charges:?}");
-            drop(tail);
-            assert_eq!(budget.used(), 0);
         }
+        assert!((1_500..2_000).contains(&hits), "{hits}");
     }
 
     #[test]
-    fn bytes_go_before_positions_and_the_budget_is_kept() {
-        let budget = TailBudget::new(100);
+    fn memory_goes_only_to_logs_with_readers_and_stays_within_the_budget() {
+        let budget = TailBudget::new(1024);
         let (mut tail, mut other) = (empty_tail(&budget), empty_tail(&budget));
-        (0..200).for_each(|n| tail.push(batch(n, 10)));
-        assert_eq!(budget.used(), 100);
-        assert_eq!(tail.batches.len(), BATCHES_MAX);
-        assert_eq!(tail.batches.iter().filter(|batch| batch.has_bytes()).count(), 10);
-        other.push(batch(0, 10));
-        assert!(!other.batches[0].has_bytes());
-        assert_eq!(tail.find(Offset(199)), Some(127));
-        assert_eq!(tail.find(Offset(72)), Some(0));
-        assert_eq!(tail.find(Offset(71)), None);
-        assert_eq!(tail.find(Offset(200)), None);
-        assert_eq!(tail.position_below(Offset(200)), Some(2000));
-        assert_eq!(tail.position_below(Offset(150)), Some(1500));
-        tail.reset(tail.segment.clone(), Offset(5));
+        (0..200).for_each(|_| drop(push(&mut tail, 900)));
         assert_eq!(budget.used(), 0);
+        assert_eq!([(); 3].map(|()| keeps(&mut tail, 900)), [false, true, true]);
+        assert_eq!([(); 2].map(|()| keeps(&mut other, 900)), [false, false]);
+        tail.release_bytes();
+        assert!(keeps(&mut other, 900) && budget.used() == 1024);
+        other.reset(other.segment.clone(), Offset(5));
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn positions_of_the_last_batches_are_known() {
+        let mut tail = empty_tail(&TailBudget::new(0));
+        let size = (0..200).map(|_| push(&mut tail, 10).len() as u64).max().unwrap();
+        assert_eq!(
+            [71, 72, 199, 200].map(|offset| tail.find(Offset(offset))),
+            [None, Some(0), Some(127), None]
+        );
+        assert_eq!(
+            [150, 200].map(|offset| tail.position_below(Offset(offset))),
+            [Some(150 * size), Some(200 * size)]
+        );
     }
 }

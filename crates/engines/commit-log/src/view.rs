@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use parking_lot::Mutex;
 
@@ -75,24 +75,24 @@ pub enum FirstBatch {
     WithinLimit,
 }
 
-/// The result of a read, as parts to send in order. The last batch may be incomplete, except near the log end, where
+/// The result of a read. The last batch may be incomplete, except near the log end, where
 /// batch boundaries are known.
 #[derive(Debug, Default)]
 pub struct ReadPlan {
-    pub parts: Vec<ReadPart>,
-    /// Sum of all parts.
+    pub part: Option<ReadPart>,
+    /// The size of the part.
     pub size_bytes: usize,
     /// The bytes found within the limit: `size_bytes` plus the start of an incomplete batch that was left out. This
     /// count is compared with the minimum that a fetch waits for.
     pub found_bytes: usize,
     /// Base offset of the first batch; `None` if there is nothing.
     pub base_offset: Option<Offset>,
-    /// An offset after everything in the parts, possibly higher than necessary. It is the upper bound for
+    /// An offset after everything in the part, possibly higher than necessary. It is the upper bound for
     /// [`LogView::aborted_transactions`].
     pub upper_bound: Offset,
 }
 
-/// A piece of a [`ReadPlan`].
+/// The bytes of a [`ReadPlan`].
 #[derive(Clone, Debug)]
 pub enum ReadPart {
     /// `len` bytes of a file. The part holds no descriptor, and cannot be read once the file has been removed.
@@ -259,7 +259,7 @@ impl LogView {
             return Ok(nothing);
         }
         let request = ReadRequest { fetch_offset, upper_bound, max_bytes, first_batch };
-        if let Some(plan) = self.or_offline(self.read_tail(&request))? {
+        if let Some(plan) = self.read_tail(&request) {
             return Ok(plan);
         }
         let segments = self.shared.segments.load_full();
@@ -310,10 +310,9 @@ impl LogView {
     }
 
     /// The usual read: the consumer is at the log's end, everything it wants is in memory.
-    fn read_tail(&self, request: &ReadRequest) -> Result<Option<ReadPlan>, StorageError> {
-        let tail = self.shared.tail.lock();
-        let Some(first) = tail.find(request.fetch_offset) else { return Ok(None) };
-        let Some(end) = tail.position_below(request.upper_bound) else { return Ok(None) };
+    fn read_tail(&self, request: &ReadRequest) -> Option<ReadPlan> {
+        let mut tail = self.shared.tail.lock();
+        let (first, end) = (tail.find(request.fetch_offset)?, tail.position_below(request.upper_bound)?);
         let batch = &tail.batches[first];
         let available = end.saturating_sub(batch.position) as usize;
         let found = request.size(batch.size).min(available);
@@ -333,12 +332,12 @@ impl LogView {
             upper_bound: request.upper_bound,
             size_bytes: size,
             found_bytes: found,
-            parts: Vec::new(),
+            part: None,
         };
         if size > 0 {
-            plan.parts = tail_parts(&tail, first, size);
+            plan.part = Some(tail_part(&mut tail, first, size));
         }
-        Ok(Some(plan))
+        Some(plan)
     }
 
     fn read_segment(
@@ -365,10 +364,10 @@ impl LogView {
             upper_bound: upper_bound.min(request.upper_bound),
             size_bytes: len,
             found_bytes: len,
-            parts: Vec::new(),
+            part: None,
         };
         if len > 0 {
-            plan.parts.push(ReadPart::File { file: segment.log.clone(), position: first.position, len });
+            plan.part = Some(ReadPart::File { file: segment.log.clone(), position: first.position, len });
         }
         Ok(Some(plan))
     }
@@ -442,28 +441,13 @@ impl LogView {
     }
 }
 
-/// Returns `size` bytes from the tail's `first` batch on: from memory if the tail has them, or else as a file range.
-pub(crate) fn tail_parts(tail: &Tail, first: usize, size: usize) -> Vec<ReadPart> {
+/// Returns `len` bytes from the tail's `first` batch on: from memory if the tail has them, or else as a file range.
+pub(crate) fn tail_part(tail: &mut Tail, first: usize, len: usize) -> ReadPart {
     let position = tail.batches[first].position;
-    if !tail.batches[first].has_bytes() {
-        return vec![ReadPart::File { file: tail.segment.log.clone(), position, len: size }];
+    match tail.bytes(position, len) {
+        Some(bytes) => ReadPart::Memory(bytes),
+        None => ReadPart::File { file: tail.segment.log.clone(), position, len },
     }
-    // Small batches are copied together: a part costs more than its bytes.
-    let (mut parts, mut together) = (Vec::new(), BytesMut::new());
-    for batch in tail.batches.range(first..).take_while(|batch| batch.position < position + size as u64) {
-        if batch.size <= COPIED_BYTES_MAX && batch.size < size {
-            together.extend_from_slice(&batch.bytes);
-            continue;
-        }
-        if !together.is_empty() {
-            parts.push(ReadPart::Memory(together.split().freeze()));
-        }
-        parts.push(ReadPart::Memory(batch.bytes.clone()));
-    }
-    if !together.is_empty() {
-        parts.push(ReadPart::Memory(together.freeze()));
-    }
-    parts
 }
 
 /// Aborted transactions of a log's segments that overlap `[from, upper_bound)`.
@@ -495,9 +479,6 @@ pub(crate) fn aborted_between(
     Ok(aborted)
 }
 
-/// Batches up to this size are copied rather than sent as a part of their own.
-const COPIED_BYTES_MAX: usize = 1024;
-
 struct ReadRequest {
     fetch_offset: Offset,
     upper_bound: Offset,
@@ -517,22 +498,16 @@ impl ReadRequest {
 }
 
 impl ReadPlan {
-    /// All parts as one buffer (copies).
+    /// Returns the bytes, and reads them if they are in a file.
     pub fn to_bytes(&self) -> Result<Bytes, std::io::Error> {
-        if let [ReadPart::Memory(bytes)] = &self.parts[..] {
-            return Ok(bytes.clone());
-        }
-        let mut all = BytesMut::with_capacity(self.size_bytes);
-        for part in &self.parts {
-            match part {
-                ReadPart::Memory(bytes) => all.extend_from_slice(bytes),
-                ReadPart::File { file, position, len } => {
-                    let start = all.len();
-                    all.resize(start + len, 0);
-                    file.get()?.read_exact_at(&mut all[start..], *position)?;
-                }
+        match &self.part {
+            None => Ok(Bytes::new()),
+            Some(ReadPart::Memory(bytes)) => Ok(bytes.clone()),
+            Some(ReadPart::File { file, position, len }) => {
+                let mut bytes = vec![0; *len];
+                file.get()?.read_exact_at(&mut bytes, *position)?;
+                Ok(bytes.into())
             }
         }
-        Ok(all.freeze())
     }
 }

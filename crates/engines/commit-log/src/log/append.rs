@@ -1,6 +1,6 @@
 //! Appending: batches are staged one by one and written together.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use ottla_record::control::TransactionResult;
 use ottla_record::{Batch, BatchHeader, RecordIter, StampedBatch, TimestampType, ValidBatch};
 
 use super::Log;
+use crate::disk::DiskFile;
 use crate::error::{AppendError, IoContext, StorageError};
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::producer_state::{AppendOrigin, TxnMarker};
-use crate::tail::TailBatch;
 
 /// How many slices one vectored write takes (two per batch).
 const SLICES_PER_WRITE: usize = 128;
@@ -322,19 +322,11 @@ impl Log {
             file.allocate(start, until - start);
             self.allocated_to = until;
         }
-        let mut position = self.staged.position;
-        for batches in self.staged.batches.chunks(SLICES_PER_WRITE / 2) {
-            let mut slices = [IoSlice::new(&[]); SLICES_PER_WRITE];
-            let mut size = 0;
-            for (pair, batch) in slices.chunks_exact_mut(2).zip(batches) {
-                pair[0] = IoSlice::new(&batch.head);
-                pair[1] = IoSlice::new(&batch.body);
-                size += batch.size_bytes() as u64;
-            }
-            let slices = &slices[..2 * batches.len()];
-            file.write_all_vectored_at(slices, position).during("append to", context)?;
-            position += size;
-        }
+        let written = match &self.staged.batches[..] {
+            one @ [_] => write_at::<2>(&*file, one, start),
+            several => write_at::<SLICES_PER_WRITE>(&*file, several, start),
+        };
+        let position = written.during("append to", context)?;
         // Readers are about to see everything below `end`.
         assert_eq!(position, end, "{}: bytes written differ from bytes staged", self.partition());
         for entry in self.staged.index.drain(..) {
@@ -355,14 +347,32 @@ impl Log {
         {
             let mut tail = self.view.shared.tail.lock();
             active.segment.set_size(active.size);
-            for batch in self.staged.batches.drain(..) {
-                tail.push(TailBatch::new(&batch, position));
+            for batch in &self.staged.batches {
+                tail.push(batch, position);
                 position += batch.size_bytes() as u64;
             }
         }
+        self.staged.batches.clear();
         self.shared.log_end.store(self.next_offset.0, Ordering::Release);
         self.assert_offsets();
     }
+}
+
+/// Writes batches with up to `SLICES` slices in each system call. Returns the position after them.
+fn write_at<const SLICES: usize>(
+    file: &dyn DiskFile,
+    batches: &[StampedBatch],
+    mut position: u64,
+) -> io::Result<u64> {
+    let mut slices = [IoSlice::new(&[]); SLICES];
+    for batches in batches.chunks(SLICES / 2) {
+        for (pair, batch) in slices.chunks_exact_mut(2).zip(batches) {
+            (pair[0], pair[1]) = (IoSlice::new(&batch.head), IoSlice::new(&batch.body));
+        }
+        file.write_all_vectored_at(&slices[..2 * batches.len()], position)?;
+        position += batches.iter().map(|batch| batch.size_bytes() as u64).sum::<u64>();
+    }
+    Ok(position)
 }
 
 /// The end-of-transaction marker in a control batch; `None` for other control records.

@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_commit_log::{FileHandle, ReadPart, ReadPlan};
 use ottla_protocol::Records;
 use ottla_transport::{FileRange, FileSource, SendFromFd};
@@ -14,20 +13,16 @@ pub struct Files(pub Vec<FileRange>);
 
 impl Files {
     /// Converts a read plan to the records field of a response. A file range is sent directly from the file.
+    #[inline]
     pub fn records(&mut self, plan: ReadPlan) -> Records {
-        let mut memory: Vec<Bytes> = Vec::with_capacity(plan.parts.len());
-        for part in plan.parts {
-            match part {
-                ReadPart::Memory(bytes) => memory.push(bytes),
-                ReadPart::File { file, position, len } => {
-                    debug_assert!(memory.is_empty(), "a read plan must not mix memory and file parts");
-                    let id = self.0.len() as u32;
-                    self.0.push(FileRange { file: Arc::new(LogFile(file)), position, len: len as u64 });
-                    return Records::External { len: len as u32, id };
-                }
+        match plan.part {
+            None => Records::EMPTY,
+            Some(ReadPart::Memory(bytes)) => Records::Bytes(bytes),
+            Some(ReadPart::File { file, position, len }) => {
+                self.0.push(FileRange { file: Arc::new(LogFile(file)), position, len: len as u64 });
+                Records::External { len: len as u32, id: self.0.len() as u32 - 1 }
             }
         }
-        Records::Chunks(memory)
     }
 }
 
