@@ -1,7 +1,7 @@
 //! Pending appends to a partition: their acknowledgement requirements, and how their outcome is reported.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
 use ottla_commit_log::AppendOrigin;
 use ottla_model::{ErrorCode, LeaderEpoch, Millis, Offset};
@@ -142,16 +142,26 @@ impl From<InvalidBatch> for AppendOutcome {
 pub struct ProduceTicket {
     /// Set if the request has transactional batches.
     transaction: Option<TransactionalRequest>,
+    /// The partitions without an outcome, plus one until the ticket is sealed. Counting down publishes an outcome.
     remaining: AtomicU32,
-    outcomes: Mutex<Vec<Option<AppendOutcome>>>,
+    /// The base offset, log append time and log start offset of each partition.
+    offsets: Box<[[AtomicI64; 3]]>,
+    /// The outcomes with errors, and their indexes. A success takes no lock.
+    failures: Mutex<Vec<(u32, AppendOutcome)>>,
     completed: Arc<Notify>,
 }
 
 impl ProduceTicket {
     /// Returns a ticket for `count` partitions that notifies `completed`. It stays incomplete until [`Self::seal`].
     pub fn new(count: usize, transaction: Option<TransactionalRequest>, completed: Arc<Notify>) -> Arc<Self> {
-        let outcomes = Mutex::new(vec![None; count]);
-        Arc::new(Self { transaction, remaining: AtomicU32::new(count as u32 + 1), outcomes, completed })
+        let (offsets, failures) = ((0..count).map(|_| Default::default()).collect(), Mutex::default());
+        Arc::new(Self {
+            transaction,
+            remaining: AtomicU32::new(count as u32 + 1),
+            offsets,
+            failures,
+            completed,
+        })
     }
 
     /// Records that every partition of the request has been queued or has failed.
@@ -164,15 +174,33 @@ impl ProduceTicket {
     }
 
     /// Removes and returns the outcomes of a complete ticket, in the order of the request.
-    pub fn take_outcomes(&self) -> Vec<Option<AppendOutcome>> {
-        std::mem::take(&mut *self.outcomes.lock())
+    pub fn take_outcomes(&self) -> impl Iterator<Item = AppendOutcome> {
+        let mut failures = std::mem::take(&mut *self.failures.lock());
+        failures.sort_unstable_by_key(|(index, _)| u32::MAX - index);
+        (0..).zip(&self.offsets).map(move |(index, [base_offset, time, log_start])| {
+            match failures.pop_if(|(failed, _)| *failed == index) {
+                Some((_, failure)) => failure,
+                None => AppendOutcome {
+                    base_offset: Offset(base_offset.load(Ordering::Relaxed)),
+                    log_append_time: Millis(time.load(Ordering::Relaxed)),
+                    log_start_offset: Offset(log_start.load(Ordering::Relaxed)),
+                    ..AppendOutcome::failed(ErrorCode::None)
+                },
+            }
+        })
     }
 
-    /// Records the outcome for the `index`th partition of the request.
+    /// Records the outcome for the `index`th partition of the request, once.
     pub fn complete(&self, index: u32, outcome: AppendOutcome) {
-        let slot = &mut self.outcomes.lock()[index as usize];
-        debug_assert!(slot.is_none(), "each partition of a request completes only once");
-        *slot = Some(outcome);
+        if outcome.error.is_ok() {
+            let values = [outcome.base_offset.0, outcome.log_append_time.0, outcome.log_start_offset.0];
+            self.offsets[index as usize]
+                .iter()
+                .zip(values)
+                .for_each(|(it, value)| it.store(value, Ordering::Relaxed));
+        } else {
+            self.failures.lock().push((index, outcome));
+        }
         self.count_down();
     }
 

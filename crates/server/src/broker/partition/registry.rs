@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::read_gate::ReadGate;
 use super::replica::{PartitionHandle, Shard, ShardState};
-use super::table::PartitionTable;
+use super::table::{PartitionTable, TopicPartitions};
 use crate::broker::context::SharedImage;
 
 /// High enough that two busy partitions rarely share a shard, and low enough that appends are batched.
@@ -67,6 +67,16 @@ impl Partitions {
             TopicRef::Id(id) => self.by_id(id, partition),
             TopicRef::Name(name) => self.by_name(name, partition),
         }
+    }
+
+    /// Calls `read` with a topic's entry in the table, which spares a lookup and a reference for each partition.
+    pub fn with_topic<T>(&self, topic: TopicRef<'_>, read: impl FnOnce(Option<&TopicPartitions>) -> T) -> T {
+        let table = self.table.load();
+        let found = match topic {
+            TopicRef::Id(id) => table.topic_by_id(id),
+            TopicRef::Name(name) => table.topic_by_name(name),
+        };
+        read(found.map(Arc::as_ref))
     }
 
     /// Returns whether the image makes this broker a partition's leader, and the reconciler has yet to apply that.

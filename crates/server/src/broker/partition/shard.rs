@@ -14,7 +14,7 @@ use std::time::Duration;
 use ottla_model::{ErrorCode, Millis};
 use ottla_replication::FollowerFetch;
 use ottla_transport::Stalls;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -35,6 +35,13 @@ pub trait ShardedPartition: Send + 'static {
 
     /// Records a follower's fetch position.
     fn fetched(&mut self, fetch: FollowerFetch, now: Millis);
+}
+
+/// A reading of the wall clock and of the monotonic clock.
+#[derive(Clone, Copy)]
+pub(super) struct Now {
+    wall: Millis,
+    steady: Millis,
 }
 
 /// The index of a partition in its shard.
@@ -93,21 +100,28 @@ impl<P: ShardedPartition> Shard<P> {
 
     /// Locks the shard and drains its queue, unless another thread is already doing so.
     pub fn enter(self: &Arc<Self>) {
+        self.enter_at(&mut None);
+    }
+
+    /// As [`Self::enter`]. Consecutive calls share the reading of the clocks in `now`, unless a write was slow.
+    pub(super) fn enter_at(self: &Arc<Self>, now: &mut Option<Now>) {
+        let mut done = 0;
         // The lock holder re-checks the queue after unlocking, so no work is lost if `try_lock` fails.
         while let Some(mut state) = self.state.try_lock() {
-            let mut done = 0;
-            while self.drain(&mut state) {
-                done += self.stalls.call(|| state.run());
-                if done > DRAIN_ITEMS_MAX {
-                    drop(state);
-                    let shard = Arc::clone(self);
-                    self.runtime.spawn(async move { shard.enter() });
-                    return;
-                }
+            std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
+            if !state.batch.is_empty() {
+                let began = now.take().unwrap_or_else(|| Now { wall: clock::now(), steady: clock::steady() });
+                done += self.stalls.call(|| state.run(began));
+                *now = (!self.stalls.is_slow()).then_some(began);
             }
             drop(state);
             if self.queue.lock().is_empty() {
                 return;
+            }
+            *now = None;
+            if done > DRAIN_ITEMS_MAX {
+                let shard = Arc::clone(self);
+                return drop(self.runtime.spawn(async move { shard.enter() }));
             }
         }
     }
@@ -156,20 +170,13 @@ impl<P: ShardedPartition> Shard<P> {
             });
         });
     }
-
-    /// Moves the queued work into the state's batch. Returns whether there is any.
-    fn drain(&self, state: &mut MutexGuard<'_, ShardState<P>>) -> bool {
-        std::mem::swap(&mut *self.queue.lock(), &mut state.batch);
-        !state.batch.is_empty()
-    }
 }
 
 impl<P: ShardedPartition> ShardState<P> {
-    fn run(&mut self) -> usize {
-        let (now, steady) = (clock::now(), clock::steady());
+    fn run(&mut self, Now { wall: now, steady }: Now) -> usize {
         let mut batch = std::mem::take(&mut self.batch);
         let count = batch.len();
-        for work in batch.drain(..) {
+        while let Some(work) = batch.pop_front() {
             match work {
                 Work::Append { slot, append } => self.stage(slot, append, now),
                 Work::Fetched { slot, fetch } => {

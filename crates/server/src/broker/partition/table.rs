@@ -46,6 +46,10 @@ impl PartitionTable {
         self.by_id.get(&id)
     }
 
+    pub fn topic_by_name(&self, name: &str) -> Option<&Arc<TopicPartitions>> {
+        self.by_name.get(name)
+    }
+
     /// Inserts a topic, or replaces its previous entry.
     pub fn insert(&mut self, topic: TopicPartitions) {
         let topic = Arc::new(topic);
@@ -69,6 +73,11 @@ impl PartitionTable {
 }
 
 impl TopicPartitions {
+    /// Returns a partition if this broker leads it.
+    pub fn led(&self, index: i32) -> Option<&PartitionHandle> {
+        self.partitions.get(usize::try_from(index).ok()?)?.as_deref().filter(|it| it.leadership().leads)
+    }
+
     fn partition(&self, index: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
         match usize::try_from(index).ok().and_then(|index| self.partitions.get(index)) {
             Some(Some(handle)) => Ok(Arc::clone(handle)),

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use ottla_model::Millis;
 use ottla_record::ValidBatch;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::append::{Acks, AppendOutcome, Completion, ProduceTicket, StagedAppend};
 use super::replica::{PartitionHandle, Shard, Work};
+use super::shard::Now;
 
 impl PartitionHandle {
     /// Queues a batch behind the partition's earlier work. `completion` receives the outcome when the batch is
@@ -37,13 +39,13 @@ impl PartitionHandle {
         self.append(batch, Acks::All, deadline, Completion::Produce { ticket: ticket.clone(), index: 0 })
             .enter();
         completed.notified().await;
-        ticket.take_outcomes().pop().flatten().expect("invariant: a complete ticket has all its outcomes")
+        ticket.take_outcomes().next().expect("invariant: a complete ticket has all its outcomes")
     }
 }
 
 /// The shards in which a caller has queued work.
 #[derive(Default)]
-pub struct ShardSet(Vec<Arc<Shard>>);
+pub struct ShardSet(SmallVec<[Arc<Shard>; 8]>);
 
 impl ShardSet {
     pub fn insert(&mut self, shard: &Arc<Shard>) {
@@ -54,6 +56,7 @@ impl ShardSet {
 
     /// Locks each shard and drains its queue.
     pub fn enter(&self) {
-        self.0.iter().for_each(Shard::enter);
+        let mut now: Option<Now> = None;
+        self.0.iter().for_each(|shard| shard.enter_at(&mut now));
     }
 }

@@ -7,7 +7,6 @@
 //! A transactional batch takes the same path. If it is the first of its transaction in the partition, it waits there
 //! until the transaction coordinator has verified it (KIP-890).
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use ottla_protocol::api::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use ottla_protocol::{Records, Str};
-use ottla_record::{BatchHeader, validate};
+use ottla_record::{BatchHeader, Codec, validate};
 use tokio::sync::Notify;
 
 use crate::api::access::Access;
@@ -30,7 +29,6 @@ use crate::broker::partition::{Acks, AppendOutcome, Completion, ProduceTicket};
 use crate::broker::partition::{
     LogWait, PartitionHandle, ShardSet, TopicRef, TransactionalRequest, VerificationMode,
 };
-use crate::counters::Counters;
 use ottla_runtime::clock;
 
 /// The first version that identifies topics by id.
@@ -45,6 +43,8 @@ const RECORD_ERRORS_MAX: usize = 10_000;
 
 /// The time after which a network thread defers the remaining batches of a request.
 const INLINE_MS: i64 = 10;
+/// The size of the uncompressed batches that are validated between two readings of the clock.
+const UNTIMED_BYTES_MAX: usize = 256 << 10;
 /// The time after which the remaining deferred batches fail with REQUEST_TIMED_OUT, which producers retry. The cost of
 /// decompression cannot be predicted from the size.
 const DEFERRED_MS: i64 = 1_500;
@@ -59,7 +59,10 @@ pub struct PendingProduce<'a> {
     /// The deadline for replication.
     deadline: Millis,
     ticket: Arc<ProduceTicket>,
-    topics: Vec<PendingTopic>,
+    /// The response, whose partitions are in the order of the ticket's outcomes.
+    topics: Vec<TopicProduceResponse>,
+    /// What is left of [`UNTIMED_BYTES_MAX`].
+    untimed_bytes: usize,
     shards: ShardSet,
     record_errors_left: usize,
     deferred: Vec<Unvalidated>,
@@ -75,13 +78,6 @@ struct Unvalidated {
     records: Bytes,
     /// The position of the outcome in the ticket.
     index: u32,
-}
-
-struct PendingTopic {
-    name: Str,
-    id: Uuid,
-    /// Partition indexes, in the order of the ticket's outcomes.
-    partitions: Vec<i32>,
 }
 
 /// Validates a request and queues its batches in their shards. [`PendingProduce::enter_shards`] must follow.
@@ -109,6 +105,7 @@ pub fn start<'a>(
         deadline: began + i64::from(request.timeout_ms.max(0)),
         ticket,
         topics: Vec::with_capacity(request.topic_data.len()),
+        untimed_bytes: UNTIMED_BYTES_MAX,
         shards: ShardSet::default(),
         record_errors_left: RECORD_ERRORS_MAX,
         deferred: Vec::new(),
@@ -118,24 +115,32 @@ pub fn start<'a>(
     for (at, topic) in request.topic_data.into_iter().enumerate() {
         let error =
             request_error.clone().or_else(|| pending.authorize(&topic).err().map(AppendOutcome::failed));
-        let partitions = topic.partition_data.iter().map(|data| data.index).collect();
+        let entries = topic
+            .partition_data
+            .iter()
+            .map(|it| PartitionProduceResponse { index: it.index, ..Default::default() });
         // Copy the name: a slice would retain the request buffer until the last replica has the records.
-        pending.topics.push(PendingTopic { name: topic.name.detached(), id: topic.topic_id, partitions });
-        for data in topic.partition_data {
-            let records = match data.records {
-                Some(Records::Bytes(records)) => records,
-                _ => Bytes::new(),
-            };
-            let entry = Unvalidated { topic: at, partition: data.index, records, index };
-            if let Some(outcome) = &error {
-                pending.ticket.complete(index, outcome.clone());
-            } else if pending.has_deferred() || (index > 0 && clock::steady() - began > INLINE_MS) {
-                pending.deferred.push(entry);
-            } else {
-                pending.validate(entry, now, Placement::Inline);
+        let (name, topic_id) = (topic.name.detached(), topic.topic_id);
+        pending.topics.push(TopicProduceResponse { name, topic_id, partition_responses: entries.collect() });
+        broker.partitions.with_topic(pending.topic_ref(topic_id, &topic.name), |hosted| {
+            for data in topic.partition_data {
+                let records = match data.records {
+                    Some(Records::Bytes(records)) => records,
+                    _ => Bytes::new(),
+                };
+                let entry = Unvalidated { topic: at, partition: data.index, records, index };
+                if let Some(outcome) = &error {
+                    pending.ticket.complete(index, outcome.clone());
+                } else if pending.has_deferred() || pending.has_used_inline_time() {
+                    pending.deferred.push(entry);
+                } else if let Some(handle) = hosted.and_then(|it| it.led(data.index)) {
+                    pending.validate(handle, entry, now, Placement::Inline);
+                } else {
+                    pending.find_and_validate(entry, now, Placement::Inline);
+                }
+                index += 1;
             }
-            index += 1;
-        }
+        });
     }
     pending.ticket.seal();
     pending
@@ -144,17 +149,9 @@ pub fn start<'a>(
 /// Leaves one entry per topic that has partitions, and the last entry of each partition, as Apache Kafka does.
 fn drop_repeated(topics: &mut Vec<TopicProduceData>) {
     topics.retain(|topic| !topic.partition_data.is_empty());
-    let count: usize = topics.iter().map(|topic| topic.partition_data.len()).sum();
-    if count < 2 {
-        return;
-    }
-    let mut seen = HashSet::with_capacity(topics.len() + count);
-    let has_no_repeats = topics.iter().all(|topic| {
-        // `None` stands for the topic's entry itself.
-        let mut entries = topic.partition_data.iter().map(|data| Some(data.index)).chain([None]);
-        entries.all(|entry| seen.insert((topic.topic_id, &*topic.name, entry)))
-    });
-    if has_no_repeats {
+    if !repeats::any(topics, |topic| (topic.topic_id, &topic.name))
+        && !topics.iter().any(|topic| repeats::any(&topic.partition_data, |data| data.index))
+    {
         return;
     }
     let entries = topics.drain(..).map(|topic| {
@@ -220,38 +217,42 @@ impl PendingProduce<'_> {
         }
     }
 
-    fn topic_ref<'t>(&self, topic: &'t PendingTopic) -> TopicRef<'t> {
-        match self.context.api_version {
-            TOPIC_ID_VERSION.. => TopicRef::Id(topic.id),
-            _ => TopicRef::Name(&topic.name),
-        }
+    fn topic_ref<'t>(&self, id: Uuid, name: &'t Str) -> TopicRef<'t> {
+        if self.context.api_version >= TOPIC_ID_VERSION { TopicRef::Id(id) } else { TopicRef::Name(name) }
     }
 
-    fn lookup(&self, topic: &PendingTopic, partition: i32) -> Result<Arc<PartitionHandle>, ErrorCode> {
-        self.broker.partitions.find(self.topic_ref(topic), partition)
+    fn topic_of(&self, entry: &Unvalidated) -> TopicRef<'_> {
+        self.topic_ref(self.topics[entry.topic].topic_id, &self.topics[entry.topic].name)
+    }
+
+    fn has_used_inline_time(&mut self) -> bool {
+        if self.untimed_bytes > 0 {
+            return false;
+        }
+        self.untimed_bytes = UNTIMED_BYTES_MAX;
+        clock::steady() - self.began > INLINE_MS
+    }
+
+    /// As [`Self::validate`], for a partition that this broker did not lead at first, or that was deferred.
+    fn find_and_validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
+        let (partitions, topic) = (&self.broker.partitions, self.topic_of(&entry));
+        if placement == Placement::Inline && partitions.is_pending(topic, entry.partition) {
+            return self.deferred.push(entry);
+        }
+        match partitions.find(topic, entry.partition) {
+            Ok(handle) => self.validate(&handle, entry, now, placement),
+            Err(error) => self.ticket.complete(entry.index, AppendOutcome::failed(error)),
+        }
     }
 
     /// Queues, fails or defers the batch of one partition.
-    fn validate(&mut self, entry: Unvalidated, now: Millis, placement: Placement) {
-        let topic = &self.topics[entry.topic];
-        let mut handle = self.lookup(topic, entry.partition);
-        if placement == Placement::Inline && !handle.as_ref().is_ok_and(|handle| handle.leadership().leads) {
-            if self.broker.partitions.is_pending(self.topic_ref(topic), entry.partition) {
-                return self.deferred.push(entry);
-            }
-            // The log may have been created since the first lookup.
-            handle = self.lookup(topic, entry.partition);
-        }
-        let handle = match handle {
-            Ok(handle) => handle,
-            Err(error) => return self.ticket.complete(entry.index, AppendOutcome::failed(error)),
-        };
+    fn validate(&mut self, handle: &PartitionHandle, entry: Unvalidated, now: Millis, placement: Placement) {
         let mut is_deferred = false;
         let run_long = |work: &mut dyn FnMut()| match placement {
             Placement::Inline => is_deferred = true,
             Placement::Offloaded => work(),
         };
-        match self.push(&handle, &entry, now, run_long) {
+        match self.push(handle, &entry, now, run_long) {
             Ok(()) => {}
             Err(_) if is_deferred => self.deferred.push(entry),
             Err(outcome) => {
@@ -277,6 +278,9 @@ impl PendingProduce<'_> {
         if !self.acks_are_valid {
             return Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks));
         }
+        // The size does not predict the time that a codec takes.
+        let is_plain = batch.header.codec() == Ok(Codec::None) && rules.compression.is_none();
+        self.untimed_bytes = if is_plain { self.untimed_bytes.saturating_sub(records.len()) } else { 0 };
         let batch = validate::produce_batch_with(batch, &rules, &handle.name, now, run_long);
         let batch = batch.map_err(|mut invalid| {
             invalid.record_errors.truncate(self.record_errors_left);
@@ -303,7 +307,7 @@ impl PendingProduce<'_> {
         self.enter_shards();
         let mut wait = LogWait::new(&self.broker.partitions);
         for entry in &self.deferred {
-            wait.ready(self.topic_ref(&self.topics[entry.topic]), entry.partition).await;
+            wait.ready(self.topic_of(entry), entry.partition).await;
         }
     }
 
@@ -314,7 +318,7 @@ impl PendingProduce<'_> {
         while clock::steady() <= deadline
             && let Some(entry) = deferred.next()
         {
-            self.validate(entry, now, Placement::Offloaded);
+            self.find_and_validate(entry, now, Placement::Offloaded);
         }
         if let count @ 1.. = deferred.len() {
             let reason = format!("{count} batches were not validated within the limit of {DEFERRED_MS} ms");
@@ -335,7 +339,8 @@ impl PendingProduce<'_> {
 
     /// Returns a measure of the memory that the request holds until its response is built.
     pub fn entries(&self) -> usize {
-        let named = self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.partitions.len());
+        let named =
+            self.topics.iter().map(|topic| 1 + topic.name.len() / 256 + topic.partition_responses.len());
         named.sum::<usize>() + RECORD_ERRORS_MAX - self.record_errors_left
     }
 
@@ -355,45 +360,36 @@ impl PendingProduce<'_> {
     /// Returns the response of a complete request. A request with `acks=0` has none; its failure closes the connection,
     /// so that the client refreshes its metadata.
     pub fn take_response(&mut self) -> Result<Option<ProduceResponse>, Rejected> {
-        let outcomes = self.ticket.take_outcomes();
-        if let Some(counters) = &self.broker.context.counters {
-            self.count_errors(counters, &outcomes);
+        let (mut responses, mut outcomes, mut has_failed) =
+            (std::mem::take(&mut self.topics), self.ticket.take_outcomes(), false);
+        for topic in &mut responses {
+            for (partition, outcome) in topic.partition_responses.iter_mut().zip(&mut outcomes) {
+                if !outcome.error.is_ok() {
+                    has_failed = true;
+                    self.count_error(
+                        self.topic_ref(topic.topic_id, &topic.name),
+                        partition.index,
+                        outcome.error,
+                    );
+                }
+                *partition = partition_response(partition.index, outcome, self.context.api_version);
+            }
         }
-        let mut outcomes = outcomes.into_iter().flatten();
         if self.acks == Acks::None {
-            return match outcomes.all(|outcome| outcome.error.is_ok()) {
-                true => Ok(None),
-                false => Err(Rejected::UnacknowledgedFailure),
-            };
+            return if has_failed { Err(Rejected::UnacknowledgedFailure) } else { Ok(None) };
         }
-        let responses = Vec::with_capacity(self.topics.len());
         let mut response =
             ProduceResponse { responses, throttle_time_ms: self.throttle_time_ms, ..Default::default() };
-        for topic in self.topics.drain(..) {
-            let partition_responses = topic
-                .partitions
-                .into_iter()
-                .zip(&mut outcomes)
-                .map(|(index, outcome)| partition_response(index, outcome, self.context.api_version))
-                .collect();
-            response.responses.push(TopicProduceResponse {
-                name: topic.name,
-                topic_id: topic.id,
-                partition_responses,
-            });
+        if has_failed {
+            leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
         }
-        leaders::add_to_produce_response(&self.broker.image(), &self.context, &mut response);
         Ok(Some(response))
     }
 
-    fn count_errors(&self, counters: &Counters, outcomes: &[Option<AppendOutcome>]) {
-        let partitions =
-            self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, *it)));
-        for (outcome, (topic, partition)) in outcomes.iter().flatten().zip(partitions) {
-            if !outcome.error.is_ok() {
-                let handle = self.lookup(topic, partition).ok();
-                counters.produce_failed(outcome.error, handle.as_ref().and_then(|it| it.traffic.as_deref()));
-            }
+    fn count_error(&self, topic: TopicRef<'_>, partition: i32, error: ErrorCode) {
+        if let Some(counters) = &self.broker.context.counters {
+            let handle = self.broker.partitions.find(topic, partition).ok();
+            counters.produce_failed(error, handle.as_ref().and_then(|it| it.traffic.as_deref()));
         }
     }
 }

@@ -8,6 +8,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 
+use foldhash::fast::RandomState;
 use ottla_model::Uuid;
 use ottla_protocol::Str;
 
@@ -56,6 +57,16 @@ pub fn merge_with_empty<K: Clone + Eq + Hash, T, P: IntoIterator<Item = (i32, T)
 /// The `on_repeat` of [`merge`] that keeps the last entry of a partition.
 pub fn keep_last<T>(known: &mut T, later: T) {
     *known = later;
+}
+
+/// Returns whether two entries have the same key. A few entries need no allocation.
+pub fn any<'a, T, K: Eq + Hash>(entries: &'a [T], key: impl Fn(&'a T) -> K) -> bool {
+    if entries.len() <= 24 {
+        return (1..entries.len())
+            .any(|at| entries[..at].iter().any(|earlier| key(earlier) == key(&entries[at])));
+    }
+    let mut seen = HashSet::with_capacity_and_hasher(entries.len(), RandomState::default());
+    !entries.iter().all(|entry| seen.insert(key(entry)))
 }
 
 /// Returns the keys that occur more than once.
